@@ -107,7 +107,8 @@ class Ladder:
 
     def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = False) -> Rung:
         """Return an attempt with at least these limits, as far as the top allows."""
-        fuel = self.top.fuel if "fuel" in self.fixed else min(fuel, self.top.fuel)
+        is_near_top = fuel > self.top.fuel // (1 if exact else _LEAST_STEP)  # a step that small would only waste time
+        fuel = self.top.fuel if "fuel" in self.fixed or is_near_top else fuel
         is_long = fuel > _LEAST_STEP * self._fuel_of(_SHORT_MS) and not exact
         memory = max(memory, self.start_pages * PAGE + _SHORT_MEMORY, _LONG_MEMORY if is_long else 0)
         output = max(output, LONG_OUTPUT if is_long else _SHORT_OUTPUT)

@@ -28,6 +28,8 @@ __all__ = ["Plan", "plan"]
 
 _FASTEST_CODE = 4
 """Tight loops use fuel up to this many times faster than a server advertises. So much is allowed for each second."""
+_SPARED_ROOM = 8
+"""An attempt leaves one part in so many of a server's room, so that it and short tasks need not wait for each other."""
 _FORWARDED_BYTES = 2**20
 """A smaller input goes to the nearest server, even if that has to forward it."""
 _OUTPUT_FRAME_BYTES = 16
@@ -159,7 +161,8 @@ def _ladder(program: Program, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
 
     def fuel_on(seller: Seller) -> int:
         run_ms = program.run_ms or min(seller.terms.limits.run_ms, MAX_RUN_MS)
-        return min(seller.room, most.fuel, (_FASTEST_CODE if seller.terms.cores else 1) * speed * run_ms // 1000)
+        room = seller.room - seller.room // _SPARED_ROOM
+        return min(room, most.fuel, (_FASTEST_CODE if seller.terms.cores else 1) * speed * run_ms // 1000)
 
     largest = max(sellers, key=lambda s: (s.terms.limits.run_ms, s.terms.limits.memory_pages, fuel_on(s)))
     limits = largest.terms.limits

@@ -10,7 +10,7 @@ from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.market.transactions import MAX_FILES
+from edgora.wire.market.transactions import MAX_FILES, MAX_RUN_MS
 from edgora.wire.tasks.files import chunk_count
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import inspect, strip_custom_sections
@@ -89,6 +89,15 @@ class Program:
         for field, number, least in (("fuel_limit", fuel_limit, 1), ("output_bytes", output_bytes, 0)):
             if number is not None and number < least:
                 raise Refused(f"{field} is {number}; {least} or more are allowed", field=field)
+        for field, asked, most, shown in (
+            ("seconds", self.run_ms or 0, MAX_RUN_MS, lambda ms: f"{ms / 1000:g} s of processor time"),
+            ("memory", PAGE * (self.memory_pages or 0), PAGE * _LIMITS.memory_pages, format_bytes),
+            ("output_bytes", output_bytes or 0, _LIMITS.output_bytes, format_bytes),
+            ("fuel_limit", fuel_limit or 0, _LIMITS.fuel, "{:,} fuel".format),
+        ):
+            if asked > most:
+                detail = f"{shown(asked)} are asked for; a task gets at most {shown(most)}"
+                raise TooLarge(detail, field=field, fix="leave the limit out, or split the work")
         self.price, self.max_price, self.verify, self.lock, self.source = price, max_price, verify, lock, source
         self.fuel_limit, self.output_bytes = fuel_limit, output_bytes
 

@@ -4,10 +4,12 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import msgspec
 import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
+from edgora.cli.use.programs import write_stdout
 from edgora.cli.use.tasks import _readings
 from edgora.client.kernels import from_kernel_output
 from edgora.client.proofs import Strip
@@ -41,3 +43,43 @@ def test_a_result_is_known_again_in_the_file_that_submit_made_of_it() -> None:
 def test_a_file_that_is_no_picture_fits_no_tile() -> None:
     tile = proof_of("sobel", Strip(rows=1, above=b"", below=b""))
     assert _readings([tile, tile], b"no picture") == [[b"", b""]]
+
+
+@pytest.mark.parametrize(
+    ("line", "field"),
+    [
+        ("--kernel spin --file p.wat", "file"),
+        ("--kernel spin --out-dir results", "out_dir"),
+        ("--kernel spin -- a b", "arg"),
+        ("--kernel spin -- nowhere", "FILE"),
+        ("--kernel spin --max-price 0,02", "max_price"),
+        ("--kernel spin --out -", "out"),
+        ("--module p.wat nowhere", "FILE"),
+        ("--module p.wat --file nowhere", "file"),
+        ("--module p.wat --file name=", "file"),
+        ("--module p.wat --env NOBODY_HAS_SET_THIS", "env"),
+        ("--module p.wat --memory 1GB --memory-pages 5", "memory"),
+        ("--module p.wat --memory-pages 1", "memory-pages"),
+        ("--module p.wat --arg surprise=1", "surprise"),
+        ("--module p.wat --out-dir p.wat/results", "out_dir"),
+        ("--module p.wat --max-cost 5", "max_cost"),
+        ("--module p.wat --env -- --max-cost 5", "env"),
+    ],
+)
+def test_a_wrong_option_is_refused_before_a_platform_is_asked(
+    line: str, field: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("edgora.cli.use.submit.open_client", lambda *_, **__: pytest.fail("a platform was asked"))
+    Path("p.wat").write_text('(module (memory (export "memory") 2) (func (export "_start")))')
+    refused = CliRunner().invoke(app, ["submit", "--json", *line.split()])
+    assert (refused.exit_code, msgspec.json.decode(refused.stdout)["error"]["field"]) == (2, field)
+
+
+def test_a_programs_output_cannot_command_a_terminal(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    assert write_stdout(b"one\r\n\x1b[2Jtwo")
+    assert not write_stdout(b"\x89PNG")
+    assert capsys.readouterr().out == "one\n\ufffd[2Jtwo\n"

@@ -1,0 +1,220 @@
+"""Your own program, from the SDK and from the command line: limits that grow, the total, files, proofs, interruptions."""
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+from typer.testing import CliRunner, Result
+
+from edgora.cli import app
+from edgora.client import Client, Journal, Program, ProgramFailed, Tell, Wallet
+from edgora.wire.market.transactions import ResultCode
+from embedded import ECHO, Embedded, binary
+
+Edgora = Callable[..., Result]
+
+COMMAND = """(module
+  (import "wasi_snapshot_preview1" "args_sizes_get" (func $arg_sizes (param i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "args_get" (func $args (param i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "environ_sizes_get" (func $env_sizes (param i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "environ_get" (func $env (param i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "path_open" (func $path_open (param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_read" (func $fd_read (param i32 i32 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_write" (func $fd_write (param i32 i32 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
+  (memory (export "memory") 1)
+  (data (i32.const 100) "answer\\n") (data (i32.const 120) "data/in.txt") (data (i32.const 140) "copy.txt")
+  (func $write (param $fd i32) (param $at i32) (param $size i32)
+    (i32.store (i32.const 0) (local.get $at)) (i32.store (i32.const 4) (local.get $size))
+    (drop (call $fd_write (local.get $fd) (i32.const 0) (i32.const 1) (i32.const 8))))
+  (func $say (call $write (i32.const 1) (i32.const 100) (i32.const 7)))
+  (func $open (param $at i32) (param $size i32) (param $flags i32) (param $rights i64) (result i32)
+    (if (call $path_open (i32.const 3) (i32.const 0) (local.get $at) (local.get $size) (local.get $flags)
+          (local.get $rights) (i64.const 0) (i32.const 0) (i32.const 12)) (then (call $exit (i32.const 99))))
+    (i32.load (i32.const 12)))
+  (func $count (param $n i32) (loop $again (br_if $again (local.tee $n (i32.sub (local.get $n) (i32.const 1))))))
+  (func (export "_start") {body}))"""
+
+COPY = """
+  (drop (call $arg_sizes (i32.const 16) (i32.const 20))) (drop (call $args (i32.const 500) (i32.const 1000)))
+  (call $write (i32.const 1) (i32.const 1000) (i32.load (i32.const 20)))
+  (drop (call $env_sizes (i32.const 16) (i32.const 20))) (drop (call $env (i32.const 500) (i32.const 1000)))
+  (call $write (i32.const 2) (i32.const 1000) (i32.sub (i32.load (i32.const 20)) (i32.const 1)))
+  (i32.store (i32.const 24) (i32.const 1000)) (i32.store (i32.const 28) (i32.const 100))
+  (drop (call $fd_read (call $open (i32.const 120) (i32.const 11) (i32.const 0) (i64.const 2)) (i32.const 24) (i32.const 1) (i32.const 32)))
+  (call $write (call $open (i32.const 140) (i32.const 8) (i32.const 1) (i64.const 64)) (i32.const 1000) (i32.load (i32.const 32)))
+  (call $exit (i32.const 10))"""
+"""Prints its arguments, and to stderr its environment. Copies data/in.txt to copy.txt, and exits with 10."""
+
+MALLOC = (
+    "(if (i32.lt_s (memory.grow (i32.const 1600)) (i32.const 0)) (then (call $exit (i32.const {status})))) (call $say)"
+)
+"""Needs 100 MiB, and gives up with a status."""
+FOREVER = "(loop $again (br $again))"
+
+
+def command(body: str) -> bytes:
+    return binary(COMMAND.format(body=body))
+
+
+def longer_than_a_first_attempt(ue: Client) -> Program:
+    first = ue.plan(Program(command("(call $say)"))).first
+    return Program(command(f"(call $count (i32.const {first.fuel // 4})) (call $say)"))  # five instructions a round
+
+
+def charged(ue: Client) -> int:
+    """What the ledger takes for all tasks in the client's journal."""
+    return sum(int(ue.finish(task).amount) for task in ue.journal.tasks())
+
+
+def test_limits_grow_within_the_total_and_are_remembered(platform: Embedded, rich: Wallet, tmp_path: Path) -> None:
+    with platform.client(rich, journal=Journal(tmp_path / "journal")) as ue:
+        program = longer_than_a_first_attempt(ue)
+        plan = ue.plan(program)
+        assert plan.expected_cost is None
+        first = ue.run(program, plan)
+        assert (first.stdout, first.exit_status, first.attempts) == (b"answer\n", 0, 2)
+    with platform.client(rich, journal=Journal(tmp_path / "journal")) as ue:
+        known = ue.plan(program)
+        second = ue.run(program, known)
+        assert (second.attempts, second.fuel_used, second.cost) == (1, first.fuel_used, known.expected_cost)
+        assert charged(ue) == first.cost + second.cost <= plan.maximum
+
+
+@pytest.mark.parametrize("status", [0, 1])
+def test_a_program_whose_malloc_failed_gets_more_memory(platform: Embedded, rich: Wallet, status: int) -> None:
+    with platform.client(rich) as ue:
+        result = ue.run(Program(command(MALLOC.format(status=status)))).check()
+    assert (result.stdout, result.attempts, result.reason) == (b"answer\n", 2, "")
+
+
+def test_your_own_limit_is_named_with_its_numbers_and_its_option(platform: Embedded, rich: Wallet) -> None:
+    with platform.client(rich) as ue:
+        result = ue.run(Program(command(MALLOC.format(status=1)), memory="64MiB"))
+    assert (result.code, result.attempts) == (ResultCode.MEMORY, 1)
+    with pytest.raises(ProgramFailed, match="it had 64 MiB of memory and wanted at least 105 MB; .*--memory"):
+        result.check()
+
+
+def test_a_program_that_never_ends_costs_no_more_than_is_allowed(platform: Embedded, rich: Wallet) -> None:
+    with platform.client(rich) as ue:
+        allowed = ue.plan(Program(command(FOREVER))).quote.maximum * 5
+        result = ue.run(Program(command(FOREVER), max_cost=allowed))
+        assert (result.code, result.attempts) == (ResultCode.OUT_OF_FUEL, 2)
+        assert "--max-cost" in result.fix
+        assert charged(ue) == result.cost <= allowed
+
+
+def interrupt_at(stage: str, times: int = 1) -> Callable[[Tell], None]:
+    seen = []
+
+    def on_progress(told: Tell) -> None:
+        seen.append(told.stage)
+        if told.stage == stage and seen.count(stage) == times:
+            raise KeyboardInterrupt
+
+    return on_progress
+
+
+def test_ctrl_c_stops_the_task_for_less_than_its_limit(platform: Embedded, rich: Wallet) -> None:
+    with platform.client(rich, on_progress=interrupt_at("running")) as ue:
+        plan = ue.plan(Program(command(FOREVER)))
+        with pytest.raises(KeyboardInterrupt):
+            ue.run(Program(command(FOREVER), fuel_limit=plan.ladder.top.fuel))
+        (task,) = ue.journal.tasks()
+        ended = ue.finish(task)
+        assert ended.result is not None
+        assert ended.result.code == "CANCELLED"
+        assert int(ended.amount) < int(ended.maximum) // 2
+
+
+async def test_a_cancelled_call_cancels_its_task(platform: Embedded, rich: Wallet) -> None:
+    submitted = asyncio.Event()
+    async with platform.async_client(rich, on_progress=lambda told: told.stage == "task" and submitted.set()) as ue:
+        plan = await ue.plan(Program(command(FOREVER)))
+        running = asyncio.create_task(ue.run(Program(command(FOREVER), fuel_limit=plan.ladder.top.fuel)))
+        await submitted.wait()
+        running.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await running
+        ended = await ue.finish(*ue.journal.tasks())
+    assert ended.state == "REFUNDED" if ended.result is None else ended.result.code == "CANCELLED"
+
+
+def test_a_run_whose_client_died_goes_on_and_pays_once(platform: Embedded, rich: Wallet, tmp_path: Path) -> None:
+    with platform.client(rich, journal=Journal(tmp_path / "journal"), on_progress=interrupt_at("task", 2)) as ue:
+        program = longer_than_a_first_attempt(ue)
+        with pytest.raises(KeyboardInterrupt):
+            ue.run(program, detach=True)
+    with platform.client(rich, journal=Journal(tmp_path / "journal")) as ue:
+        result = ue.run(program)
+        assert (result.stdout, result.attempts, len(ue.journal.tasks())) == (b"answer\n", 2, 2)
+        assert charged(ue) == result.cost
+
+
+# ---- the command line
+
+
+@pytest.fixture
+def edgora(platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Edgora:
+    rich.save(tmp_path / "ue.key")
+    monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
+    monkeypatch.setenv("EDGORA_NODE", " ".join(platform.urls))
+    monkeypatch.chdir(tmp_path)
+    Path("copy.wasm").write_bytes(command(COPY))
+    Path("data").mkdir()
+    Path("data/in.txt").write_text("the content")
+    return lambda *arguments: CliRunner().invoke(app, arguments, catch_exceptions=False)
+
+
+def document(result: Result, status: int = 0) -> Any:
+    assert result.exit_code == status, result.output
+    return msgspec.json.decode(result.stdout)
+
+
+def test_the_command_stands_in_for_the_program(edgora: Edgora) -> None:
+    given = ("submit", "--module", "copy.wasm", "--file", "data/", "--env", "QUALITY=high", "--yes")
+    done = edgora(*given, "--out-dir", "new/results", "--", "two words", "--json", "")
+    assert (done.exit_code, done.stdout_bytes) == (10, b"copy\0two words\0--json\0\0")
+    assert "\nQUALITY=high\n" in done.stderr
+    assert "maximum cost" in done.stderr
+    assert Path("new/results/copy.txt").read_text() == "the content"
+
+    again = document(edgora(*given, "--json"), 10)
+    assert (again["uploaded_bytes"], again["stdout"], again["files"]) == (0, "copy\0", ["copy.txt"])
+    assert edgora("tasks", "fetch", again["task"][:14], "--out", "copy.txt").exit_code == 10
+    assert Path("copy.txt").read_text() == "the content"
+
+
+def test_a_verified_result_has_a_proof_that_shows_it(edgora: Edgora) -> None:
+    given = ("--module", "copy.wasm", "--file", "data", "--env", "A=b", "--json")
+    kept = ("--out", "stdout", "--out-dir", "results", "--proof", "proof.json")
+    told = document(edgora("submit", *given, *kept, "--verify", "--settled"), 10)
+    assert len({told["executor"], *told["confirmed_by"]}) == 2
+    price = document(edgora("quote", *given, "--verify"))
+    assert told["amount_wei"] == told["cost_wei"] == price["expected_wei"]
+
+    def failed_checks() -> list[str]:
+        checked = edgora("verify", "proof.json", "--output", "stdout", "--out-dir", "results", "--json")
+        checks = msgspec.json.decode(checked.stdout)["checks"]
+        assert {"verified", "output"} <= {check["name"] for check in checks}
+        return [check["name"] for check in checks if not check["ok"]]
+
+    assert failed_checks() == []
+    Path("results/copy.txt").write_text("another content")
+    assert failed_checks() == ["output"]
+    proof = msgspec.json.decode(Path("proof.json").read_bytes())
+    own_filing = [item for item in proof["proofs"] if item["name"] == "RESULT_HASH"]
+    Path("proof.json").write_bytes(msgspec.json.encode(proof | {"confirmations": own_filing}))
+    assert failed_checks() == ["verified", "output"]
+
+
+def test_with_a_fuel_limit_a_file_after_two_dashes_is_still_the_input(edgora: Edgora) -> None:
+    Path("echo.wat").write_text(ECHO)
+    Path("-input").write_text("the input")
+    done = edgora("submit", "--module", "echo.wat", "--fuel-limit", "100000", "--yes", "--out", "out", "--", "-input")
+    assert (done.exit_code, Path("out").read_text()) == (0, "the input")
+    assert "certified by a quorum" in done.stdout

@@ -1,0 +1,64 @@
+"""Whatever a program needs, the attempts reach it in few steps, or say that it cannot be had."""
+
+import random
+from typing import NamedTuple
+
+import pytest
+
+from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
+from edgora.wire.tasks.runtimes import PAGE
+
+SPEED = 3 * 10**9
+TOP = Rung(fuel=2400 * SPEED, memory_pages=32_768, output_bytes=2**28)
+LADDER = Ladder(top=TOP, speed=SPEED, start_pages=256, input_bytes=0)
+
+
+class Climb(NamedTuple):
+    rungs: list[Rung]
+    ended: bool
+
+
+def climb(ladder: Ladder, needs: Needs, rung: Rung | None = None) -> Climb:
+    """Run a program that takes its memory first and writes last. It only ever asks for one byte too many."""
+    rungs = []
+    rung = rung or ladder.first()
+    while rung is not None:
+        rungs.append(rung)
+        met: Limit
+        if needs.memory_bytes > rung.memory_pages * PAGE:
+            met, seen = "memory", Needs(0, rung.memory_pages * PAGE + 1, 0, 0)
+        elif needs.fuel > rung.fuel:
+            met, seen = "fuel", needs._replace(fuel=rung.fuel, output_bytes=0)
+        elif needs.output_bytes > rung.output_bytes:
+            met, seen = "output", needs._replace(output_bytes=rung.output_bytes + 1)
+        else:
+            return Climb(rungs, ended=True)
+        rung = ladder.above(rung, met, seen)
+    return Climb(rungs, ended=False)
+
+
+@pytest.mark.parametrize("seconds", [1, 5, 50])
+def test_an_ordinary_program_loses_a_third_of_a_second(seconds: int) -> None:
+    wasted, _ = climb(LADDER, Needs(seconds * SPEED, 50 * 2**20, 10**6, 0)).rungs
+    assert wasted.fuel <= SPEED // 3
+
+
+def test_any_program_ends_unless_it_needs_more_than_the_top() -> None:
+    draw = random.Random(1)
+    for _ in range(1000):
+        needs = Needs(*(int(2 ** draw.uniform(0, bits)) for bits in (44, 32, 29)), run_ms=0)
+        rungs, ended = climb(LADDER, needs)
+        fits = needs.fuel <= TOP.fuel and needs.memory_bytes <= 2**31 and needs.output_bytes <= TOP.output_bytes
+        assert ended == fits, needs
+        assert len(rungs) <= 7, needs
+        assert all(given <= most for rung in rungs for given, most in zip(rung, TOP, strict=True))
+        if fits:
+            assert len(climb(LADDER, needs, LADDER.first(needs, same_input=True)).rungs) == 1, needs
+
+
+def test_a_limit_that_the_user_set_is_given_at_once_and_never_raised() -> None:
+    ladder = Ladder(
+        top=TOP._replace(memory_pages=20_000), speed=SPEED, start_pages=1, input_bytes=0, fixed=frozenset(["memory"])
+    )
+    (rung,), ended = climb(ladder, Needs(1, 2**31, 0, 0))
+    assert (rung.memory_pages, ended) == (20_000, False)
