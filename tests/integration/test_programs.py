@@ -95,7 +95,7 @@ def test_your_own_limit_is_named_with_its_numbers_and_its_option(platform: Embed
     with platform.client(rich) as ue:
         result = ue.run(Program(command(MALLOC.format(status=1)), memory="64MiB"))
     assert (result.code, result.attempts) == (ResultCode.MEMORY, 1)
-    with pytest.raises(ProgramFailed, match="it had 64 MiB of memory and wanted at least 105 MB; .*--memory"):
+    with pytest.raises(ProgramFailed, match=r"it had 64 MiB of memory and wanted at least 105 MB; .*--memory"):
         result.check()
 
 
