@@ -106,8 +106,8 @@ def calls_of(owner, name):
             skip = is_bound or (inspect.isclass(owner) and inspect.isfunction(declared))
         elif order := getattr(found, "_released", None):
             calls, skip = [_reordered(inspect.signature(found).parameters.values(), order, found)], False
-        elif hasattr(found.__init__, "released"):
-            calls, skip = _accepted_calls(found.__init__), True
+        elif wrapped := [f for f in (found.__init__, found.__new__) if hasattr(f, "released")]:
+            calls, skip = _accepted_calls(wrapped[0]), True
         else:
             calls, skip = _accepted_calls(found), False
         return [call[1:] if skip and call and call[0].kind in POSITIONAL else call for call in calls]
@@ -135,7 +135,8 @@ def _members(cls):
     """The public names that a class declares, or that its methods assign to `self`."""
     names = set()
     for base in filter(_is_ours, cls.__mro__):
-        names |= {*vars(base), *inspect.get_annotations(base)}
+        names |= {name for name, value in vars(base).items() if not type(value).__module__.endswith(".withdrawn")}
+        names |= inspect.get_annotations(base).keys()
         for method in filter(inspect.isfunction, vars(base).values()):
             steps = itertools.pairwise(dis.get_instructions(inspect.unwrap(method)))
             names |= {store.argval for load, store in steps if store.opname == "STORE_ATTR" and _is_self(load)}

@@ -2,6 +2,8 @@
 
 import importlib
 import pickle
+import subprocess
+import sys
 from unittest import mock
 
 import pytest
@@ -29,7 +31,7 @@ def test_ledger_and_market_take_core_under_their_old_module_names():
 def test_ledger_and_market_call_no_wrapper_and_look_up_no_lazy_name():
     """Python does not specialise attribute reads on a module that has a `__getattr__`."""
     for name in sources():
-        if name.startswith(("edgora.ledger", "edgora.market")):
+        if name.startswith(("edgora.ledger.", "edgora.market.")):
             values = vars(importlib.import_module(name))
             assert "__getattr__" not in values
             assert [key for key, value in values.items() if "released" in getattr(value, "__dict__", ())] == []
@@ -65,3 +67,14 @@ def test_a_star_import_gives_the_old_names():
     names = {}
     exec("from edgora.market.rounds import *", names)
     assert names["Book"] is names["RoundCache"]
+
+
+def test_a_moved_module_is_an_attribute_of_its_package():
+    program = """
+import edgora.client
+assert edgora.client.flow is edgora.client.tasks.flow
+assert edgora.wire.codec.encode(1) == bytes([1])
+assert edgora.wire.market.Offer and edgora.client.session.Session
+assert not hasattr(edgora.client, "flaw")
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)

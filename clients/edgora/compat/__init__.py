@@ -8,6 +8,8 @@ names      a function, class, constant or member that was renamed or moved
 keywords   an argument that was renamed, and positional arguments in another order
 fields     the fields of a struct in another order
 shims      whatever needs code: one file for each package
+restored   whole modules that today's code does not need
+withdrawn  the inner parts of the first release that are gone, each with its replacement
 hook       the import hook; it applies all of these, with the tools in `patches` and `arguments`
 """
 

@@ -11,7 +11,7 @@ from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 from typing import Any, cast
 
-from edgora.compat import patches
+from edgora.compat import patches, withdrawn
 from edgora.compat.modules import today
 
 __all__ = ["install"]
@@ -45,6 +45,20 @@ class _AliasLoader:
         return cast(CodeType | None, spec.loader.get_code(self._target))
 
 
+class _WithdrawnLoader:
+    """Fails only when the module is imported or run, so that `importlib.util.find_spec` raises nothing."""
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        self.get_code(spec.name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Never reached, but Python requires it of a loader."""
+
+    def get_code(self, fullname: str) -> None:
+        # `from package import module` would swallow a ModuleNotFoundError, and its message with it.
+        raise ImportError(withdrawn.sentence(fullname), name=fullname)
+
+
 class _PatchingLoader:
     """Stands in for a module's own loader until the module has been executed, and then adds the old names."""
 
@@ -64,8 +78,10 @@ class _Finder:
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        if not fullname.startswith("edgora.") or fullname.startswith("edgora.compat.shims"):
+        if not fullname.startswith("edgora.") or fullname.startswith(("edgora.compat.shims", "edgora.compat.restored")):
             return None
+        if fullname in withdrawn.MODULES:
+            return ModuleSpec(fullname, cast(Any, _WithdrawnLoader()))
         if (name := today(fullname)) is not None:
             found = importlib.util.find_spec(name)
             if found is None:

@@ -20,7 +20,10 @@ KEYWORDS: dict[str, dict[str, dict[str, str]]] = {
     "edgora.allocator.dpe.association": {
         "associate": {"kind": "lift", "how": "rounding", "tau": "tau_w", "rounds": "dc_rounds"}
     },
+    "edgora.allocator.dpe.problem": {"Solver.solve": {"model": "given"}},
     "edgora.allocator.registry": {"PolicyRunner.__init__": {"room": "solvers"}},
+    "edgora.allocator.tcr.association": {"PairResources.nominal": {"e": "inst"}},
+    "edgora.allocator.tcr.problem": {"Solver.solve": {"instance": "given"}},
     "edgora.client.network.nodes": {
         "ask": {"session": "nodes"},
         "connect": {"session": "nodes"},
@@ -41,6 +44,7 @@ KEYWORDS: dict[str, dict[str, dict[str, str]]] = {
         "Blobs.size_of": {"room": "area"},
     },
     "edgora.ports.transport": {"Receiver.received": {"lane": "traffic"}, "Transport.send": {"lane": "traffic"}},
+    "edgora.simulation.workload.history": {"Operation.__init__": {"tx_hash": "hash"}},
     "edgora.ue.miner": {"mine": {"ready": "miner"}},
     "edgora.wire.pbft": {"encode_message": {"message": "value"}, "encode_record": {"record": "value"}},
     "edgora.wire.wal_records": {"encode_record": {"record": "value"}},

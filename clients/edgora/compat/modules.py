@@ -6,7 +6,7 @@ exists. A package that took the name of a module offers that module's names as w
 
 from collections.abc import Mapping
 
-__all__ = ["RENAMED", "TAKEN_BY_ROOMS", "today"]
+__all__ = ["PARENTS", "RENAMED", "TAKEN_BY_ROOMS", "today"]
 
 RENAMED = {
     "edgora.adapters.anvil_chain": "edgora.adapters.chain.anvil_chain",
@@ -49,16 +49,19 @@ RENAMED = {
     "edgora.allocator.arrays": "edgora.allocator.formats.arrays",
     "edgora.allocator.baas.baselines": "edgora.allocator.baas.solvers",
     "edgora.allocator.baas.batch": "edgora.allocator.baas.instance",
+    "edgora.allocator.baas.checkpointing": "edgora.compat.restored.baas_memory",
     "edgora.allocator.baas.evaluate": "edgora.allocator.baas.learning",
     "edgora.allocator.baas.exact": "edgora.allocator.baas.solvers",
+    "edgora.allocator.baas.features": "edgora.compat.restored.baas_features",
     "edgora.allocator.baas.ga": "edgora.allocator.baas.solvers",
     "edgora.allocator.baas.grants": "edgora.allocator.baas.rounds",
     "edgora.allocator.baas.learned": "edgora.allocator.baas.policies",
     "edgora.allocator.baas.matching": "edgora.allocator.baas.solvers",
-    "edgora.allocator.baas.memory": "edgora.allocator.baas.training",
+    "edgora.allocator.baas.memory": "edgora.compat.restored.baas_memory",
     "edgora.allocator.baas.params": "edgora.allocator.baas.model",
     "edgora.allocator.baas.stream": "edgora.allocator.baas.instance",
     "edgora.allocator.baas_rounds": "edgora.allocator.baas.rounds",
+    "edgora.allocator.conic.cone_data": "edgora.compat.restored.cone_data",
     "edgora.allocator.dpe.baselines": "edgora.allocator.dpe.solvers",
     "edgora.allocator.dpe.exact": "edgora.allocator.dpe.solvers",
     "edgora.allocator.dpe.fp": "edgora.allocator.dpe.fractional",
@@ -74,6 +77,8 @@ RENAMED = {
     "edgora.allocator.growth": "edgora.allocator.goals.growth",
     "edgora.allocator.learn.run": "edgora.allocator.learn.training",
     "edgora.allocator.learn.schedules": "edgora.allocator.learn.training",
+    "edgora.allocator.learn.shallow": "edgora.compat.restored.shallow",
+    "edgora.allocator.learn.torch_state": "edgora.compat.restored.torch_state",
     "edgora.allocator.learn.weights": "edgora.allocator.learn.network",
     "edgora.allocator.live_grants": "edgora.allocator.live",
     "edgora.allocator.measured_objective": "edgora.allocator.fleet.measured_objective",
@@ -156,7 +161,7 @@ RENAMED = {
     "edgora.cli.ue_client": "edgora.cli.use.ue_client",
     "edgora.cli.wallet": "edgora.cli.use.wallet",
     "edgora.client.checks": "edgora.kernels.bundled",
-    "edgora.client.connections": "edgora.compat.shims.connections",
+    "edgora.client.connections": "edgora.compat.restored.connections",
     "edgora.client.delivery": "edgora.client.tasks.delivery",
     "edgora.client.exits": "edgora.client.account.exits",
     "edgora.client.flow": "edgora.client.tasks.flow",
@@ -301,7 +306,7 @@ RENAMED = {
     "edgora.node.api.ingress": "edgora.node.api.middleware.ingress",
     "edgora.node.api.ledger": "edgora.node.api.routes.ledger",
     "edgora.node.api.market": "edgora.node.api.routes.market",
-    "edgora.node.api.fast_path": "edgora.compat.shims.fast_path",
+    "edgora.node.api.fast_path": "edgora.compat.restored.fast_path",
     "edgora.node.api.node": "edgora.node.api.routes.parameters",
     "edgora.node.api.operations": "edgora.node.api.routes.operations",
     "edgora.node.api.pages": "edgora.node.api.middleware.cors",
@@ -474,6 +479,10 @@ _ALIASES = RENAMED | {_in_current_package(old): new for old, new in RENAMED.item
 The extra entries serve `from edgora.lab import gas`: Python reads the package's `__name__` and then imports
 `edgora.deploy.gas`.
 """
+
+
+PARENTS = frozenset(name.rpartition(".")[0] for name in _ALIASES)
+"""The packages that had a module which has moved."""
 
 
 def today(name: str) -> str | None:

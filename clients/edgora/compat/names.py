@@ -17,6 +17,10 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "edgora.allocator.baas": {"Outcome": "SlotResult", "settle": "play_slot"},
     "edgora.allocator.baas.ddqn": {"ARGUMENTS": "Arguments"},
+    "edgora.allocator.baas.learned": {
+        "BlockScorer": "edgora.compat.restored.baas_scorers:BlockScorer",
+        "PairScorer": "edgora.compat.restored.baas_scorers:PairScorer",
+    },
     "edgora.allocator.baas.learning": {"ALGORITHMS": "LEARNERS", "scale": "score_scale"},
     "edgora.allocator.baas.model": {
         "Outcome": "SlotResult",
@@ -169,11 +173,7 @@ NAMES: dict[str, dict[str, str]] = {
         "unpacked": "decode_policy",
         "width": "feature_count",
     },
-    "edgora.allocator.privacy.training": {
-        "WATCHED": "EVALUATION_INTERVAL",
-        "learned": "Learner.solve",
-        "watch": "evaluate_greedy",
-    },
+    "edgora.allocator.privacy.training": {"WATCHED": "EVALUATION_INTERVAL", "watch": "evaluate_greedy"},
     "edgora.allocator.registry": {"Chosen": "PolicyRunner"},
     "edgora.allocator.reproduce": {"Printed": "Comparison"},
     "edgora.allocator.reproduce.item": {"Printed": "Comparison"},
@@ -189,7 +189,6 @@ NAMES: dict[str, dict[str, str]] = {
         "Climb": "LocalSearch",
         "LocalSearch.climb": "improve",
         "LocalSearch.modes": "try_power_modes",
-        "LocalSearch.settled": "optimise",
     },
     "edgora.allocator.tcr.pairs": {"Pairs": "Subproblems", "Places": "FeasiblePoints"},
     "edgora.allocator.tcr.powers": {"Climb": "ResourceResult", "Powers.climb": "optimise"},
@@ -204,9 +203,7 @@ NAMES: dict[str, dict[str, str]] = {
     "edgora.allocator.tcr.resources": {
         "alone": "solve_subproblems",
         "decision": "to_decision",
-        "inside": "pull_inside",
         "resettle": "reoptimise",
-        "settle": "optimise_resources",
         "start": "cold_start",
         "variables": "warm_start",
     },
@@ -382,7 +379,7 @@ NAMES: dict[str, dict[str, str]] = {
     "edgora.simulation.signatures": {"RealRegistry": "KeyRegistry", "Registry": "KeyRegistry"},
     "edgora.simulation.workload.counter": {"Do": "CounterAction"},
     "edgora.simulation.workload.liveness": {"check_together": "check_same_view"},
-    "edgora.simulation.world": {"World.tell": "log"},
+    "edgora.simulation.world": {"World.doors": "hosts", "World.tell": "log"},
     "edgora.telemetry.metrics": {
         "NodeMetrics.block": "observe_block",
         "NodeMetrics.standing": "set_gauges",
@@ -394,7 +391,7 @@ NAMES: dict[str, dict[str, str]] = {
     "edgora.ue.miner": {
         "KERNEL": "PUZZLE_KERNEL",
         "Means": "PolicyMeans",
-        "Prepared": "Miner",
+        "Prepared": "edgora.allocator.privacy.mining:PrivacyMiner",
         "Sent": "SolvedPuzzle",
         "Site": "MiningUe",
         "beside": "compare_policies",

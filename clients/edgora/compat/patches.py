@@ -17,17 +17,21 @@ from importlib.machinery import PathFinder
 from types import FunctionType, ModuleType
 from typing import Any, TypeVar
 
-from edgora.compat import arguments
+from edgora.compat import arguments, withdrawn
 from edgora.compat.keywords import KEYWORDS, KEYWORDS_OF_MOVED_MODULES, ORDERS
-from edgora.compat.modules import TAKEN_BY_ROOMS
+from edgora.compat.modules import PARENTS, TAKEN_BY_ROOMS, today
 from edgora.compat.names import NAMES
 
-__all__ = ["adds", "after", "apply", "as_released", "computes", "converts", "replaces"]
+__all__ = ["adds", "after", "apply", "as_released", "computes", "converts", "replaces", "subclass_struct"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_SHIM_FILES = frozenset(("adapters", "allocator", "deploy", "market", "node", "ports", "simulation", "ue", "wire"))
-"""The packages below `edgora` that have a file in `shims`."""
+_SHIM_FILES = {
+    **{name: name for name in ("adapters", "cli", "compute", "deploy", "ledger", "market", "node", "ports")},
+    **{name: name for name in ("simulation", "ue", "wire")},
+    "allocator": "allocator learners",
+}
+"""The files in `shims` for each package below `edgora`."""
 
 _shims: defaultdict[str, list[Callable[[ModuleType], None]]] = defaultdict(list)
 
@@ -57,7 +61,14 @@ def _at(place: str, patch: Callable[[Any, str, Callable[..., Any]], None]) -> Ca
 
 def adds(place: str) -> Callable[[F], F]:
     """Make the decorated function a method of a class, or a function of a module."""
-    return _at(place, _set)
+
+    def patch(owner: Any, name: str, function: Callable[..., Any]) -> None:
+        if isinstance(owner, ModuleType):  # pickle finds a function by these
+            function.__module__, function.__qualname__ = owner.__name__, name
+            function.__name__ = name
+        _set(owner, name, function)
+
+    return _at(place, patch)
 
 
 def computes(place: str) -> Callable[[F], F]:
@@ -82,6 +93,19 @@ def replaces(place: str) -> Callable[[F], F]:
     return _at(place, lambda owner, name, new: _wrap(owner, name, arguments.passes_through(new)))
 
 
+def subclass_struct(module: ModuleType, name: str, metaclass: Any = None, **fields: tuple[type, object]) -> Any:
+    """Replace a frozen, keyword-only struct with a subclass that has a metaclass, or more fields: (type, default).
+
+    Neither can be added to a struct that exists. Nothing else in the module may hold on to the replaced class.
+    """
+    base = getattr(module, name)
+    namespace = {field: default for field, (_, default) in fields.items()}
+    namespace["__annotations__"] = {field: kind for field, (kind, _) in fields.items()}
+    namespace |= {"__module__": base.__module__, "__doc__": base.__doc__}
+    vars(module)[name] = (metaclass or type(base))(name, (base,), namespace, frozen=True, kw_only=True)
+    return vars(module)[name]
+
+
 # ---- for the hook
 
 
@@ -90,8 +114,10 @@ def apply(module: ModuleType) -> None:
     place = module.__name__
     if place in TAKEN_BY_ROOMS:
         vars(module)["__getattr__"] = functools.partial(_name_of_former_module, module)
-    if (package := place.split(".")[1]) in _SHIM_FILES:
-        importlib.import_module(f"edgora.compat.shims.{package}")
+    if place in PARENTS and not isinstance(module, _View):
+        _lazy_names(module)
+    for file in _SHIM_FILES.get(place.split(".")[1], "").split():
+        importlib.import_module(f"edgora.compat.shims.{file}")
     for path, new_names in KEYWORDS.get(place, {}).items():
         with _skipped_if_stale(place):
             _wrap(*_owner_and_name(module, path), arguments.accepts_former_keywords(**new_names))
@@ -108,6 +134,13 @@ def apply(module: ModuleType) -> None:
                 _alias_in_module(module, name, new)
             else:
                 _alias_in_class(owner, name, new)
+    for path in withdrawn.paths(place):
+        with _skipped_if_stale(place):
+            owner, name = _owner_and_name(module, path)
+            if owner is module:
+                _lazy_names(module)
+            elif not hasattr(owner, name):
+                setattr(owner, name, withdrawn.Member(place, path))
 
 
 def as_released(module: ModuleType, old_name: str) -> ModuleType:
@@ -134,7 +167,7 @@ class _View(ModuleType):
         try:
             return getattr(self._module, name)
         except AttributeError:
-            raise AttributeError(f"module {self.__name__!r} has no attribute {name!r}") from None
+            raise withdrawn.no_attribute(self.__name__, name) from None
 
     def __setattr__(self, name: str, value: object) -> None:
         """Write through, so that a program that replaces a function or a limit changes what the module does."""
@@ -209,7 +242,7 @@ def _wrap(owner: Any, name: str, decorator: Callable[[Any], Any]) -> None:
 
 
 class _LazyNames(dict[str, Callable[[], object]]):
-    """A module's `__getattr__`, which computes each of these names at its first use."""
+    """A module's `__getattr__`. It computes each of these names at its first use, and imports a moved submodule."""
 
     def __init__(self, module: ModuleType) -> None:
         self._module = module
@@ -218,16 +251,23 @@ class _LazyNames(dict[str, Callable[[], object]]):
     def __call__(self, name: str) -> object:
         if name in self:
             return vars(self._module).setdefault(name, self[name]())
+        place = self._module.__name__
+        if place in PARENTS and today(f"{place}.{name}"):
+            return importlib.import_module(f"{place}.{name}")
         if self._previous is not None:
             return self._previous(name)
-        raise AttributeError(f"module {self._module.__name__!r} has no attribute {name!r}")
+        raise withdrawn.no_attribute(place, name)
+
+
+def _lazy_names(module: ModuleType) -> _LazyNames:
+    if not isinstance(names := vars(module).get("__getattr__"), _LazyNames):
+        names = vars(module)["__getattr__"] = _LazyNames(module)
+    return names
 
 
 def _set_lazily(module: ModuleType, name: str, compute: Callable[[], object]) -> None:
     """Only for what cannot be set at once: Python reads the attributes of a module with `__getattr__` more slowly."""
-    if not isinstance(vars(module).get("__getattr__"), _LazyNames):
-        vars(module)["__getattr__"] = _LazyNames(module)
-    vars(module)["__getattr__"][name] = compute
+    _lazy_names(module)[name] = compute
     _export(module, name)
 
 

@@ -51,6 +51,7 @@ __all__ = [
     "block_features",
     "flat_features",
     "flat_input_size",
+    "from_first_format",
     "greedy_heads",
     "load_policy",
     "pair_features",
@@ -158,33 +159,40 @@ class PairPolicy:
     def __init__(self, arrays: Arrays, header: Mapping[str, Any], _seed: int = 0) -> None:
         self.name = str(header["algo"])
         self.theta = float(header["theta"])
-        arrays = _from_old_format(arrays) if "pair.ue" in arrays else arrays
+        if "pair.ue" in arrays:
+            arrays = from_first_format(arrays, "pair") | from_first_format(arrays, "block")
         self.pairs, self.blocks = (Perceptron.of(arrays, name) for name in ("pair", "block"))
         sizes = (self.pairs.inputs, self.blocks.inputs, self.blocks.outputs)
         if sizes != (PAIR_FEATURES, BLOCK_FEATURES, 1) or self.pairs.outputs > 2:
             raise ValueError("its networks read or answer something else")
 
+    def scores(self, slots: Slots) -> Floats:
+        """Return what serving each pair is worth (B,U,M)."""
+        outputs = self.pairs(pair_features(slots))
+        worth = outputs[..., 0]
+        if outputs.shape[-1] == 2 and self.theta:  # the second output is the latency
+            worth = worth + self.theta * (slots.tau[:, :, None] - outputs[..., 1])
+        return worth
+
     def decide(self, slots: Slots) -> Choice:
         require_full_obs(self.name, slots.params)
-        scores = self.pairs(pair_features(slots))
-        worth = scores[..., 0]
-        if scores.shape[-1] == 2 and self.theta:  # the second output is the latency
-            worth = worth + self.theta * (slots.tau[:, :, None] - scores[..., 1])
+        worth = self.scores(slots)
         value = self.blocks(block_features(slots))[..., 0]  # per unit of each server's hash power
         return Choice(match_pairs(worth), split_power(value.astype(np.float64), slots.cap, slots.params.H))
 
 
-def _from_old_format(arrays: Arrays) -> Arrays:
-    """Convert weights saved by release 398c6e2, where the last rows of the first matrix are the skip connection."""
-    converted: dict[str, NDArray[Any]] = {}
-    for name, parts in (("pair", ("ue", "server", "pair")), ("block", ("in",))):
-        stacked = np.concatenate([arrays[f"{name}.{part}"] for part in parts], axis=1)
-        bias = arrays[f"{name}.bias"]
-        weight1 = arrays[f"{name}.out"]
-        (weight0, skip), (bias0, bias1) = (np.split(array, [weight1.shape[1]]) for array in (stacked, bias))
-        layers = {"0.weight": weight0, "0.bias": bias0, "1.weight": weight1, "1.bias": bias1, "skip": skip}
-        converted |= {f"{name}.{key}": array for key, array in layers.items()}
-    return converted
+def from_first_format(arrays: Arrays, name: str) -> dict[str, NDArray[Any]]:
+    """Convert the network `pair` or `block` as release 398c6e2 saved it.
+
+    There, the last rows of the first matrix are the skip connection.
+    """
+    parts = ("ue", "server", "pair") if name == "pair" else ("in",)
+    stacked = np.concatenate([arrays[f"{name}.{part}"] for part in parts], axis=1)
+    bias = arrays[f"{name}.bias"]
+    weight1 = arrays[f"{name}.out"]
+    (weight0, skip), (bias0, bias1) = (np.split(array, [weight1.shape[1]]) for array in (stacked, bias))
+    layers = {"0.weight": weight0, "0.bias": bias0, "1.weight": weight1, "1.bias": bias1, "skip": skip}
+    return {f"{name}.{key}": array for key, array in layers.items()}
 
 
 # ---- flat ------------------------------------------------------------------------------------------------------------

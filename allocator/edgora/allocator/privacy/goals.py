@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import product
 
+from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.goals.measured import Measured, Note, cpu_timed, goal_result
 from edgora.allocator.learn.bench import measure_environments
 from edgora.allocator.privacy.evaluation import (
@@ -82,13 +83,19 @@ def best_of_environment(note: Note) -> Iterator[Measured]:
 
 
 def one_miner(
-    learner: str, slots: int, name: str, min_score: float, limit_s: float | None, note: Note
+    learner: str,
+    slots: int,
+    name: str,
+    min_score: float,
+    limit_s: float | None,
+    note: Note,
+    options: Settings | None = None,
 ) -> Iterator[Measured]:
     """Measure a learner on a single miner: its worst score over all seeds and betas, and its longest training.
 
     The goals are `min_score` and, unless `limit_s` is None, a training of at most `limit_s` seconds.
     """
-    worst_score, longest_s = _measure_learner(learner, slots, (1,), streams=1, note=note)
+    worst_score, longest_s = _measure_learner(learner, slots, (1,), streams=1, note=note, options=options)
     yield _figure(
         f"N=1 {name}", f"worst score of {len(SEEDS)} seeds, both beta", worst_score, "", min_score, at_least=True
     )
@@ -96,12 +103,14 @@ def one_miner(
         yield _figure(f"N=1 {name}", "longest training", longest_s, "s", limit_s)
 
 
-def measure_many_miners(note: Note) -> Iterator[Measured]:
+def measure_many_miners(note: Note, sizes: tuple[int, ...] = (5, 10)) -> Iterator[Measured]:
     """Compare ddqn-vec with lookahead, and afterstate with myopic, on systems of several miners."""
-    worst_score, longest_s = _measure_learner("ddqn-vec", 40_000, (5, 10), streams=2, note=note)
-    goal = "N = 5, 10: ddqn-vec at 40,000 slots"
+    worst_score, longest_s = _measure_learner("ddqn-vec", 40_000, sizes, streams=2, note=note)
+    goal = f"N = {', '.join(map(str, sizes))}: ddqn-vec at 40,000 slots"
     yield _figure(goal, "worst score against lookahead", worst_score, "", 0.93, at_least=True)
     yield _figure(goal, "longest training", longest_s, "s", 30.0)
+    if 5 not in sizes:
+        return
     gains, significances = [], []
     for beta in BETAS:
         instance = make(N=5, M=2, beta=beta)
@@ -119,7 +128,7 @@ def measure_many_miners(note: Note) -> Iterator[Measured]:
 
 
 def _measure_learner(
-    learner: str, slots: int, miner_counts: tuple[int, ...], streams: int, note: Note
+    learner: str, slots: int, miner_counts: tuple[int, ...], streams: int, note: Note, options: Settings | None = None
 ) -> tuple[float, float]:
     """Return a learner's worst score and longest training time over all miner counts, betas and seeds."""
     scores, cpu_s = [], []
@@ -127,7 +136,7 @@ def _measure_learner(
         instance = make(N=miners, M=streams, beta=beta)
         low, high = reference_rewards(instance, EVALUATION_SEED)
         for seed in SEEDS:
-            policy, took_s = cpu_timed(solve_policy, learner, instance, {"slots": slots}, seed)
+            policy, took_s = cpu_timed(solve_policy, learner, instance, {**(options or {}), "slots": slots}, seed)
             cpu_s.append(took_s)
             scores.append((evaluate_policy(policy, instance, EVALUATION_SEED)[0].reward - low) / (high - low))
             note(f"{learner}, N={miners}, beta {beta:g}, seed {seed}: {scores[-1]:.4f} in {took_s:.1f} s")

@@ -34,7 +34,7 @@ from edgora.allocator.formats.arrays import Floats32
 from edgora.allocator.learn import network
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.privacy.model import Bits, Floats, Instance, Ints, State, actions_to_bits
-from edgora.allocator.privacy.policies import MAX_JOINT, Policy, best_response, own_rewards, reward_terms
+from edgora.allocator.privacy.policies import MAX_JOINT, Policy, RewardTerms, best_response, own_rewards, reward_terms
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -146,12 +146,16 @@ class AfterstatePolicy:
         self.W = _checked_table(instance, W, (instance.constants.fill_count, 2, 3))
 
     def act(self, state: State) -> Bits:
+        return best_response(self.terms(state))
+
+    def terms(self, state: State) -> RewardTerms:
+        """Return the slot's reward terms, with the learned values in their gain."""
         model = self._instance.model
         next_fill = self._instance.constants.grid_steps(model.buffer_after(state.D0 + state.D1))
         g, level = state.g[:, :, None], state.level[:, None, None]
         terms = reward_terms(model, state)
         # Offloading leaves an empty buffer instead of `next_fill`.
-        return best_response(replace(terms, gain=terms.gain + self.W[0, g, level] - self.W[next_fill, g, level]))
+        return replace(terms, gain=terms.gain + self.W[0, g, level] - self.W[next_fill, g, level])
 
 
 def _checked_table(instance: Instance, table: Floats | None, *shapes: tuple[int, ...]) -> Floats:

@@ -1,17 +1,93 @@
-"""Old names of the simulator."""
+"""Old names and calls of the simulator."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
 
-from edgora.compat.patches import computes
+import msgspec
+
+from edgora.compat.arguments import to_keywords
+from edgora.compat.patches import adds, after, computes, converts, subclass_struct
 
 if TYPE_CHECKING:
-    from edgora.simulation.world import Report
+    from edgora.simulation.world import Report, World
+
+_REPORT = "edgora.simulation.world:Report"
+_FIELDS = ("options", "events", "blocks", "views", "answered", "virtual_ms", "seconds", "trace", "violation", "states")
+"""`Report` was a named tuple with these fields."""
 
 
-@computes("edgora.simulation.world:Report.violation")
+class _TakesViolation(msgspec.StructMeta):
+    _fields = _released = _FIELDS
+
+    def __call__(cls, *args: object, **kwargs: object) -> Any:  # noqa: N805 - a metaclass
+        values: dict[str, Any] = dict(**to_keywords(_FIELDS, args), **kwargs)
+        if "violation" in values:
+            violation = values.pop("violation")
+            values |= {"rule": violation.rule, "detail": violation.detail} if violation else {"rule": "", "detail": ""}
+        return super().__call__(**values)
+
+
+@after("edgora.simulation.world")
+def _report_as_tuple(world: ModuleType) -> None:
+    report = subclass_struct(world, "Report", _TakesViolation)
+    report._fields = _FIELDS
+    report.__len__ = lambda _self: len(_FIELDS)
+    report.__getitem__ = lambda self, index: tuple(self)[index]
+    report._asdict = lambda self: dict(zip(_FIELDS, self, strict=True))
+    report._replace = lambda self, **changes: report(**self._asdict() | changes)
+
+
+@adds(f"{_REPORT}.__iter__")
+def _values(self: Report) -> Iterator[object]:
+    return (getattr(self, name) for name in _FIELDS)
+
+
+@computes(f"{_REPORT}.violation")
 def _violation(self: Report) -> object:
     from edgora.simulation.violation import Violation
 
     return Violation(self.rule, self.detail) if self.rule else None
+
+
+@converts("edgora.lab.sim.liveness:check_drained")
+def _check_drained(world: World) -> None:
+    from edgora.simulation.workload.liveness import check_drained
+
+    check_drained(world, world.load)
+
+
+@converts("edgora.lab.sim.liveness:check_message_count")
+def _check_message_count(world: World) -> None:
+    from edgora.simulation.workload.liveness import check_message_count
+
+    check_message_count(world, world.post.sent)
+
+
+@converts("edgora.lab.sim.proofs:check_proofs")
+def _check_proofs(world: World) -> None:
+    from edgora.simulation.workload.history import check_proofs
+
+    check_proofs(world, world.load.operations)
+
+
+@converts("edgora.simulation.machines.reference:Reference.__init__")
+def _reference(
+    self: Any,
+    genesis: Any,
+    validators: Any,
+    domain: Any,
+    recover: Any,
+    application: Any,
+    *,
+    window: int,
+    valid_blocks: int,
+    block_txs: int,
+) -> None:
+    from edgora.ledger.config import Params
+    from edgora.simulation.machines.reference import Reference
+
+    params = Params(window=window, validity_window=valid_blocks, block_txs=block_txs)
+    Reference.__init__(self, genesis, validators, domain, recover, application, params)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from edgora.compat.patches import computes, converts
+from edgora.compat.patches import adds, computes, converts
 
 if TYPE_CHECKING:
     from edgora.client import Done, Wallet
@@ -69,3 +69,8 @@ def _beside() -> object:
     from edgora.ue import miner
 
     return miner._find_miners("")[0].baselines
+
+
+@adds("edgora.ue.miner:MiningUe.share")
+def _share(self: object) -> object:
+    """Only declared: `mine` does not call it."""
