@@ -10,6 +10,7 @@ import pytest
 
 from edgora.ledger.recovery import sync
 from edgora.market.model import gas
+from released import missing, pickles
 from released.signatures import sources
 from unit.ledger.harness import Solo
 from unit.market.world import World
@@ -54,6 +55,11 @@ def test_pickles_with_old_names_open():
 
     assert pickle.loads(b"cedgora.market.core\nCore\n.") is Execution
     assert pickle.loads(pickle.dumps(behind_target)) is behind_target
+
+
+@pytest.mark.parametrize("release", missing.OFFERED)
+def test_what_a_release_pickled_opens_with_todays_fields(release):
+    assert pickle.loads((missing.HERE / f"values_{release}.pickle").read_bytes()) == pickles.values()
 
 
 def test_patching_an_old_module_name_patches_the_module():

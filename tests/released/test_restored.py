@@ -24,7 +24,10 @@ PATHS = [(module, path) for module in withdrawn.NAMES for path in withdrawn.path
 def test_a_program_of_the_first_release_sees_the_same_values(name):
     if name.startswith("torch"):
         pytest.importorskip("torch", reason="make quick installs torch")
-    assert flattened(PARTS[name]()) == pytest.approx(json.loads(VALUES.read_text())[name], rel=1e-4, abs=1e-5)
+    released = json.loads(VALUES.read_text())[name]
+    assert flattened(PARTS[name]()) == [
+        pytest.approx(value, rel=1e-4, abs=1e-5) if isinstance(value, float) else value for value in released
+    ]
 
 
 def test_trainable_refuses_where_torch_is_missing(monkeypatch):

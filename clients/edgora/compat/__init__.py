@@ -7,6 +7,7 @@ modules    a module that moved
 names      a function, class, constant or member that was renamed or moved
 keywords   an argument that was renamed, and positional arguments in another order
 fields     the fields of a struct in another order
+pickles    a class that has more fields than its pickles
 shims      whatever needs code: one file for each package
 restored   whole modules that today's code does not need
 withdrawn  the inner parts of the first release that are gone, each with its replacement

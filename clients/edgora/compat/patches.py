@@ -17,7 +17,7 @@ from importlib.machinery import PathFinder
 from types import FunctionType, ModuleType
 from typing import Any, TypeVar
 
-from edgora.compat import arguments, withdrawn
+from edgora.compat import arguments, pickles, withdrawn
 from edgora.compat.keywords import KEYWORDS, KEYWORDS_OF_MOVED_MODULES, ORDERS
 from edgora.compat.modules import PARENTS, TAKEN_BY_ROOMS, today
 from edgora.compat.names import NAMES
@@ -118,6 +118,7 @@ def apply(module: ModuleType) -> None:
         _lazy_names(module)
     for file in _SHIM_FILES.get(place.split(".")[1], "").split():
         importlib.import_module(f"edgora.compat.shims.{file}")
+    pickles.accept_shorter_states(module)
     for path, new_names in KEYWORDS.get(place, {}).items():
         with _skipped_if_stale(place):
             _wrap(*_owner_and_name(module, path), arguments.accepts_former_keywords(**new_names))
