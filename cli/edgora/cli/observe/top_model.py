@@ -151,9 +151,9 @@ class TaskRow(msgspec.Struct, frozen=True, kw_only=True):
     fuel_limit: int
     price: int
     """The price in gwei per Mfuel, rounded up."""
-    fine_price: int
+    fine_price: int = 0
     """The exact price, in wei per fuel."""
-    runtime: str
+    runtime: str = ""
     """Empty for the classic runtime."""
     maximum_wei: str
     amount_wei: str
@@ -295,14 +295,14 @@ class ServerRow(msgspec.Struct, frozen=True, kw_only=True):
     """The most fuel that the server can hold at once, including `used`. None if it has advertised no capacity."""
     ask: int | None
     """The asking price in gwei per Mfuel, rounded up."""
-    fine_ask: int | None
+    fine_ask: int | None = None
     """The exact ask, in wei per fuel."""
     speed: int | None
     """Fuel per second: of a core, or of each slot if the server is paced."""
-    cores: float | None
+    cores: float | None = None
     """The cores that it sells. None if it is paced."""
-    memory_mib: int | None
-    runtimes: Mapping[str, str]
+    memory_mib: int | None = None
+    runtimes: Mapping[str, str] = {}
     """Its engine for each runtime. Empty before version 3 of the rules."""
     earned_wei: str
     score: float | None
