@@ -23,7 +23,7 @@ pytestmark = [
 ]
 
 NEWER = "51.0.0"
-"""It counts other fuel than the version in constraints.txt, so a server that audited across the two would object."""
+"""The version after the one in constraints.txt."""
 SCENARIO = {
     "market.batch_ms": 1_000,
     "market.audit_bps": 10_000,

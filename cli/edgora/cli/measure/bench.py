@@ -141,7 +141,7 @@ def bench_spine(
 ) -> CommandResult:
     """Measure task throughput and the latency of each stage.
 
-    Also compares the latency with calling the same kernels directly.
+    The platform is that of `edgora up`, with no setting changed. Also compares the latency with calling the same kernels directly.
     """
     from edgora.deploy.benchmarks.load import LoadOptions
 
@@ -247,7 +247,8 @@ def bench_ledger(
 ) -> CommandResult:
     """Measure the ledger's throughput and CPU time per transaction.
 
-    Four nodes order small signed transactions.
+    Four nodes order small signed transactions. These all come from one address, so the nodes' rate limits are lifted;
+    everything else is as `edgora up` has it.
     """
     from edgora.deploy.benchmarks.ledger import bench_ledger as measure
 
@@ -294,7 +295,8 @@ def bench_recovery(
 ) -> CommandResult:
     """Measure the ledger's failover time and a node's restart time.
 
-    The failover time is how long no block commits after the primary is killed.
+    The failover time is how long no block commits after the primary is killed. The nodes' rate limits are lifted, as
+    in `edgora bench ledger`.
     """
     from edgora.deploy.benchmarks.recovery import bench_recovery as measure
 
