@@ -71,7 +71,7 @@ def test_shipped_kernels_are_bare_modules(name):
             '(module (import "wasi_snapshot_preview1" "sched_yield" (func (result i32))) (memory (export "memory") 1))',
             "imports nothing",
         ),
-        ('(module (tag) (memory (export "memory") 1) (func (export "_start")))', "section 13"),
+        ('(module (tag) (memory (export "memory") 1) (func (export "_start")))', "uses exceptions"),
         ('(module (type (struct)) (memory (export "memory") 1) (func (export "_start")))', "function types"),
     ],
 )
@@ -104,7 +104,7 @@ def test_broken_binaries_are_refused_with_their_reason(octets, reason):
 
 
 def test_a_module_over_4_mib_is_refused_unread():
-    with pytest.raises(BadModule, match="4194305 octets"):
+    with pytest.raises(BadModule, match="4,194,305 bytes"):
         inspect(bytes(4 * 1024 * 1024 + 1))
     wasm = bare()
     padding = 4 * 1024 * 1024 - len(wasm)

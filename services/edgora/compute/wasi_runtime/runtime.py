@@ -28,6 +28,8 @@ __all__ = ["WasiRuntime"]
 _SHORT_CPU_MS: Final = 30
 _SHORT_WALL_MS: Final = 200
 """A run that is slow for its processor time is waiting for the GIL."""
+_SHORT_FUEL: Final = 2 * 10**8
+"""A host call is charged before it is performed, so one that would copy hundreds of megabytes is left to a worker."""
 _SHORT_PLAINTEXT_BYTES: Final = 2**20
 """A larger input may name so many files that building their tree would hold the GIL for long."""
 
@@ -86,7 +88,7 @@ class WasiRuntime:
             progress.advance(fuel, cpu_ms)
             if stop.asked and not stop.wants_result:
                 raise Stopped
-            if not stop.asked and (cpu_ms > _SHORT_CPU_MS or elapsed_ms() > _SHORT_WALL_MS):
+            if not stop.asked and (fuel > _SHORT_FUEL or cpu_ms > _SHORT_CPU_MS or elapsed_ms() > _SHORT_WALL_MS):
                 raise _NotShort
             return stop.asked
 

@@ -1,14 +1,17 @@
 """What a program is given, the ways in which it ends, and what it is told of its limits."""
 
+from pathlib import Path
+
 import pytest
 
 from edgora.compute.engine import assemble
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.inputs import ProgramOutput
+from edgora.wire.tasks.inputs import Extent, ProgramOutput
 from edgora.wire.tasks.module import BadModule
 from edgora.wire.tasks.runtimes import WASI
 
 MIB = 2**20
+PROGRAMS = Path(__file__).parents[1] / "programs"
 YEAR_2000_NS = 946_684_800 * 10**9
 EXIT = '(import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))'
 
@@ -164,3 +167,12 @@ def test_a_module_of_more_than_4_mib_runs(launch):
     data = f'(data (i32.const 0) "{"a" * 4_460_000}")'
     module = command("(call $exit (i32.load8_u (i32.const 4459999)))", data, memory="80")
     assert launch(module).log.exit_status == ord("a")
+
+
+@pytest.mark.parametrize("from_file", [False, True])
+def test_a_library_gets_arguments_and_input_in_one_buffer(launch, from_file):
+    wasm = (PROGRAMS / "shout.ts.wasm").read_bytes()
+    stdin = Extent(0, 1, 4) if from_file else b"text"
+    assert lines(launch(wasm, argv=("name", "a", "b"), stdin=stdin, files={"f": b"-text-"})) == ["A\0BTEXT"]
+    failed = launch(wasm, stdin=b"12")
+    assert (failed.code, b"there is no letter to shout" in failed.log.stderr) == (ResultCode.TRAP, True)
