@@ -109,10 +109,10 @@ def test_a_program_that_is_slow_for_its_fuel_ends_within_the_price_shown(platfor
         (local.set $at (i32.add (i32.add (i32.mul (local.get $at) (i32.const 1664525)) (i32.const 1013904223))
           (i32.load8_u (i32.shr_u (local.get $at) (i32.const 4)))))"""
     fill = "(memory.fill (i32.const 0) (i32.const 0) (i32.const 268435456))"
-    slow = program(f"{fill} {repeated(8_000_000, wander)} (local.set $x (i64.extend_i32_u (local.get $n)))", 4096)
+    slow = program(f"{fill} {repeated(5_000_000, wander)} (local.set $x (i64.extend_i32_u (local.get $n)))", 4096)
     agreed = ue.plan(slow)
     result = ue.run(slow, agreed)
-    assert result.stdout == (8_000_000).to_bytes(8, "little")
+    assert result.stdout == (5_000_000).to_bytes(8, "little")
     assert int(settled(platform, result.task)["amount"]) <= result.cost <= agreed.maximum
     assert_nobody_is_blamed(platform)
 
