@@ -323,7 +323,8 @@ def _choose_price(
         asks, forwards = [s.terms.fine_ask for s in live], [int(s.advert.forward) for s in live]
         ceiling = _MAX_PRICE_FACTOR * total_price(median_low(asks), median_low(forwards))
     else:
-        ceiling = exact_price(order.max_price, "max_price") // step * step
+        ceiling = exact_price(order.max_price, "max_price")
+        ceiling = ceiling // step * step or ceiling  # below one step, the refusal quotes it as it was given
     costs = sorted(
         total_price(s.terms.fine_ask, 0 if s.id == source.id else int(source.advert.forward))
         for s in live
