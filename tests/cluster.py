@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 from consortium import SMALL_SEGMENTS, Consortium, Wires
-from edgora.node.consensus_app import ConsensusNode
+from edgora.node.consensus.assembly import ConsensusNode
 from edgora.wire.ledger.blocks import Certificate, SignedTx
 
 LIMIT_S = 800

@@ -7,7 +7,8 @@ import pytest
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.contracts import gas_table
 from edgora.gas.compare import compare_trades
-from edgora.gas.measure import BUDGETS, GOALS, PAPER_GAS, gas_json, measure_on_fresh_anvil, ratios
+from edgora.gas.limits import GOALS, PAPER_GAS, ratios
+from edgora.gas.measure import BUDGETS, gas_json, measure_on_fresh_anvil
 from edgora.wire.chain.settlement import MAX_GAS, Line, LockLine, Payload, Section, ServerRow, payload_gas
 
 

@@ -9,7 +9,7 @@ from cluster import LIMIT_S, Cluster
 from consortium import SMALL_SEGMENTS
 from edgora.adapters.links.transport import Identity
 from edgora.crypto.sign import SigningKey
-from edgora.node.consensus_app import ConsensusNode
+from edgora.node.consensus.assembly import ConsensusNode
 from edgora.wire.errors import Conflict, Refused
 
 

@@ -7,7 +7,7 @@ from cluster import LIMIT_S, Cluster
 from edgora.client.keys.trust import Trust
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
-from edgora.node.consensus_app import ConsensusNode
+from edgora.node.consensus.assembly import ConsensusNode
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_hash
 from edgora.wire.ledger.members import Handover, Member, NextMembers

@@ -11,7 +11,9 @@ from pyarrow import parquet
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.deploy.reports.run import Latency, Money, Report, RoundLine
+from edgora.deploy.reports.money import Money
+from edgora.deploy.reports.rounds import RoundLine
+from edgora.deploy.reports.run import Latency, Report
 from edgora.kernels import names
 from edgora.ue.miner import MinedSlot
 

@@ -13,9 +13,10 @@ import pytest
 from edgora.ledger.effects import Boot, DurableState
 from edgora.ledger.replica import Replica
 from edgora.ledger.storage.wal import LogCursor, frame, scan
+from edgora.simulation.machines.environment import EPOCH_MS
 from edgora.simulation.schedules import Fault, Schedule
 from edgora.simulation.workload.load import CounterLoad
-from edgora.simulation.world import EPOCH_MS, World
+from edgora.simulation.world import World
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.pbft import (
     CheckpointVote,

@@ -22,11 +22,11 @@ from edgora.kernels.bundled import (
     demo_input,
     from_kernel_output,
     parse_options,
-    raster_input,
     to_kernel_input,
     to_kernel_output,
 )
 from edgora.kernels.images import Raster
+from edgora.kernels.pictures import raster_input
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_MODULE, MAX_PAGES
 from edgora.wire.tasks.inputs import TaskInput

@@ -14,8 +14,9 @@ from edgora.client.account.orders import Order
 from edgora.client.kernels import order_for_raster
 from edgora.client.proofs import Strip
 from edgora.kernels import load
-from edgora.kernels.bundled import Options, default_blur_radius, parse_options
+from edgora.kernels.bundled import Options, parse_options
 from edgora.kernels.images import MAX_SAMPLES, MAX_TILED_SAMPLES, Raster, Strips
+from edgora.kernels.pictures import default_blur_radius
 from edgora.wire.errors import TooLarge
 
 __all__ = ["TilePosition", "TileResults", "Tiles", "rebuild_outputs"]

@@ -22,7 +22,7 @@ from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.adapters.chain.chain_region import ensure_region
 from edgora.adapters.chain.contract_abi import interface
 from edgora.crypto.sign import SigningKey
-from edgora.gas.limits import BUDGETS, GOALS, PAPER_GAS, ratios
+from edgora.gas.limits import BUDGETS
 from edgora.gas.testbed import BLOCK_RECEIPTS, EXIT_DELAY_S, START_TIME_S, Testbed, contract_parameters, open_testbed
 from edgora.wire.chain.settlement import (
     Batch,
@@ -43,7 +43,7 @@ from edgora.wire.chain.settlement import (
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Phase, Vote
 
-__all__ = ["BUDGETS", "GOALS", "PAPER_GAS", "gas_json", "measure_gas", "measure_on_fresh_anvil", "ratios"]
+__all__ = ["BUDGETS", "gas_json", "measure_gas", "measure_on_fresh_anvil"]
 
 _VALID_UNTIL_S = START_TIME_S + 86_400
 """The expiry of vouchers, locks and signed exits: a day after the start, later than any measurement."""

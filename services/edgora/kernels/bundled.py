@@ -9,18 +9,15 @@ import msgspec
 from edgora.kernels import Manifest, blur, cachemiss, hashpuzzle, load, matmul, nftcheck, sobel, spin
 from edgora.kernels.checking import Values
 from edgora.kernels.formats import Input
-from edgora.kernels.pictures import default_blur_radius, raster_input
 from edgora.wire.errors import Refused, WireError
 from edgora.wire.tasks.inputs import TaskInput
 
 __all__ = [
     "Option",
     "Options",
-    "default_blur_radius",
     "demo_input",
     "from_kernel_output",
     "parse_options",
-    "raster_input",
     "to_kernel_input",
     "to_kernel_output",
     "verify_output",

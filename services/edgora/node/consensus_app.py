@@ -19,7 +19,7 @@ from edgora.adapters.system_clock import SystemClock
 from edgora.crypto.links import LinkKey
 from edgora.ledger.storage.wal import SEGMENT_OCTETS
 from edgora.market.machine import Market
-from edgora.node.consensus.assembly import ConsensusNode, ledger_config
+from edgora.node.consensus.assembly import ConsensusNode
 from edgora.node.consensus.link import ConsensusSocket
 from edgora.node.host.process import (
     read_genesis,
@@ -37,7 +37,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.ledger.application import Application
 from edgora.wire.text import parse_toml
 
-__all__ = ["ConsensusConfig", "ConsensusNode", "ConsensusSocket", "ledger_config", "main", "read_config", "run"]
+__all__ = ["ConsensusConfig", "main", "read_config", "run"]
 
 _log = logging.getLogger(__name__)
 

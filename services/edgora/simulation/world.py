@@ -19,7 +19,7 @@ from edgora.ledger.config import LedgerConfig, Params, genesis_header
 from edgora.ledger.effects import Effects, Executed, Send, SnapshotImage
 from edgora.simulation.machines.agreement import Agreement
 from edgora.simulation.machines.byzantine import Byzantine
-from edgora.simulation.machines.environment import EPOCH_MS, GENESIS_ID, LEDGER_DOMAIN, Environment
+from edgora.simulation.machines.environment import EPOCH_MS, GENESIS_ID, Environment
 from edgora.simulation.machines.fault_injection import FaultInjector
 from edgora.simulation.machines.host import Host
 from edgora.simulation.machines.message_checks import MessageChecker, SharedObservations
@@ -42,7 +42,7 @@ from edgora.simulation.workload.membership import Membership
 from edgora.wire.ledger.blocks import Upgrade
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["EPOCH_MS", "LEDGER_DOMAIN", "Figures", "Report", "World"]
+__all__ = ["Figures", "Report", "World"]
 
 MIN_EVENTS = 3_000
 """The safety phase is extended until the run has had this many events."""

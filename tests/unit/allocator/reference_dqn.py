@@ -11,7 +11,7 @@ from stable_baselines3.common.type_aliases import ReplayBufferSamples
 from stable_baselines3.common.utils import polyak_update
 
 import edgora.allocator.privacy.env  # noqa: F401  # registers the environment
-from edgora.allocator.privacy.model import State
+from edgora.allocator.privacy.slot import State
 from edgora.allocator.privacy.trained import features
 
 SCALE = 0.02

@@ -30,11 +30,11 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.baas import training
-from edgora.allocator.baas.model import LEVELS, Choice, Floats, Ints, Params, Slots
-from edgora.allocator.baas.policies import FlatPolicy, Floats32, flat_features, flat_input_size, greedy_heads
+from edgora.allocator.baas.model import LEVELS, Choice, Params, Slots
+from edgora.allocator.baas.policies import FlatPolicy, flat_features, flat_input_size, greedy_heads
 from edgora.allocator.baas.solvers import epsilon_greedy
 from edgora.allocator.baas.training import Learner, Memory, Step, TrainingOptions
-from edgora.allocator.formats.arrays import Count, Discount, Positive, Share
+from edgora.allocator.formats.arrays import Count, Discount, Floats, Floats32, Ints, Positive, Share
 from edgora.allocator.learn.network import Arrays, TrainableNetwork, Weights, initial_weights, with_prefix
 
 __all__ = ["Arguments", "DeepQ", "network", "train"]

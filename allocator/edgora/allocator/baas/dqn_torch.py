@@ -29,11 +29,11 @@ from torch import nn
 
 from edgora.allocator.baas.ddqn import Arguments
 from edgora.allocator.baas.instance import Batch, Instance, Stream
-from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Ints, Params, Slots, read_params, split
+from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Params, Slots, read_params, split
 from edgora.allocator.baas.policies import flat_features, flat_input_size, greedy_heads
 from edgora.allocator.baas.solvers import epsilon_greedy
 from edgora.allocator.baas.training import Memory
-from edgora.allocator.formats.arrays import Settings
+from edgora.allocator.formats.arrays import Ints, Settings
 from edgora.allocator.formats.files import read_settings
 from edgora.allocator.learn.problem import Trained
 from edgora.allocator.learn.torch_training import (

@@ -26,8 +26,6 @@ from edgora.allocator.baas.model import (
     SIDE_M,
     SLOT_ARRAYS,
     Choice,
-    Floats,
-    Ints,
     Params,
     Profile,
     SlotResult,
@@ -36,8 +34,19 @@ from edgora.allocator.baas.model import (
     play_slot,
     read_params,
 )
-from edgora.allocator.formats.arrays import Count, FieldRule, Seed, Settings, StrictStruct, checked_array
-from edgora.allocator.formats.files import LARGEST, SMALLEST, check_seed, read_instance, read_settings, write_json
+from edgora.allocator.formats.arrays import (
+    LARGEST,
+    SMALLEST,
+    Count,
+    FieldRule,
+    Floats,
+    Ints,
+    Seed,
+    Settings,
+    StrictStruct,
+    checked_array,
+)
+from edgora.allocator.formats.files import check_seed, read_instance, read_settings, write_json
 from edgora.allocator.radio import PowerLaw, shannon
 from edgora.wire.errors import Refused
 
@@ -47,7 +56,6 @@ __all__ = [
     "Drawn",
     "Instance",
     "Layout",
-    "Seed",
     "Source",
     "Stream",
     "Streams",

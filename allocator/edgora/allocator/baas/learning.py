@@ -19,11 +19,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from edgora.allocator.baas.instance import Batch, Streams
-from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Floats, Params, play_slot, read_params, split
+from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Params, play_slot, read_params, split
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, WEIGHTS, Policy, load_policy
 from edgora.allocator.baas.problem import UserPolicy, write_trace
 from edgora.allocator.baas.solvers import Random, reward_bound
-from edgora.allocator.formats.arrays import Count, Seed, Settings, StrictStruct
+from edgora.allocator.formats.arrays import Count, Floats, Seed, Settings, StrictStruct
 from edgora.allocator.formats.files import check_seed, read_settings
 from edgora.allocator.learn import intervals
 from edgora.allocator.learn.libraries import choose_library

@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.formats.arrays import (
-    Bools,
+    LARGEST,
     Count,
     Floats,
     Ints,
@@ -30,7 +30,7 @@ from edgora.allocator.formats.arrays import (
     Share,
     StrictStruct,
 )
-from edgora.allocator.formats.files import LARGEST, checked_number, read_settings
+from edgora.allocator.formats.files import checked_number, read_settings
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -43,10 +43,7 @@ __all__ = [
     "P_MIN",
     "SIDE_M",
     "SLOT_ARRAYS",
-    "Bools",
     "Choice",
-    "Floats",
-    "Ints",
     "Params",
     "Profile",
     "SlotResult",

@@ -20,9 +20,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.baas.model import IDLE, LEVELS, P_MEAN, Choice, Floats, Ints, Params, Slots
+from edgora.allocator.baas.model import IDLE, LEVELS, P_MEAN, Choice, Params, Slots
 from edgora.allocator.baas.solvers import Exact, Genetic, Greedy, Random, match_pairs, random_matching, split_power
-from edgora.allocator.formats.arrays import CountOrZero, Floats32, NotNegative, Share
+from edgora.allocator.formats.arrays import CountOrZero, Floats, Floats32, Ints, NotNegative, Share
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.solvers import SolverOptions
 from edgora.wire.errors import Refused
@@ -37,7 +37,6 @@ __all__ = [
     "WEIGHTS",
     "ExactSolver",
     "FlatPolicy",
-    "Floats32",
     "GaSolver",
     "GreedySolver",
     "LearnedPolicy",

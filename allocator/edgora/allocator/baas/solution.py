@@ -13,10 +13,10 @@ import numpy as np
 
 from edgora.allocator import claims
 from edgora.allocator.baas.instance import Instance
-from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Choice, Floats, Ints, SlotResult, caps
+from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Choice, SlotResult, caps
 from edgora.allocator.claims import check_claims, checked_bound, dump
-from edgora.allocator.formats.arrays import FieldRule, StrictStruct, checked_array, get_field
-from edgora.allocator.formats.files import LARGEST, read_json
+from edgora.allocator.formats.arrays import LARGEST, FieldRule, Floats, Ints, StrictStruct, checked_array, get_field
+from edgora.allocator.formats.files import read_json
 from edgora.allocator.solvers import Found
 from edgora.wire.errors import Refused
 

@@ -23,19 +23,8 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.optimize import linear_sum_assignment
 
-from edgora.allocator.baas.model import (
-    IDLE,
-    LEVELS,
-    P_MAX,
-    P_MIN,
-    Choice,
-    Floats,
-    Ints,
-    Slots,
-    mining_value,
-    play_slot,
-    worth,
-)
+from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Slots, mining_value, play_slot, worth
+from edgora.allocator.formats.arrays import Floats, Ints
 
 __all__ = [
     "Exact",

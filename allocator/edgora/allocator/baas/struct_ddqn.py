@@ -28,11 +28,10 @@ from functools import partial
 import numpy as np
 
 from edgora.allocator.baas import training
-from edgora.allocator.baas.model import IDLE, P_MEAN, Choice, Floats, Ints, Slots
+from edgora.allocator.baas.model import IDLE, P_MEAN, Choice, Slots
 from edgora.allocator.baas.policies import (
     BLOCK_FEATURES,
     PAIR_FEATURES,
-    Floats32,
     PairPolicy,
     block_features,
     pair_features,
@@ -40,7 +39,7 @@ from edgora.allocator.baas.policies import (
 )
 from edgora.allocator.baas.solvers import epsilon_greedy, split_power
 from edgora.allocator.baas.training import HiddenUnits, Learner, Memory, Step, TrainingOptions
-from edgora.allocator.formats.arrays import Count, Positive, Share
+from edgora.allocator.formats.arrays import Count, Floats, Floats32, Ints, Positive, Share
 from edgora.allocator.learn.network import Arrays, Perceptron, TrainableNetwork, initial_weights, with_prefix
 
 __all__ = ["Arguments", "StructQ", "train"]

@@ -15,8 +15,8 @@ import numpy as np
 from numpy.typing import DTypeLike
 
 from edgora.allocator.baas.instance import Batch, Stream
-from edgora.allocator.baas.model import Choice, Floats, Ints, Params, SlotResult, Slots
-from edgora.allocator.formats.arrays import Count, Share, StrictStruct, StructMeta
+from edgora.allocator.baas.model import Choice, Params, SlotResult, Slots
+from edgora.allocator.formats.arrays import Count, Floats, Ints, Share, StrictStruct, StructMeta
 from edgora.allocator.learn.problem import Note, Stopped, Trained
 from edgora.allocator.learn.replay import Replay
 from edgora.allocator.learn.training import Agent, CheckpointArrays, LinearSchedule, Run, train_agent

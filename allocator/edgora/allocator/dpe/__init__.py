@@ -31,7 +31,7 @@ reproduction the paper's table and figures
 No other paper's folder is imported. A new solver gets its own module and a line in `problem.SOLVERS`.
 """
 
-from edgora.allocator.dpe.instance import DrawSettings, Instance, draw, make_instance
-from edgora.allocator.dpe.model import Audit, Decision, Model, Terms
+from edgora.allocator.dpe.instance import draw, make_instance
+from edgora.allocator.dpe.model import Audit, Decision, DrawSettings, Instance, Model, Terms
 
 __all__ = ["Audit", "Decision", "DrawSettings", "Instance", "Model", "Terms", "draw", "make_instance"]

@@ -8,8 +8,8 @@ CPU frequency of each of the M servers.
 import numpy as np
 
 from edgora.allocator.dpe.continuous import optimise_resources
-from edgora.allocator.dpe.instance import Instance, draw
-from edgora.allocator.dpe.model import Decision
+from edgora.allocator.dpe.instance import draw
+from edgora.allocator.dpe.model import Decision, Instance
 from edgora.allocator.envs.association import AssociationEnv, ObservedInputs
 from edgora.allocator.formats.arrays import Ints
 

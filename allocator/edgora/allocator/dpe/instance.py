@@ -20,7 +20,7 @@ from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, RayleighFading, distances, uniform_disc
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_PAIRS", "DrawSettings", "Instance", "draw", "dump", "load", "make_instance"]
+__all__ = ["MAX_PAIRS", "draw", "dump", "load", "make_instance"]
 
 MAX_PAIRS = 1_000_000
 """Limit on N * M. A larger instance is refused, so that it cannot exhaust memory."""

@@ -10,12 +10,12 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.decisions import sharer_counts
-from edgora.allocator.dpe.instance import Instance, make_instance
+from edgora.allocator.decisions import Resources, sharer_counts
+from edgora.allocator.dpe.instance import make_instance
+from edgora.allocator.dpe.model import Instance
 from edgora.allocator.fleet.measured_objective import TaskMeans
 from edgora.allocator.fleet.plan_arrays import PlanArrays
 from edgora.allocator.fleet.plan_messages import PlanRequest
-from edgora.allocator.fleet.radio_plan import Resources
 
 __all__ = ["DPE_PLANS", "DpePlans"]
 

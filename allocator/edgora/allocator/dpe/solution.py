@@ -16,8 +16,7 @@ import numpy as np
 from edgora.allocator import claims
 from edgora.allocator.claims import check_claim, checked_bound, dump, format_value, slack_lists
 from edgora.allocator.decisions import read_solution
-from edgora.allocator.dpe.instance import Instance
-from edgora.allocator.dpe.model import Decision
+from edgora.allocator.dpe.model import Decision, Instance
 from edgora.allocator.dpe.priced import Priced
 from edgora.allocator.solvers import Found, Search
 

@@ -24,7 +24,7 @@ from edgora.allocator.fleet.plan_messages import PPM, Delays, PlanRequest, Radio
 from edgora.allocator.radio import shannon
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["PlanConverter", "Resources", "fallback_plan", "instance_of", "solve_plan"]
+__all__ = ["PlanConverter", "fallback_plan", "instance_of", "solve_plan"]
 
 _MICRO = 1_000_000
 

@@ -23,8 +23,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text, with_line_number
 
 __all__ = [
-    "LARGEST",
-    "SMALLEST",
     "InstanceFormat",
     "atomic_file",
     "check_seed",

@@ -40,8 +40,8 @@ reduced cost      how far a pair's reduced profit is below the best option for i
 (n,m), (n,c)      array shapes: n servers, m tasks in the table, c tasks in the core problem
 """
 
-from edgora.allocator.mta.instance import Instance, draw, nested
-from edgora.allocator.mta.model import Audit, Model
+from edgora.allocator.mta.instance import draw, nested
+from edgora.allocator.mta.model import Audit, Instance, Model
 from edgora.allocator.mta.solution import Score, Solution
 from edgora.allocator.table import Table
 

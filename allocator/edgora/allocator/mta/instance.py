@@ -11,20 +11,12 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from edgora.allocator.formats.arrays import FieldRule, Ints, Settings, checked_array
-from edgora.allocator.formats.files import (
-    LARGEST,
-    SMALLEST,
-    InstanceFormat,
-    check_seed,
-    checked_indices,
-    checked_number,
-    read_settings,
-)
+from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Ints, Settings, checked_array
+from edgora.allocator.formats.files import InstanceFormat, check_seed, checked_indices, checked_number, read_settings
 from edgora.allocator.mta.model import DrawSettings, Instance, Params
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_PAIRS", "DrawSettings", "Instance", "Params", "draw", "dump", "load", "nested"]
+__all__ = ["MAX_PAIRS", "draw", "dump", "load", "nested"]
 
 MAX_PAIRS = 50_000_000
 """Limit on n * m. It keeps each (n,m) array within 400 MB, so that an absurd size cannot exhaust memory."""

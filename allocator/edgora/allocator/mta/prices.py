@@ -34,15 +34,7 @@ from edgora.allocator.mta.smoothed_dual import (
 from edgora.allocator.solvers import Search
 from edgora.allocator.table import Table
 
-__all__ = [
-    "FINAL_TEMPERATURE",
-    "SAMPLED_TEMPERATURE",
-    "DualPrices",
-    "compute_prices",
-    "dual",
-    "minimise_dual",
-    "refine_prices",
-]
+__all__ = ["FINAL_TEMPERATURE", "SAMPLED_TEMPERATURE", "DualPrices", "compute_prices", "minimise_dual", "refine_prices"]
 
 _MAX_UNSAMPLED_PAIRS = 500_000
 """Up to this many pairs, no sample is drawn and every task with a positive value is in the core problem."""

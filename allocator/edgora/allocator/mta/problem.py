@@ -2,7 +2,7 @@
 
 from edgora.allocator.mta import instance as instances
 from edgora.allocator.mta import solution as solutions
-from edgora.allocator.mta.instance import Instance
+from edgora.allocator.mta.model import Instance
 from edgora.allocator.mta.solvers import PAPER_SOLVERS, TABLE_SOLVERS, PaperSolver, TableSolver
 from edgora.allocator.solvers import Found, PaperProblem, Search, read_table_answer, table_of
 from edgora.wire.errors import Refused

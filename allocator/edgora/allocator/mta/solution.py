@@ -16,8 +16,7 @@ import numpy as np
 from edgora.allocator import claims
 from edgora.allocator.claims import check_claims, checked_bound, dump, format_value, slack_lists
 from edgora.allocator.formats.files import checked_indices, read_json
-from edgora.allocator.mta.instance import Instance
-from edgora.allocator.mta.model import Audit
+from edgora.allocator.mta.model import Audit, Instance
 from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan
 from edgora.wire.errors import Refused

@@ -27,8 +27,9 @@ No other paper's folder is imported. A new learner subclasses `training.Learner`
 in `problem.LEARNERS`. A policy that needs no training goes into `policies.RULES`.
 """
 
-from edgora.allocator.privacy.model import Instance, Model, SlotResult, State, draw
+from edgora.allocator.privacy.model import Instance, Model, SlotResult, draw
 from edgora.allocator.privacy.policies import Plan, Policy
+from edgora.allocator.privacy.slot import State
 from edgora.allocator.privacy.solution import Score, Solution
 
 __all__ = ["Instance", "Model", "Plan", "Policy", "Score", "SlotResult", "Solution", "State", "draw"]

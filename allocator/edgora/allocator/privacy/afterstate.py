@@ -29,10 +29,10 @@ from typing import Annotated
 import msgspec
 import numpy as np
 
-from edgora.allocator.formats.arrays import Count, Discount
+from edgora.allocator.formats.arrays import Count, Discount, Floats
 from edgora.allocator.learn.network import Arrays
-from edgora.allocator.privacy.model import Bits, Floats, State, sum_of_others
 from edgora.allocator.privacy.policies import reward_terms
+from edgora.allocator.privacy.slot import Bits, State, sum_of_others
 from edgora.allocator.privacy.trained import AfterstatePolicy
 from edgora.allocator.privacy.training import Agent, Learner
 

@@ -37,11 +37,13 @@ import msgspec
 import numpy as np
 from numpy.typing import DTypeLike
 
-from edgora.allocator.formats.arrays import Count, Discount, Positive, Share
+from edgora.allocator.formats.arrays import Count, Discount, Floats32, Ints, Positive, Share
 from edgora.allocator.learn.network import Arrays, Floats, Perceptron, TrainableNetwork, initial_weights, with_prefix
 from edgora.allocator.learn.replay import Replay, Rows
-from edgora.allocator.privacy.model import Bits, Instance, Ints, State, actions_to_bits, sum_of_others
-from edgora.allocator.privacy.trained import MAX_JOINT, Floats32, feature_count, features, header, known_rewards
+from edgora.allocator.privacy.model import Instance
+from edgora.allocator.privacy.policies import MAX_JOINT
+from edgora.allocator.privacy.slot import Bits, State, actions_to_bits, sum_of_others
+from edgora.allocator.privacy.trained import feature_count, features, header, known_rewards
 from edgora.allocator.privacy.training import Agent, EpsilonGreedyLearner, Rate
 from edgora.wire.errors import Refused
 

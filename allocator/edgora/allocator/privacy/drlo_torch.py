@@ -24,7 +24,7 @@ import numpy as np
 import torch
 from torch import nn
 
-from edgora.allocator.formats.arrays import Settings
+from edgora.allocator.formats.arrays import Ints, Settings
 from edgora.allocator.learn.problem import Trained
 from edgora.allocator.learn.replay import Replay
 from edgora.allocator.learn.torch_training import (
@@ -39,8 +39,10 @@ from edgora.allocator.learn.torch_training import (
 from edgora.allocator.learn.training import LinearSchedule, Loop, TrainingState
 from edgora.allocator.privacy.deep_q import Drlo
 from edgora.allocator.privacy.evaluation import Simulation
-from edgora.allocator.privacy.model import Bits, Instance, Ints, State, actions_to_bits
-from edgora.allocator.privacy.trained import MAX_JOINT, feature_count, features, header
+from edgora.allocator.privacy.model import Instance
+from edgora.allocator.privacy.policies import MAX_JOINT
+from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
+from edgora.allocator.privacy.trained import feature_count, features, header
 from edgora.allocator.privacy.training import EVALUATION_INTERVAL, evaluate_greedy, read_training
 from edgora.wire.errors import Refused
 

@@ -30,11 +30,13 @@ from numpy.typing import NDArray
 from pettingzoo import ParallelEnv
 
 from edgora.allocator.envs.allocation import Agent
-from edgora.allocator.formats.arrays import Bools
+from edgora.allocator.formats.arrays import Bools, Floats32
 from edgora.allocator.privacy.evaluation import Simulation, TableSimulation, is_exact
 from edgora.allocator.privacy.exact import miner_tables
-from edgora.allocator.privacy.model import Bits, Instance, State, actions_to_bits, draw
-from edgora.allocator.privacy.trained import MAX_JOINT, Floats32, bounds, feature_count, features
+from edgora.allocator.privacy.model import Instance, draw
+from edgora.allocator.privacy.policies import MAX_JOINT
+from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
+from edgora.allocator.privacy.trained import bounds, feature_count, features
 from edgora.wire.errors import Refused
 
 __all__ = ["ENV_ID", "AgentPolicy", "MinersEnv", "PrivacyEnv", "PrivacyVectorEnv"]

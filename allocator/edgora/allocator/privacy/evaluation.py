@@ -17,11 +17,13 @@ from pathlib import Path
 
 import numpy as np
 
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.formats.files import write_trace_arrays
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.exact import Averages, MinerTables, miner_tables
-from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Bits, Floats, Instance, Ints, SlotResult, State
+from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Instance, SlotResult
 from edgora.allocator.privacy.policies import Chances, Policy, Uniform, lookahead
+from edgora.allocator.privacy.slot import Bits, State
 from edgora.wire.errors import Refused
 
 __all__ = [

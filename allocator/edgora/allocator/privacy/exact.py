@@ -27,7 +27,9 @@ from functools import cached_property, lru_cache
 
 import numpy as np
 
-from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Bits, Floats, Instance, Ints, State, actions_to_bits
+from edgora.allocator.formats.arrays import Floats, Ints
+from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Instance
+from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.wire.errors import Refused
 
 __all__ = ["Averages", "MinerTables", "best_average", "miner_tables", "relative_values"]

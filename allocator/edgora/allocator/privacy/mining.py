@@ -11,9 +11,10 @@ import numpy as np
 
 from edgora.allocator import registry
 from edgora.allocator.fleet.mining import SlotObservation, SlotPayoff
-from edgora.allocator.privacy.model import Instance, State, draw
+from edgora.allocator.privacy.model import Instance, draw
 from edgora.allocator.privacy.policies import Policy
 from edgora.allocator.privacy.problem import LEARNERS, policy_of
+from edgora.allocator.privacy.slot import State
 from edgora.allocator.privacy.trained import load_shipped
 
 __all__ = ["MINERS", "PrivacyMiner", "PrivacyMiners"]

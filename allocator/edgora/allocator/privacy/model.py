@@ -37,29 +37,23 @@ from edgora.allocator.formats.arrays import (
     StructMeta,
 )
 from edgora.allocator.formats.files import check_seed, read_instance, read_settings, write_json
-from edgora.allocator.privacy.slot import Bits, SlotResult, State, actions_to_bits, sum_of_others
+from edgora.allocator.privacy.slot import Bits, SlotResult, State, sum_of_others
 from edgora.wire.errors import Refused
 
 __all__ = [
     "LOAD_TRANSITIONS",
     "MAX_STREAMS",
-    "Bits",
     "Constants",
-    "Floats",
     "Instance",
-    "Ints",
     "Model",
     "Params",
     "SlotResult",
-    "State",
     "SystemSettings",
-    "actions_to_bits",
     "draw",
     "dump",
     "is_multiple",
     "load",
     "make",
-    "sum_of_others",
 ]
 
 

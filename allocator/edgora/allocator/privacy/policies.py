@@ -26,9 +26,11 @@ from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
 
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.exact import miner_tables
-from edgora.allocator.privacy.model import Bits, Floats, Instance, Ints, Model, State, actions_to_bits
+from edgora.allocator.privacy.model import Instance, Model
+from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 from edgora.wire.errors import Refused
 

@@ -17,7 +17,7 @@ from edgora.allocator.privacy.policies import RULES, Constant, Plan, Policy, Tab
 from edgora.allocator.solvers import Found, Search, Traced, TracedProblem
 from edgora.wire.errors import Refused
 
-__all__ = ["LEARNERS", "PRIVACY", "RULES", "SOLVERS", "PrivacyProblem", "policy_of", "solve_policy"]
+__all__ = ["LEARNERS", "PRIVACY", "SOLVERS", "PrivacyProblem", "policy_of", "solve_policy"]
 
 _PACKAGE = "edgora.allocator.privacy"
 LEARNERS: Mapping[str, str] = {

@@ -33,11 +33,11 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.formats.arrays import CountOrZero, NotNegative, Share
+from edgora.allocator.formats.arrays import CountOrZero, Floats, Ints, NotNegative, Share
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.evaluation import is_exact
 from edgora.allocator.privacy.exact import MinerTables, miner_tables
-from edgora.allocator.privacy.model import Floats, Instance, Ints, SlotResult
+from edgora.allocator.privacy.model import Instance, SlotResult
 from edgora.allocator.privacy.policies import Plan, Table
 from edgora.allocator.privacy.trained import QTablePolicy
 from edgora.allocator.privacy.training import Agent, EpsilonGreedyLearner

@@ -30,20 +30,18 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.formats.arrays import Floats32
+from edgora.allocator.formats.arrays import Floats, Floats32, Ints
 from edgora.allocator.learn import network
 from edgora.allocator.learn.network import Arrays, Perceptron, read
-from edgora.allocator.privacy.model import Bits, Floats, Instance, Ints, State, actions_to_bits
+from edgora.allocator.privacy.model import Instance
 from edgora.allocator.privacy.policies import MAX_JOINT, Policy, RewardTerms, best_response, own_rewards, reward_terms
+from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.wire.errors import Refused
 
 __all__ = [
-    "MAX_JOINT",
     "AfterstatePolicy",
-    "Floats32",
     "Network",
     "QTablePolicy",
-    "actions_to_bits",
     "bounds",
     "build_policy",
     "decode_policy",

@@ -17,8 +17,9 @@ from edgora.allocator.learn.network import Arrays
 from edgora.allocator.learn.problem import Progress
 from edgora.allocator.learn.training import CheckpointArrays, LinearSchedule, Run
 from edgora.allocator.privacy.evaluation import Simulation, exact_averages, is_exact, offload_probabilities
-from edgora.allocator.privacy.model import Bits, Constants, Instance, SlotResult, SystemSettings, draw
+from edgora.allocator.privacy.model import Constants, Instance, SlotResult, SystemSettings, draw
 from edgora.allocator.privacy.policies import Plan, Policy
+from edgora.allocator.privacy.slot import Bits
 from edgora.allocator.privacy.trained import build_policy, header
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status, solver_of
 from edgora.wire.errors import Refused

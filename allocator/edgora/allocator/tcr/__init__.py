@@ -33,8 +33,8 @@ reproduction the paper's table and figures
 This package imports the allocator's shared modules, never another paper. A new solver is listed in `problem.SOLVERS`.
 """
 
-from edgora.allocator.tcr.instance import Instance, draw
-from edgora.allocator.tcr.model import Audit, Decision, Model, Terms
+from edgora.allocator.tcr.instance import draw
+from edgora.allocator.tcr.model import Audit, Decision, Instance, Model, Terms
 from edgora.allocator.tcr.solution import Score, Solution
 
 __all__ = ["Audit", "Decision", "Instance", "Model", "Score", "Solution", "Terms", "draw"]

@@ -24,11 +24,12 @@ import numpy as np
 from scipy.optimize import linprog
 from scipy.sparse import csr_array
 
+from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.solvers import Search
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.pairs import FeasiblePoints, Leaves, Subproblems
 from edgora.allocator.tcr.resources import optimise_resources, warm_start
-from edgora.allocator.tcr.terms import Floats, concat_fields, index_fields
+from edgora.allocator.tcr.terms import concat_fields, index_fields
 
 __all__ = ["upper_bound"]
 

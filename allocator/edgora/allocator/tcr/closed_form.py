@@ -16,8 +16,9 @@ from dataclasses import replace
 
 import numpy as np
 
+from edgora.allocator.formats.arrays import Ints
 from edgora.allocator.tcr.model import Decision, Instance
-from edgora.allocator.tcr.terms import Ints, delay_weight
+from edgora.allocator.tcr.terms import delay_weight
 
 __all__ = ["local_only"]
 

@@ -5,8 +5,8 @@ The reward is the trust-cost ratio (TCR) of that association with optimised reso
 
 from edgora.allocator.envs.association import AssociationEnv, ObservedInputs
 from edgora.allocator.formats.arrays import Ints
-from edgora.allocator.tcr.instance import Instance, draw
-from edgora.allocator.tcr.model import Decision
+from edgora.allocator.tcr.instance import draw
+from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.resources import optimise_resources, to_decision
 
 __all__ = ["TcrEnv"]

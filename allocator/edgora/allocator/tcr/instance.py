@@ -14,14 +14,14 @@ from dataclasses import asdict
 import msgspec
 import numpy as np
 
-from edgora.allocator.formats.arrays import FieldRule, Settings, checked_array
-from edgora.allocator.formats.files import LARGEST, SMALLEST, InstanceFormat, check_seed, checked_number, read_settings
+from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Settings, checked_array
+from edgora.allocator.formats.files import InstanceFormat, check_seed, checked_number, read_settings
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, distances, uniform_square
-from edgora.allocator.tcr.model import PROFILES, DrawSettings, Instance, Params, Profile
+from edgora.allocator.tcr.model import PROFILES, DrawSettings, Instance, Params
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_PAIRS", "PROFILES", "DrawSettings", "Instance", "Params", "Profile", "draw", "dump", "load"]
+__all__ = ["MAX_PAIRS", "draw", "dump", "load"]
 
 MAX_PAIRS = 5_000_000
 """Limit on N * M and on M * M. A larger instance is refused, so that it cannot exhaust memory."""

@@ -23,20 +23,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.tcr.model import Instance
-from edgora.allocator.tcr.terms import (
-    FU,
-    G1,
-    PHI,
-    PU,
-    SHARE_ROWS,
-    USER_ROWS,
-    Evaluation,
-    Floats,
-    Ints,
-    SmoothModel,
-    delay_weight,
-)
+from edgora.allocator.tcr.terms import FU, G1, PHI, PU, SHARE_ROWS, USER_ROWS, Evaluation, SmoothModel, delay_weight
 
 __all__ = ["FixedCoupling", "InteriorPoint", "budget_shares", "log_phi_range"]
 

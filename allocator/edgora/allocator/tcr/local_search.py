@@ -15,6 +15,7 @@ interior-point method that optimises them, and tau is log T. There are N users a
 
 import numpy as np
 
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.solvers import Found, Search
 from edgora.allocator.table import associate_greedily
 from edgora.allocator.tcr.model import Decision, Instance
@@ -27,7 +28,7 @@ from edgora.allocator.tcr.resources import (
     solve_subproblems,
     to_decision,
 )
-from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, USER_ROWS, B, Floats, Ints, concat_fields
+from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, USER_ROWS, B, concat_fields
 
 __all__ = ["LocalSearch"]
 

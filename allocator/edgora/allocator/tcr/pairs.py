@@ -29,8 +29,9 @@ from typing import NamedTuple
 import numpy as np
 from scipy.special import lambertw
 
-from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.terms import Floats, Ints, LinkConstants, concat_fields, delay_weight, index_fields
+from edgora.allocator.formats.arrays import Floats, Ints
+from edgora.allocator.tcr.model import Instance
+from edgora.allocator.tcr.terms import LinkConstants, concat_fields, delay_weight, index_fields
 
 __all__ = ["FeasiblePoints", "Leaves", "Subproblems"]
 

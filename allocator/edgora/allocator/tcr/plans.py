@@ -15,7 +15,8 @@ from edgora.allocator.fleet.measured_objective import TaskMeans
 from edgora.allocator.fleet.plan_arrays import PlanArrays
 from edgora.allocator.fleet.plan_messages import PlanRequest
 from edgora.allocator.formats.arrays import read_decision
-from edgora.allocator.tcr.instance import PROFILES, Instance, Params, make_instance
+from edgora.allocator.tcr.instance import make_instance
+from edgora.allocator.tcr.model import PROFILES, Instance, Params
 
 __all__ = ["TCR_PLANS", "TcrPlans"]
 

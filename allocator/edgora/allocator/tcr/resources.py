@@ -15,21 +15,10 @@ from typing import NamedTuple
 
 import numpy as np
 
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.tcr.interior import FixedCoupling, InteriorPoint, budget_shares, log_phi_range
 from edgora.allocator.tcr.model import Decision, Instance
-from edgora.allocator.tcr.terms import (
-    G1,
-    G2,
-    PHI,
-    PS,
-    SHARE_ROWS,
-    USER_ROWS,
-    B,
-    Floats,
-    Ints,
-    SmoothModel,
-    delay_weight,
-)
+from edgora.allocator.tcr.terms import G1, G2, PHI, PS, SHARE_ROWS, USER_ROWS, B, SmoothModel, delay_weight
 
 __all__ = [
     "Points",

@@ -14,8 +14,7 @@ from edgora.allocator.claims import check_claim, checked_bound, dump, finite_or_
 from edgora.allocator.decisions import read_solution
 from edgora.allocator.formats.arrays import read_decision
 from edgora.allocator.solvers import Found
-from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.model import Decision
+from edgora.allocator.tcr.model import Decision, Instance
 
 __all__ = ["Score", "Solution", "build", "decision", "dump", "load", "score"]
 

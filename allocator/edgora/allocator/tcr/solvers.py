@@ -19,8 +19,8 @@ import numpy as np
 from edgora.allocator.formats.arrays import Count, CountOrZero, Switch
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.tcr.closed_form import local_only
-from edgora.allocator.tcr.instance import Instance
 from edgora.allocator.tcr.local_search import LocalSearch
+from edgora.allocator.tcr.model import Instance
 from edgora.wire.errors import Refused
 
 __all__ = ["MAX_ASSOCIATIONS", "Exact", "Gucaa", "GucroExact", "Priced", "Rucaa"]

@@ -26,7 +26,7 @@ from typing import Any, NamedTuple, TypeVar
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats, Ints
-from edgora.allocator.tcr.instance import Instance
+from edgora.allocator.tcr.model import Instance
 
 __all__ = [
     "FU",
@@ -39,8 +39,6 @@ __all__ = [
     "USER_ROWS",
     "B",
     "Evaluation",
-    "Floats",
-    "Ints",
     "LinkConstants",
     "SmoothModel",
     "concat_fields",

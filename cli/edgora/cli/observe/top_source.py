@@ -20,7 +20,7 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.problems import error_from_response
 
-__all__ = ["TIMEOUT_S", "NodePoller", "query_nodes"]
+__all__ = ["NodePoller", "query_nodes"]
 
 T = TypeVar("T")
 TASKS_PER_STATE = 50

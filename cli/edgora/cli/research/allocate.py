@@ -20,13 +20,12 @@ import msgspec
 import typer
 
 from edgora.allocator import papers
-from edgora.cli.options import Json, parse_pairs
+from edgora.cli.options import parse_pairs
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.wire.errors import Refused
 
 __all__ = [
     "PAPER_NAMES",
-    "Json",
     "ProblemName",
     "Seed",
     "Settings",

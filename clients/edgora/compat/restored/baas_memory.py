@@ -8,8 +8,9 @@ import numpy as np
 
 from edgora.allocator.baas import training
 from edgora.allocator.baas.instance import Batch, Stream
-from edgora.allocator.baas.model import Floats, Params, SlotResult, Slots
+from edgora.allocator.baas.model import Params, SlotResult, Slots
 from edgora.allocator.baas.training import Transitions
+from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.learn.network import Arrays, with_prefix
 
 __all__ = ["Memory", "Transitions", "batch_arrays", "batch_state", "restore_batch"]

@@ -14,8 +14,9 @@ if TYPE_CHECKING:
     from edgora.allocator.learn.network import Arrays, Perceptron
     from edgora.allocator.learn.replay import Replay
     from edgora.allocator.privacy.evaluation import Simulation
-    from edgora.allocator.privacy.model import Instance, State
+    from edgora.allocator.privacy.model import Instance
     from edgora.allocator.privacy.policies import RewardTerms
+    from edgora.allocator.privacy.slot import State
     from edgora.allocator.privacy.trained import AfterstatePolicy
     from edgora.allocator.solvers import Found, Search
 

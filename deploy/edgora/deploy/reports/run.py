@@ -35,17 +35,7 @@ from edgora.wire.market.events import (
     TaskSettled,
 )
 
-__all__ = [
-    "Latency",
-    "Money",
-    "Report",
-    "RoundLine",
-    "find_problems",
-    "latencies",
-    "percentile",
-    "read_events",
-    "report_run",
-]
+__all__ = ["Latency", "Report", "find_problems", "latencies", "percentile", "read_events", "report_run"]
 
 
 class Latency(msgspec.Struct, kw_only=True):

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 import rlp
 
-from edgora.adapters.chain.contract_abi import Interface, Log, facts_from_logs, interface
+from edgora.adapters.chain.contract_abi import Log, facts_from_logs, interface
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import AccountView, ChainBlock, EarnedView, FoundFact, HeadView, LockView, Mined, ServerView
 from edgora.wire.chain.region import ContractParameters, shared_contract_of
@@ -24,15 +24,7 @@ from edgora.wire.ledger.members import Handover, members_hash
 from edgora.wire.ledger.pbft import SignedVote
 from edgora.wire.units import ZERO_ADDRESS
 
-__all__ = [
-    "PAYOUT_GAS_LIMIT",
-    "ContractChain",
-    "Interface",
-    "Log",
-    "decode_transaction",
-    "interface",
-    "signed_transaction",
-]
+__all__ = ["PAYOUT_GAS_LIMIT", "ContractChain", "decode_transaction", "signed_transaction"]
 
 
 PAYOUT_GAS_LIMIT = 100_000

@@ -18,7 +18,7 @@ from edgora.ledger.storage.wal import SEGMENT_OCTETS, Write, scan
 from edgora.wire.errors import Broken, Conflict
 from edgora.wire.ledger.pbft import WalRecord
 
-__all__ = ["DataDirectory", "WalFiles", "write_file"]
+__all__ = ["DataDirectory", "WalFiles"]
 
 _SUFFIX = ".wal"
 _LOG_COMPLETE_FILE = "begun"

@@ -10,7 +10,8 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 
 from edgora.adapters.background import BackgroundTasks
-from edgora.adapters.links.transport import Identity, LinkLimits, Links, Stream
+from edgora.adapters.links.handshake import Stream
+from edgora.adapters.links.transport import Identity, LinkLimits, Links
 from edgora.ports.clock import Clock
 
 __all__ = ["MemoryNetwork"]

@@ -13,7 +13,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
-from edgora.adapters.links.transport import Identity, LinkLimits, Links, Stream
+from edgora.adapters.links.handshake import Stream
+from edgora.adapters.links.transport import Identity, LinkLimits, Links
 from edgora.adapters.net.dial import connect
 from edgora.crypto.links import LinkKey, anchor_pem, certified_key
 from edgora.ports.clock import Clock

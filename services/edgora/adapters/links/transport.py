@@ -28,7 +28,7 @@ from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, Wire
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["SILENCE_S", "Carrier", "Identity", "LinkLimits", "Links", "Stream"]
+__all__ = ["SILENCE_S", "Carrier", "Identity", "LinkLimits", "Links"]
 
 _log = logging.getLogger(__name__)
 

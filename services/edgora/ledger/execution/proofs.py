@@ -8,10 +8,10 @@ after an earlier block, its `exec_height`.
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
-from edgora.ledger.execution.state_tree import FrozenState, bucket_of
+from edgora.ledger.execution.state_tree import FrozenState
 from edgora.wire.encoding.hashing import merkle_path
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt, ReceiptProof, TxProof, tx_leaves
-from edgora.wire.ledger.state_proof import StateProof, StateProofs
+from edgora.wire.ledger.state_proof import StateProof, StateProofs, bucket_of
 
 __all__ = ["prove_receipt", "prove_tx", "prove_value", "prove_values"]
 

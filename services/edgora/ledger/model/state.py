@@ -27,7 +27,6 @@ __all__ = [
     "GUEST_OFFSET",
     "Accepted",
     "Base",
-    "ChainState",
     "CheckpointState",
     "Fetch",
     "KnownBlock",
@@ -38,7 +37,6 @@ __all__ = [
     "SyncState",
     "TimerState",
     "ViewState",
-    "VotingStatus",
 ]
 
 GUEST_OFFSET = 64

@@ -22,8 +22,8 @@ ends without one. f is the number of faulty validators tolerated.
 """
 
 from edgora.ledger.agreement import gossip, proposing
-from edgora.ledger.effects import ALL
-from edgora.ledger.model.state import PeerState, ReplicaState, VotingStatus
+from edgora.ledger.effects import ALL, VotingStatus
+from edgora.ledger.model.state import PeerState, ReplicaState
 from edgora.ledger.recovery import sync
 
 __all__ = ["has_pending_work", "heartbeat_interval", "on_clock_jump", "on_heartbeat", "on_timer", "update"]

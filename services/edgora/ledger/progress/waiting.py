@@ -5,7 +5,8 @@ The head is the last block committed and executed here. The code of each `WaitRe
 """
 
 from edgora.ledger.agreement.normal_case import too_far_ahead
-from edgora.ledger.model.state import ReplicaState, VotingStatus
+from edgora.ledger.effects import VotingStatus
+from edgora.ledger.model.state import ReplicaState
 from edgora.ledger.progress import timers
 from edgora.ledger.progress.status import PeerStatus, ReplicaStatus, VoteStatus, WaitReason
 from edgora.ledger.recovery import sync

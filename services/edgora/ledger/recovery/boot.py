@@ -11,9 +11,9 @@ epoch is the period with one set of validators, and a handover proves how it end
 from edgora.ledger.agreement import chain, checkpoints, epochs, views
 from edgora.ledger.agreement.normal_case import skip_committed
 from edgora.ledger.agreement.proposing import build_pre_prepare
-from edgora.ledger.effects import ALL, DurableState, SnapshotImage
+from edgora.ledger.effects import ALL, DurableState, SnapshotImage, VotingStatus
 from edgora.ledger.model.blocks import ChainState
-from edgora.ledger.model.state import Accepted, ReplicaState, VotingStatus
+from edgora.ledger.model.state import Accepted, ReplicaState
 from edgora.ledger.recovery.sync import own_status
 from edgora.wire.errors import Broken
 from edgora.wire.ledger import pbft

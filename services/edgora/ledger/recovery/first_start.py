@@ -10,8 +10,8 @@ from its own key are held back.
 """
 
 from edgora.ledger.agreement import gossip
-from edgora.ledger.effects import ALL, ClientTx
-from edgora.ledger.model.state import ReplicaState, VotingStatus
+from edgora.ledger.effects import ALL, ClientTx, VotingStatus
+from edgora.ledger.model.state import ReplicaState
 from edgora.ledger.recovery import sync
 
 __all__ = ["advance_first_start", "on_client_tx"]

@@ -13,12 +13,13 @@ committed: the headers in `links` lead up from it to a commit `certificate`.
 
 from edgora.ledger.agreement import chain, checkpoints, epochs
 from edgora.ledger.effects import SnapshotImage
-from edgora.ledger.execution.state_tree import bucket_hash, root_of_buckets
+from edgora.ledger.execution.state_tree import root_of_buckets
 from edgora.ledger.model.blocks import ChainState
 from edgora.ledger.model.state import Fetch, ReplicaState, SnapshotFetch
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Phase, chain_end_hash
+from edgora.wire.ledger.state_proof import bucket_hash
 
 __all__ = ["build_snapshot_offer", "next_bucket", "on_get_chunk", "on_put_chunk", "on_snapshot_offer"]
 

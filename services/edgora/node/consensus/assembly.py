@@ -16,8 +16,9 @@ import logging
 import secrets
 from pathlib import Path
 
+from edgora.adapters.disk.durable import write_file
 from edgora.adapters.disk.sqlite_store import SqliteStore
-from edgora.adapters.disk.wal_files import DataDirectory, WalFiles, is_log_complete, mark_log_complete, write_file
+from edgora.adapters.disk.wal_files import DataDirectory, WalFiles, is_log_complete, mark_log_complete
 from edgora.adapters.links.transport import Identity
 from edgora.ledger.config import LedgerConfig, genesis_header, params_of
 from edgora.ledger.effects import DurableState, VotingStatus

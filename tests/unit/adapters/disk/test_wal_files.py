@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from edgora.adapters.disk.wal_files import DataDirectory, WalFiles, write_file
+from edgora.adapters.disk.durable import write_file
+from edgora.adapters.disk.wal_files import DataDirectory, WalFiles
 from edgora.wire.encoding.hashing import EMPTY_ROOT, keccak
 from edgora.wire.errors import Broken, Conflict
 from edgora.wire.ledger.blocks import Block, Header

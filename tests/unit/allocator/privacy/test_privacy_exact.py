@@ -10,7 +10,7 @@ from edgora.allocator import solve
 from edgora.allocator.privacy import exact as room
 from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities, play, reference_rewards
 from edgora.allocator.privacy.exact import best_average, miner_tables, relative_values
-from edgora.allocator.privacy.model import Instance, Params, State, make
+from edgora.allocator.privacy.model import Instance, Params, make
 from edgora.allocator.privacy.policies import (
     Constant,
     Inverse,
@@ -23,6 +23,7 @@ from edgora.allocator.privacy.policies import (
     reward_terms,
 )
 from edgora.allocator.privacy.qlearning import default_floor, min_cost_policy
+from edgora.allocator.privacy.slot import State
 from edgora.wire.errors import Refused
 
 SMALL = Params(C=20.0, B=40.0, D1_lo=10.0, D1_hi=30.0, grid=10.0)

@@ -3,8 +3,9 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from edgora.ledger.execution.state_tree import StateTree, bucket_hash, bucket_of, root_of_buckets
+from edgora.ledger.execution.state_tree import StateTree, root_of_buckets
 from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.state_proof import bucket_hash, bucket_of
 
 KEYS = st.binary(max_size=6)
 WRITES = st.dictionaries(KEYS, st.none() | st.binary(max_size=5), max_size=12)

@@ -22,7 +22,7 @@ from edgora.allocator.reproduce.item import (
     plot_lines,
 )
 from edgora.allocator.tcr.association import Association, Coefficients, PairResources
-from edgora.allocator.tcr.instance import Instance
+from edgora.allocator.tcr.model import Instance
 from edgora.allocator.tcr.powers import Powers
 from edgora.allocator.tcr.reproduction.methods import run, seeds, sized_instance
 
