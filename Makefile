@@ -138,11 +138,11 @@ test-release: $(VENV)/.dev node_modules/.ready ## a release made twice and insta
 	$(BIN)/pytest -q -m 'not docker' tests/e2e/test_release.py tests/e2e/test_wheel.py tests/e2e/test_chart.py \
 	  tests/e2e/test_stored_data.py tests/e2e/test_rolling_upgrade.py tests/e2e/test_engine_move.py
 
-quick: $(VENV)/.references node_modules/.ready ## every table and figure of the papers, and their notebooks, with few seeds; PPO
-	@# Two papers at a time, the longest first.
-	printf '%s\n' privacy tcr baas dpe mta | xargs -P 2 -I PAPER $(BIN)/edgora reproduce PAPER --quick --out run/quick
+quick: $(VENV)/.references node_modules/.ready ## every table and figure of the papers, and their notebooks, with few seeds; PPO and torch
+	@# Two papers at a time, the longest first. torch takes twice as long for networks this small; its tests follow below.
+	printf '%s\n' privacy tcr baas dpe mta | xargs -P 2 -I PAPER $(BIN)/edgora reproduce PAPER --quick --library numpy --out run/quick
 	$(BIN)/python docs/notebooks.py run/quick/notebooks
-	$(BIN)/pytest -q tests/integration/test_own_learner.py
+	$(BIN)/pytest -q -m slow tests/integration/test_own_learner.py tests/integration/test_torch_learners.py tests/released/test_restored.py
 
 bench: $(VENV)/.dev node_modules/.ready ## what trust costs: end to end beside the direct call
 	$(BIN)/edgora bench spine

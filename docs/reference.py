@@ -300,7 +300,7 @@ def sdk_page() -> Iterator[str]:
     yield (
         "Every name on this page comes from one import, as in `from edgora import Client, Refused`, and needs the base "
         "install only. `Client` is for threads, `AsyncClient` for asyncio: the same methods, awaited. A first program "
-        "is in [First task](../first_task.md)."
+        "is in [First task](../first_task.md); [Programs](../programs.md) shows how to run your own."
     )
     yield (
         "A release offers these names, the [allocators' interfaces](allocator_api.md), the [commands](cli.md), the "

@@ -17,6 +17,7 @@ from deep_learners import PAPERS, SHORT, assert_same_network, problem_of, releas
 from edgora.allocator import registry
 from edgora.allocator.allocd.jobs.process import validate_request
 from edgora.allocator.allocd.jobs.requests import TrainJob
+from edgora.allocator.baas import reproduction
 from edgora.allocator.fleet.mining import SlotObservation
 from edgora.allocator.learn.training import Run
 from edgora.allocator.privacy.mining import MINERS, PrivacyMiner
@@ -106,7 +107,7 @@ def test_train_names_torch_and_the_policy_runs_without_it(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("library", ["torch", "numpy"])
 def test_reproduce_trains_with_the_library_that_it_names(library: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    used, summarise = set(), Run.trained
+    used, summarise, evaluate = set(), Run.trained, reproduction._evaluate_schemes
 
     def spy(run: Run) -> Any:
         trained = summarise(run)
@@ -114,6 +115,9 @@ def test_reproduce_trains_with_the_library_that_it_names(library: str, monkeypat
         return trained
 
     monkeypatch.setattr(Run, "trained", spy)
+    monkeypatch.setattr(  # one point of the figure is enough
+        reproduction, "_evaluate_schemes", lambda item, points, *rest: evaluate(item, points[:1], *rest)
+    )
     flag = "--library numpy" if library == "numpy" else ""
     done = CliRunner().invoke(app, f"reproduce baas.fig7 --quick --out figures --json {flag}")
     assert f"trained with {library} " in json.loads(done.stdout)["items"][0]["how"]
