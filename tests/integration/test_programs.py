@@ -194,8 +194,9 @@ def test_a_verified_result_has_a_proof_that_shows_it(edgora: Edgora) -> None:
     kept = ("--out", "stdout", "--out-dir", "results", "--proof", "proof.json")
     told = document(edgora("submit", *given, *kept, "--verify", "--settled"), 10)
     assert len({told["executor"], *told["confirmed_by"]}) == 2
-    price = document(edgora("quote", *given, "--verify"))
-    assert told["amount_wei"] == told["cost_wei"] == price["expected_wei"]
+    assert told["amount_wei"] == told["cost_wei"]
+    alone, verified = (int(document(edgora("quote", *given, *more))["expected_wei"]) for more in ((), ("--verify",)))
+    assert verified == 2 * alone
 
     def failed_checks() -> list[str]:
         checked = edgora("verify", "proof.json", "--output", "stdout", "--out-dir", "results", "--json")
