@@ -17,4 +17,17 @@ def test_no_acknowledged_task_wei_or_vote_is_lost() -> None:
     assert done.exit_code == 0, done.output
     found = json.loads(done.stdout)
     assert (found["losses"], found["folder"]) == ([], None)
-    assert {fault["kind"] for fault in found["faults"]} == {"kill", "pause", "cut", "slow", "full_disk", "clock"}
+    assert {fault["kind"] for fault in found["faults"]} == {
+        "kill",
+        "pause",
+        "cut",
+        "slow",
+        "full_disk",
+        "clock",
+        "lost_chunk",
+        "wrong_chunk",
+        "full_mid_upload",
+        "kill_mid_run",
+    }
+    assert found["programs"]["right"] >= 1
+    assert found["programs"]["killed_mid_run"] == 1

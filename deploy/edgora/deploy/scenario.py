@@ -111,7 +111,18 @@ class PlannedFault(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, fro
     """Start of the fault, in seconds after the first task."""
     for_s: Seconds
     """Duration of the fault, in seconds."""
-    kind: Literal["kill", "pause", "cut", "slow", "full_disk", "clock"]
+    kind: Literal[
+        "kill",
+        "pause",
+        "cut",
+        "slow",
+        "full_disk",
+        "clock",
+        "lost_chunk",
+        "wrong_chunk",
+        "full_mid_upload",
+        "kill_mid_run",
+    ]
     """The kind of fault. [Faults](../faults.md) describes each kind."""
     nodes: tuple[int, ...]
     """The affected nodes. Killing all nodes restarts the whole platform."""
@@ -132,6 +143,8 @@ class Chaos(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     """Mean time between the starts of two random faults."""
     faults: tuple[PlannedFault, ...] = ()
     """The faults to inject. If empty, random faults are generated from the scenario's seed."""
+    programs: Annotated[int, msgspec.Meta(ge=0, le=64)] = 1
+    """The users who run programs with files, beside the phones. There are none if all servers are paced."""
 
 
 class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):

@@ -91,14 +91,19 @@ async def check_new_task(urls: Mapping[int, str], wallet: Wallet) -> list[str]:
     return [] if state == "SETTLED" else [f"after all faults a new user's task ended as {state}"]
 
 
-async def check_ledgers(nodes: NodeProcesses, run: FleetRun) -> CheckResult:
-    """Check the nodes' ledgers against each other, against the clients' records, and against the Ethereum chain."""
+async def check_ledgers(nodes: NodeProcesses, run: FleetRun, other_tasks: Sequence[str] = ()) -> CheckResult:
+    """Check the nodes' ledgers against each other, against the clients' records, and against the Ethereum chain.
+
+    `other_tasks` are the ids of accepted tasks that are not the fleet's.
+    """
     with ExitStack() as stack:
         stores = {node: stack.enter_context(nodes.open_store(node)) for node in nodes.urls}
-        return await _check_stores(nodes, stores, run)
+        return await _check_stores(nodes, stores, run, other_tasks)
 
 
-async def _check_stores(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: FleetRun) -> CheckResult:
+async def _check_stores(
+    nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: FleetRun, other_tasks: Sequence[str]
+) -> CheckResult:
     events = read_events(*stores.values())
     genesis = nodes.genesis
     chain = RpcChain(nodes.chain_url, genesis.market_address)
@@ -106,14 +111,16 @@ async def _check_stores(nodes: NodeProcesses, stores: Mapping[int, SqliteReader]
         money = await reconcile_money(genesis, events, chain, [bytes.fromhex(address[2:]) for address in run.addresses])
     finally:
         await chain.close()
+    opened = {f"0x{event.offer_id.hex()}" for _, event in of_kind(events, TaskOpened)}
     losses = [
         *find_lost_tasks(run.records, events),
+        *(f"task {task} was accepted and is not on the ledger" for task in other_tasks if task not in opened),
         *money.mismatches(),
         *find_forks(stores),
         *await find_evidence(nodes.urls),
     ]
     return CheckResult(
-        accepted=sum(record.task is not None for record in run.records),
+        accepted=sum(record.task is not None for record in run.records) + len(other_tasks),
         settled=len(_settled_ids(events)),
         refunded=len(_refunded_ids(events)),
         blocks=max(store.height() for store in stores.values()),

@@ -3,11 +3,12 @@
 `FaultInjector.set_active` takes all faults that should be active, and applies the difference from the previous call.
 Faults may therefore overlap and end in any order. A node is two processes, its halves: consensus and API.
 
-    kill       SIGKILL to both halves of the node; they start again when the fault ends
+    kill       SIGKILL to both halves of the node; they start again when the fault ends. `run` times a kill_mid_run
     pause      SIGSTOP to both halves, and SIGCONT when the fault ends
     cut, slow  relays block or delay the traffic between the fault's `nodes` and its `peers`
     full_disk  the node's files are limited to the current size of its block store (RLIMIT_FSIZE)
     clock      an offset is written to a file that the node's clock reads (`node.lies`)
+    lost_chunk, wrong_chunk, full_mid_upload    the lie of that name is chosen; of several, the last one in the list
 """
 
 import asyncio
@@ -23,7 +24,8 @@ from edgora.deploy.benchmarks.nodes import NodeProcesses
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.launch.supervise import describe_exit, lie_file
 from edgora.deploy.scenario import PlannedFault
-from edgora.node.lies import set_clock_offset
+from edgora.node.lies import LieFile, set_clock_offset
+from edgora.ports.faults import Lie
 
 __all__ = ["FaultInjector"]
 
@@ -56,7 +58,8 @@ class FaultInjector:
     async def set_active(self, faults: Sequence[PlannedFault]) -> None:
         """Make exactly these faults active, and heal all others."""
         async with self._lock:
-            down, paused, disk_full = (_affected_nodes(faults, kind) for kind in ("kill", "pause", "full_disk"))
+            down = _affected_nodes(faults, "kill") | _affected_nodes(faults, "kill_mid_run")
+            paused, disk_full = _affected_nodes(faults, "pause"), _affected_nodes(faults, "full_disk")
             for node in down - self._down:
                 await self._nodes.kill(node)
             starting = self._down - down
@@ -69,6 +72,7 @@ class FaultInjector:
             # A disk that stays full keeps its limit.
             self._size_limits = {node: self._size_limits.get(node) or self._store_size(node) for node in disk_full}
             self._apply_clock_faults(faults)
+            self._apply_lies(faults)
             await self._nodes.start(*(f"node {node}" for node in sorted(starting)))
             for node in paused - down - self._paused:
                 self._signal(node, signal.SIGSTOP)
@@ -131,6 +135,11 @@ class FaultInjector:
             if offset_ms != self._clock_offsets[node]:
                 set_clock_offset(lie_file(self._folder / f"node{node}"), offset_ms)
                 self._clock_offsets[node] = offset_ms
+
+    def _apply_lies(self, faults: Sequence[PlannedFault]) -> None:
+        lies = {node: Lie(fault.kind) for fault in faults if fault.kind in set(Lie) for node in fault.nodes}
+        for node in self._nodes.urls:
+            LieFile(lie_file(self._folder / f"node{node}")).choose(lies.get(node))
 
     def _apply_link_faults(self, faults: Sequence[PlannedFault]) -> None:
         for source, target in permutations(self._nodes.urls, 2):

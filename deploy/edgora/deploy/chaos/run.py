@@ -5,7 +5,7 @@ import shutil
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import msgspec
@@ -17,6 +17,7 @@ from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.chaos.checks import CheckResult, check_ledgers, check_new_task, until_caught_up
 from edgora.deploy.chaos.fault_injection import FaultInjector
+from edgora.deploy.chaos.programs import ProgramLoad, ProgramTally, find_plaintext
 from edgora.deploy.chaos.schedule import describe_fault, replay_toml, with_explicit_faults
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
@@ -40,6 +41,8 @@ CHAOS_SETTINGS = (
 _EXTRA_LOAD_S = 5.0
 """How long new tasks keep arriving after all faults are healed."""
 _CATCH_UP_TIMEOUT_S = 120.0
+_RUN_PATIENCE_S = 60.0
+"""How long the schedule stands still until there is a run to kill. Other faults may keep programs from running."""
 
 
 class ChaosResult(msgspec.Struct, kw_only=True):
@@ -59,6 +62,7 @@ class ChaosResult(msgspec.Struct, kw_only=True):
     """The losses in `proof`, plus nodes that crashed or did not catch up, and a failure of the final test task."""
     folder: str | None
     """The folder with the ledgers, logs and schedule; None if it was temporary and has been removed."""
+    programs: ProgramTally = msgspec.field(default_factory=ProgramTally)
 
 
 def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> ChaosResult:
@@ -121,60 +125,90 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
 
         report(f"{len(nodes.urls)} nodes are live")
         supervisor = asyncio.create_task(injector.supervise())
+        programs = ProgramLoad(nodes.urls, chaos.programs, scenario.seed, folder, report)
+        heavy_load = asyncio.create_task(programs.run())
         load = asyncio.create_task(
             run_fleet(fleet, arrivals, scenario.seed, nodes.urls, nodes.positions_m, on_change=on_change)
         )
         try:
-            load_started = asyncio.ensure_future(first_change.wait())
-            await asyncio.wait((load_started, load), return_when=asyncio.FIRST_COMPLETED)
-            if not load_started.done():
-                load_started.cancel()
-                await load  # the fleet ended before its first task; raise its error
+            await _until_started(programs.until_funded(), heavy_load)
+            await _until_started(first_change.wait(), load)
             started = time.monotonic()  # from now on `report` counts from the first task, as the schedule does
-            await _inject_faults(chaos, injector, tally, report)
+            await _inject_faults(chaos, injector, programs, tally, report)
             healed_at = time.monotonic()
+            programs.healed()
             report("everything is healed")
             run = await load
+            await heavy_load
             report("the clients are done")
             failures = await until_caught_up(nodes, _CATCH_UP_TIMEOUT_S)
             caught_up_s = round(time.monotonic() - healed_at, 1)
             newcomer = Wallet.generate()  # sends the final test task; the check of the money must include it
             if not failures:
                 failures = await check_new_task(nodes.urls, newcomer)
-            proof = await check_ledgers(nodes, replace(run, addresses=[*run.addresses, f"0x{newcomer.address.hex()}"]))
+            addresses = [*run.addresses, *(f"0x{wallet.address.hex()}" for wallet in (newcomer, *programs.wallets))]
+            proof = await check_ledgers(nodes, replace(run, addresses=addresses), programs.tasks)
+            failures += find_plaintext([folder / f"node{node}" for node in nodes.urls])
             if supervisor.done():
                 await supervisor  # it ends only on an error; raise that error
         finally:
-            for task in (load, supervisor):
+            for task in (load, heavy_load, supervisor):
                 task.cancel()
-            await asyncio.gather(load, supervisor, return_exceptions=True)
+            await asyncio.gather(load, heavy_load, supervisor, return_exceptions=True)
             injector.resume_paused()
     return ChaosResult(
         machine=machine,
         seed=scenario.seed,
         seconds=chaos.seconds,
         faults=chaos.faults,
-        tasks=len(run.records),
+        tasks=len(run.records) + len(programs.tasks),
         not_accepted=dict(Counter(record.error or record.state for record in run.records if record.task is None)),
         proof=proof,
         caught_up_s=caught_up_s,
-        losses=[*proof.losses, *failures, *injector.crashes],
+        losses=[*proof.losses, *failures, *programs.losses, *injector.crashes],
         folder=str(folder),
+        programs=programs.tally,
     )
 
 
+async def _until_started(start: Awaitable[object], load: "asyncio.Task[object]") -> None:
+    """Wait for `start`. If the load fails before that, raise its error."""
+    started = asyncio.ensure_future(start)
+    await asyncio.wait((started, load), return_when=asyncio.FIRST_COMPLETED)
+    if not started.done():
+        started.cancel()
+        await load
+
+
 async def _inject_faults(
-    chaos: Chaos, injector: FaultInjector, tally: Counter[str], report: Callable[[str], None]
+    chaos: Chaos, injector: FaultInjector, programs: ProgramLoad, tally: Counter[str], report: Callable[[str], None]
 ) -> None:
     """Start and end each fault at its scheduled time."""
     began = time.monotonic()
+    faults = list(chaos.faults)
     moments = {at for fault in chaos.faults for at in (fault.at_s, fault.at_s + fault.for_s)}
     for moment in sorted(moments | {chaos.seconds}):
         await asyncio.sleep(began + moment - time.monotonic())
-        active = [fault for fault in chaos.faults if fault.at_s <= moment < fault.at_s + fault.for_s]
+        for number, fault in enumerate(faults):
+            if fault.kind == "kill_mid_run" and fault.at_s == moment:
+                await injector.set_active([f for f in faults if f.at_s < moment < f.at_s + f.for_s])
+                faults[number] = replace(fault, nodes=await _choose_victim(programs, fault, report))
+                began = time.monotonic() - moment
+        active = [fault for fault in faults if fault.nodes and fault.at_s <= moment < fault.at_s + fault.for_s]
         await injector.set_active(active)
         starting = [describe_fault(fault) for fault in active if fault.at_s == moment]
         report("; ".join(starting) or f"{len(active)} faults left; tasks so far: {_describe_tally(tally)}")
+
+
+async def _choose_victim(programs: ProgramLoad, fault: PlannedFault, report: Callable[[str], None]) -> tuple[int, ...]:
+    """Wait until one of the fault's nodes runs a program, and return it. Return no node if none does."""
+    try:
+        victim = await asyncio.wait_for(programs.until_running(fault.nodes), _RUN_PATIENCE_S)
+    except TimeoutError:
+        report(f"no program ran there for {_RUN_PATIENCE_S:.0f} s, so no node is killed in mid-run")
+        return ()
+    programs.tally.killed_mid_run += 1
+    return (victim,)
 
 
 def _describe_tally(tally: Counter[str]) -> str:

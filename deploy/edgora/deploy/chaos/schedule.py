@@ -22,6 +22,8 @@ _MIN_FAULT_S = 0.5
 """No random fault starts when less than this is left of the fault phase, which lasts `chaos.seconds`."""
 _KIND_WEIGHTS = {"kill": 4, "pause": 3, "cut": 4, "slow": 3, "full_disk": 2, "clock": 2}
 """The relative frequency of each kind among random faults."""
+_PROGRAM_KINDS = ("lost_chunk", "wrong_chunk", "full_mid_upload", "kill_mid_run")
+"""The faults that only programs notice."""
 _LINK_DELAYS_MS = (20, 100, 400)
 _CLOCK_OFFSETS_MS = (-10_000, -1_500, 1_500, 10_000)
 
@@ -30,8 +32,11 @@ def with_explicit_faults(scenario: Scenario) -> Scenario:
     """Return the scenario with explicit faults, random ones if it has none. Raises Refused for an invalid fault."""
     chaos = scenario.chaos
     nodes = range(scenario.consortium.nodes)
+    if scenario.is_paced:  # a second of a processor would be sold as a quarter of an hour
+        chaos = replace(chaos, programs=0)
     if not chaos.faults:
-        chaos = replace(chaos, faults=tuple(_draw_faults(scenario)))
+        drawn = [*_draw_faults(scenario), *(_draw_program_faults(scenario) if chaos.programs else ())]
+        chaos = replace(chaos, faults=tuple(sorted(drawn, key=lambda fault: fault.at_s)))
     for number, fault in enumerate(chaos.faults):
         unknown_nodes = [node for node in (*fault.nodes, *fault.peers) if node not in nodes]
         path = f"chaos.faults[{number}]"
@@ -40,6 +45,9 @@ def with_explicit_faults(scenario: Scenario) -> Scenario:
             raise Refused(f"{path}: {problem}", field=f"{path}.nodes", fix=f"name some of 0 to {nodes[-1]}")
         if fault.kind == "full_disk" and sys.platform != "linux":
             raise Refused(f"{path}: full_disk works only on Linux", field=f"{path}.kind", fix="leave it out")
+        if fault.kind in _PROGRAM_KINDS and not chaos.programs:
+            fix = "set chaos.programs to 1 or more, and leave the servers' speeds out"
+            raise Refused(f"{path}: {fault.kind} needs programs, and none run", field=f"{path}.kind", fix=fix)
         end_s = round(fault.at_s + fault.for_s, 3)
         if end_s > chaos.seconds:
             raise Refused(
@@ -94,6 +102,19 @@ def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
         at_s = round(at_s + chaos.every_s * rng.uniform(0.5, 1.5), 1)
 
 
+def _draw_program_faults(scenario: Scenario) -> Iterable[PlannedFault]:
+    """Generate faults that only programs notice: half as many as the others, and twice as long, as programs are rare."""
+    rng = random.Random(f"chaos programs {scenario.seed}")
+    nodes, chaos = tuple(range(scenario.consortium.nodes)), scenario.chaos
+    at_s = round(chaos.every_s * rng.uniform(0.5, 1.5), 1)
+    while at_s + _MIN_FAULT_S <= chaos.seconds:
+        for_s = min(round(chaos.every_s * rng.uniform(0.6, 3), 1), math.floor(10 * (chaos.seconds - at_s)) / 10)
+        kind = rng.choice(_PROGRAM_KINDS)
+        victims = nodes if kind == "kill_mid_run" else rng.sample(nodes, rng.randint(1, max_faulty(len(nodes)) + 1))
+        yield PlannedFault(at_s=at_s, for_s=for_s, kind=kind, nodes=tuple(sorted(victims)))  # type: ignore[arg-type]
+        at_s = round(at_s + for_s + chaos.every_s * rng.uniform(0.1, 0.5), 1)
+
+
 def describe_fault(fault: PlannedFault) -> str:
     """Describe a fault in words."""
     noun = "nodes" if len(fault.nodes) > 1 else "node"
@@ -112,6 +133,14 @@ def describe_fault(fault: PlannedFault) -> str:
             text = f"{subject}: disk full"
         case "clock":
             text = f"{subject}: clock {abs(fault.ms)} ms {'ahead' if fault.ms > 0 else 'behind'}"
+        case "lost_chunk":
+            text = f"{subject}: a chunk of every file is lost"
+        case "wrong_chunk":
+            text = f"{subject}: a chunk of every file is served wrong"
+        case "full_mid_upload":
+            text = f"{subject}: disk full in the middle of every upload"
+        case "kill_mid_run":
+            text = f"{subject} killed while running a program"
     return f"{text}, for {fault.for_s:g} s"
 
 

@@ -43,7 +43,18 @@ def test_what_is_drawn_can_happen(seconds: float) -> None:
 
 def test_every_kind_of_fault_is_drawn() -> None:
     drawn = with_explicit_faults(load(None, ["chaos.seconds=3600"])).chaos.faults
-    assert {fault.kind for fault in drawn} == {"kill", "pause", "cut", "slow", "full_disk", "clock"}
+    assert {fault.kind for fault in drawn} == {
+        "kill",
+        "pause",
+        "cut",
+        "slow",
+        "full_disk",
+        "clock",
+        "lost_chunk",
+        "wrong_chunk",
+        "full_mid_upload",
+        "kill_mid_run",
+    }
     assert any(len(fault.nodes) == 4 for fault in drawn if fault.kind == "kill")
     assert {fault.one_way for fault in drawn if fault.kind == "cut"} == {True, False}
 
@@ -61,6 +72,16 @@ def test_a_fault_that_cannot_happen_is_refused_by_name(fault: str, field: str) -
     with pytest.raises(Refused) as refused:
         with_explicit_faults(load(None, [f"chaos.faults=[{fault}]"]))
     assert refused.value.field == f"chaos.faults[0].{field}"
+
+
+def test_a_paced_scenario_has_no_programs_and_the_other_faults_of_its_seed() -> None:
+    both, paced = (with_explicit_faults(load(None, [f"paced={word}"])).chaos for word in ("false", "true"))
+    assert (both.programs, paced.programs) == (1, 0)
+    assert set(paced.faults) < set(both.faults)
+    with pytest.raises(Refused, match="lost_chunk needs programs"):
+        with_explicit_faults(
+            load(None, ["paced=true", 'chaos.faults=[{"at_s":1,"for_s":2,"kind":"lost_chunk","nodes":[1]}]'])
+        )
 
 
 def test_a_run_is_kept_in_a_folder_of_its_own(tmp_path: Path) -> None:
