@@ -207,6 +207,64 @@ def _cause_tables(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[
     return [build_table("processor ms each, by cause", ["cause", *parts], rows)]
 
 
+@bench_app.command("programs")
+@cli_command(needs_extra="lab,zig")
+def bench_programs(
+    seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Native time of each program, in seconds.")] = 3.0,
+    megabytes: Annotated[int, typer.Option(min=1, max=2_000, help="Size of the file.")] = 1_000,
+    quick: Annotated[bool, typer.Option("--quick", help="Programs of 0.1 s and a file of 10 MB.")] = False,
+) -> CommandResult:
+    """Measure real programs and a large file on a platform with default settings.
+
+    Compiles a ray tracer, a compressor and a sieve from C, and runs each natively, in the sandbox and from end to end.
+    Then times an upload, and small tasks beside two long ones and another upload.
+    """
+    from edgora.deploy.benchmarks.programs import bench_programs as measure
+
+    result = measure(0.1 if quick else seconds, 10**6 * (10 if quick else megabytes), progress)
+    programs = [
+        (
+            times.program,
+            f"{times.fuel / 1e9:,.1f}",
+            f"{times.native_s:.2f}",
+            f"{times.sandbox_s:.2f}",
+            f"{times.first_s:.2f}",
+            times.attempts,
+            f"{times.again_s:.2f}",
+            "" if times.quoted_s is None else f"{times.quoted_s:.2f}",
+        )
+        for times in result.programs
+    ]
+    file, idle, busy = result.file, result.small_idle, result.small_busy
+    hashed_s = file.sha256sum_s
+    file_rows = [  # what, measured, goal
+        ("upload", f"{file.upload_s:.2f} s, {file.bytes / 1e6 / file.upload_s:,.0f} MB/s", ""),
+        ("sha256sum", "not installed" if hashed_s is None else f"{hashed_s:.2f} s", ""),
+        ("upload, in times sha256sum", f"{file.upload_s / hashed_s:.1f}" if hashed_s else "", "3"),
+        *((f"its processor time, {part}", f"{s:.2f} s", "") for part, s in file.upload_cpu_s.items()),
+        ("upload and run", f"{file.first_s:.2f} s", ""),
+        ("the same run again", f"{file.again_s:.2f} s, {file.again_uploaded:,} bytes sent", "0 bytes"),
+        *((f"more memory, {part}", f"{mb:,.0f} MB", "150 MB") for part, mb in file.memory_growth_mb.items()),
+    ]
+    small_rows = [
+        ("idle", idle.tasks, idle.p50_ms, idle.p99_ms, "p50 75"),
+        (
+            f"two long runs, and an upload of {result.busy_upload_s:.1f} s",
+            busy.tasks,
+            busy.p50_ms,
+            busy.p99_ms,
+            "p99 500",
+        ),
+    ]
+    columns = "program | Gfuel | native | sandbox | first run | its attempts | second run | its quote"
+    return CommandResult(
+        result,
+        build_table("programs, in seconds", columns, programs),
+        build_table(f"a file of {file.bytes / 1e6:,.0f} MB", "what | measured | goal", file_rows),
+        build_table("small tasks", "platform | tasks | p50 ms | p99 ms | goal", small_rows),
+    )
+
+
 @bench_app.command("history")
 @cli_command(needs_extra="lab")
 def bench_history(
