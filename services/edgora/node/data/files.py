@@ -4,6 +4,8 @@ Rule 1: a chunk is checked against the manifest when it comes and when it goes. 
         missing, so that it is uploaded or fetched again.
 Rule 2: a file's whole room is reserved with its manifest, so an upload that cannot fit is refused before it begins.
 Rule 3: a file stays while an unfinished task names it, while it is in use here, and for a short lease after an upload.
+Rule 4: the ledger's tasks come before uploads, which are free. Else a user could take an auditor's room with uploads,
+        and have the audit of a task fail, so that nobody is paid for it.
 """
 
 import asyncio
@@ -127,11 +129,19 @@ class Files:
             raise _not_here(file_id)
         return file
 
-    async def begin(self, manifest: Manifest, owner: Owner, task: bytes = b"") -> KeptFile:
-        """Return the file with this manifest. If it is new, reserve its room at `owner`'s expense. Raises NoSpace."""
+    async def begin(self, manifest: Manifest, owner: bytes, task: bytes = b"") -> KeptFile:
+        """Return a file that a task of `owner` needs, and reserve its room if it is new. Raises NoSpace.
+
+        `task` is given if the file is that task's result.
+        """
+        return await self._begin(manifest, owner, task, self._make_room_for_task)
+
+    async def _begin(
+        self, manifest: Manifest, owner: Owner, task: bytes, make_room: Callable[[Manifest, Owner], None]
+    ) -> KeptFile:
         file = await self.find(manifest.id)
         if file is None:  # nothing is awaited until it is listed, so two callers never both create it
-            self._make_room(manifest, owner)
+            make_room(manifest, owner)
             file = KeptFile(manifest, owner, bool(task), self._clock.now_ms(), set(range(manifest.chunks)))
             self._kept[manifest.id] = file
             try:
@@ -148,7 +158,7 @@ class Files:
         return file
 
     async def begin_upload(self, manifest: Manifest, owner: Owner) -> KeptFile:
-        file = await self.begin(manifest, owner)
+        file = await self._begin(manifest, owner, b"", self._make_room)
         file.uploaded_ms = self._clock.now_ms()
         if isinstance(owner, bytes) or not isinstance(file.owner, bytes):  # strangers cannot tie up an account's room
             self.lease(file)
@@ -281,6 +291,36 @@ class Files:
         for file_id in evicted:
             self._delete(self._kept[file_id])
 
+    def _make_room_for_task(self, manifest: Manifest, owner: Owner) -> None:
+        """If the owner's share does not suffice, take the room of any file that no task needs (rule 4)."""
+        with suppress(NoSpace):
+            self._make_room(manifest, owner)
+            return
+        quota, charge = self._accounts, _charge(manifest)
+        over_quota, over_disk = quota.used_octets + charge - quota.limit, charge - self._free_bytes()
+        victims, candidates = [], (file for file in self._kept.values() if not self._is_in_use(file))
+        while over_quota > 0 or over_disk > 0:
+            victim = next(candidates, None)
+            if victim is None:
+                raise _over_quota(manifest, owner, quota) if over_quota > 0 else _over_disk(charge - over_disk, charge)
+            if over_disk > 0 or victim.manifest.id in quota:
+                victims.append(victim)
+                over_quota -= quota.size_of(victim.manifest.id)
+                over_disk -= self._disk_bytes(victim)
+        for victim in victims:
+            self._delete(victim)
+        quota.add_existing(owner, manifest.id, charge)
+
+    def _disk_bytes(self, file: KeptFile) -> int:
+        """What a file takes of the disk, or is about to."""
+        is_arriving = file.users or file.leased_until_ms > self._clock.now_ms()
+        return file.manifest.size if is_arriving else file.have_bytes
+
+    def _free_bytes(self) -> int:
+        """The room on the disk that is not promised to a file yet."""
+        promised = sum(self._disk_bytes(file) - file.have_bytes for file in self._kept.values() if file.missing)
+        return self.disk.free_bytes() - DISK_RESERVE - promised
+
     def _idle_files(self, quota: Quota, owner: Owner | None = None) -> Iterator[KeptFile]:
         """Yield the files that nobody needs and that are idle or `owner`'s, least recently used first."""
         idle_since_ms = self._clock.now_ms() - IDLE_MS
@@ -294,12 +334,12 @@ class Files:
 
     def _victims_for_disk(self, charge: int, owner: Owner) -> list[KeptFile]:
         """Return the files that must go because the disk is smaller than the quota. Raises NoSpace."""
-        free = self.disk.free_bytes() - DISK_RESERVE
+        free = self._free_bytes()
         victims, candidates = [], self._idle_files(self._quota_of(owner), owner)
         while free < charge:
             victim = next(candidates, None)
             if victim is None:
-                raise NoSpace(f"this server's disk has room for {max(free, 0):,} of {charge:,} bytes", fix=_DISK_FIX)
+                raise _over_disk(free, charge)
             victims.append(victim)
             free += victim.have_bytes
         return victims
@@ -309,9 +349,10 @@ class Files:
 
     def _is_needed(self, file_id: bytes) -> bool:
         file = self._kept[file_id]
-        if file.users or file.leased_until_ms > self._clock.now_ms():
-            return True
-        return self._needs.names_file(file_id) or file_id in self._results.values()
+        return file.leased_until_ms > self._clock.now_ms() or self._is_in_use(file)
+
+    def _is_in_use(self, file: KeptFile) -> bool:
+        return file.users > 0 or self._needs.names_file(file.manifest.id) or file.manifest.id in self._results.values()
 
     def _touch(self, file: KeptFile) -> None:
         file_id = file.manifest.id
@@ -331,14 +372,19 @@ class Files:
             self._threads.submit(self.disk.discard(file.manifest).unlink, missing_ok=True)
 
     def sweep(self, keep_results_ms: int) -> int:
-        """Delete the files whose time is over, and return their number. Being needed at a sweep counts as a use."""
+        """Delete the files whose time is over, and return their number. Being needed at a sweep counts as a use.
+
+        The ledger and the inputs share the disk. If they have grown into the reserve, files go before their time.
+        """
         now_ms, deleted = self._clock.now_ms(), 0
+        short_bytes = DISK_RESERVE - self.disk.free_bytes()
         self._forget_finished()
         for file_id, file in list(self._kept.items()):
             if self._is_needed(file_id):
                 self._touch(file)
-            elif file.used_ms + (keep_results_ms if file.is_result else KEEP_MS) < now_ms:
+            elif short_bytes > 0 or file.used_ms + (keep_results_ms if file.is_result else KEEP_MS) < now_ms:
                 self._delete(file)
+                short_bytes -= file.have_bytes
                 deleted += 1
         return deleted
 
@@ -348,6 +394,10 @@ _DISK_FIX = "use another node, or try again once its operator has made room; the
 
 def _disk_error(error: OSError) -> NoSpace:
     return NoSpace(f"this server's disk does not take the file: {error.strerror}", fix=_DISK_FIX)
+
+
+def _over_disk(free: int, charge: int) -> NoSpace:
+    return NoSpace(f"this server's disk has room for {max(free, 0):,} of {charge:,} bytes", fix=_DISK_FIX)
 
 
 def _over_quota(manifest: Manifest, owner: Owner, quota: Quota) -> NoSpace:

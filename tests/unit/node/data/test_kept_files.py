@@ -166,6 +166,39 @@ async def test_what_a_task_names_outlasts_any_need_for_room(node: Node) -> None:
     assert await node.has(named, other, newest) == [True, False, True]
 
 
+async def test_uploads_cannot_keep_out_what_a_task_needs_but_other_tasks_can(node: Node) -> None:
+    uploads = [await node.reserve(number, mib, bytes([number]) * 20) for number, mib in ((1, 28), (2, 15), (3, 8))]
+    with pytest.raises(NoSpace):
+        await node.reserve(4, 30, ALICE)
+    node.needed |= {uploads[0], TASK}
+    result = await node.reserve(4, 20, ALICE, TASK)
+    assert await node.has(*uploads, result) == [True, False, True, True]
+    with pytest.raises(NoSpace, match="no room"):
+        await node.reserve(5, 13, BOB, b"another task")
+    assert await node.has(uploads[2]) == [True], "nothing is evicted in vain"
+
+
+async def test_two_uploads_are_not_promised_the_same_disk(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(node.files.disk, "free_bytes", lambda: DISK_RESERVE + 10 * MIB)
+    first = await node.reserve(1, 6, ALICE)
+    with pytest.raises(NoSpace, match="disk has room for 4,194,304 of"):
+        await node.reserve(2, 6, BOB)
+    assert await node.has(await node.reserve(2, 6, BOB, TASK), first) == [True, False]
+
+
+async def test_unneeded_files_go_early_when_the_ledger_needs_the_disk(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    named = await node.reserve(1, 1, ALICE)
+    await node.upload()
+    newer = await node.reserve(2, 1, ALICE)
+    node.needed.add(named)
+    node.time_ms += 3 * MINUTE
+    monkeypatch.setattr(node.files.disk, "free_bytes", lambda: DISK_RESERVE - MIB)
+    node.files.sweep(keep_results_ms=HOUR)
+    assert await node.has(named, ID, newer) == [True, False, True]
+
+
 async def test_many_small_idle_files_give_way_to_a_large_one(node: Node) -> None:
     small = [await node.reserve(number, 5, bytes([number]) * 20) for number in range(1, 11)]
     node.time_ms += 3 * MINUTE
