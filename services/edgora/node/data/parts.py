@@ -1,5 +1,6 @@
 """Builds the parts that store data and exchange it with other servers."""
 
+import shutil
 from collections.abc import Mapping, Sequence
 
 from edgora.node.data.bulk import Bulk
@@ -18,6 +19,9 @@ from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.errors import Refused
 
 __all__ = ["DataParts"]
+
+_DISK_DIVISOR = 4
+"""Files get at most a quarter of the disk by default. Then all default quotas and a ledger fit on a volume of 20 GiB."""
 
 
 class DataParts:
@@ -44,7 +48,8 @@ class DataParts:
         total = sum(shares.values())
         quota = {area: share * settings.limits.disk_octets // total for area, share in shares.items()}
         self.storage = Storage(member, blobs, quota)
-        file_quota = settings.limits.file_bytes or settings.limits.disk_octets
+        disk_share = shutil.disk_usage(settings.data_dir).total // _DISK_DIVISOR
+        file_quota = settings.limits.file_bytes or min(settings.limits.disk_octets, disk_share)
         self.files = TaskFiles(member, self.directory, settings.data_dir / "files", file_quota)
         self.bulk = Bulk(member, self.storage, peers, self.files)
         self.peer_answers = PeerAnswers(member, self.directory, self.bulk, self.content_keys)

@@ -112,8 +112,8 @@ class LimitSettings(BaseModel):
     holds an input of the maximum size.
     """
     file_bytes: Annotated[int, Field(ge=16 * 2**20)] | None = None
-    """Disk quota for tasks' files and for large results, in bytes. If unset, as much again as `disk_octets`. One account
-    gets about half of it.
+    """Disk quota for tasks' files and for large results, in bytes. If unset, as much again as `disk_octets`, but
+    at most a quarter of the disk. One account's uploads get about half of it.
     """
     traffic_octets: Annotated[int, Field(ge=192 * 2**20)] = 2**30
     """Most bytes that are buffered for requests and responses in transit. On disk, 1/2 is for large uploads of accounts

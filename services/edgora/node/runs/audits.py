@@ -42,7 +42,7 @@ from edgora.wire.market.events import (
     TaskEnded,
     Verdict,
 )
-from edgora.wire.market.times import spent_fuel
+from edgora.wire.market.times import spent_fuel, transfer_ms
 from edgora.wire.market.transactions import DETERMINISTIC_CODES, Draw, ResultCode, ResultHash, audit_digest, code_name
 
 __all__ = ["Audits", "Draws"]
@@ -167,11 +167,14 @@ class Audits:
         if not has_engine(member, offer.runtime, duty.engine):
             return RunOutcome(ResultCode.UNAVAILABLE, detail=f"this server does not have the engine {duty.engine}")
         async with AsyncExitStack() as pins:  # keeps the task's files on disk
+            # An executor that alone has the files could else escape every audit by sending them slowly.
+            late_code = ResultCode.NO_KEY if self._has_time_to_fetch(duty) else ResultCode.UNAVAILABLE
             try:
                 record, files = await self._fetch(duty, pins)
-            except (NoSpace, TimeoutError) as error:  # our own disk or line may be the cause, so nobody is accused
-                detail = error.detail if isinstance(error, NoSpace) else "the files did not arrive in time"
-                return RunOutcome(ResultCode.UNAVAILABLE, detail=detail)
+            except NoSpace as error:  # our own disk is the cause, so nobody is accused
+                return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
+            except TimeoutError:
+                return RunOutcome(late_code, detail="the files did not arrive in time")
             except Unavailable as error:
                 return RunOutcome(ResultCode.NO_KEY, detail=error.detail)
             wasm = None
@@ -183,6 +186,14 @@ class Audits:
             return RunOutcome(ResultCode.NO_KEY, detail=result.detail)
         return result
 
+    def _has_time_to_fetch(self, duty: AuditDuty) -> bool:
+        """Whether the audit's time suffices for the executor to send the files to all auditors, at advertised rates."""
+        member = self._member
+        adverts = [server.advert for server in map(member.market.server, (duty.executor, member.index)) if server]
+        uplink = min((advert.uplink for advert in adverts if advert is not None), default=1)
+        needed_ms = transfer_ms(member.market.params.auditors * duty.offer.file_bytes, uplink)
+        return member.ledger_ms() + needed_ms + KEY_LEAD_MS <= duty.by_ms
+
     async def _fetch(self, duty: AuditDuty, pins: AsyncExitStack) -> tuple[InputRecord, HeldFiles]:
         """Try until shortly before the audit's deadline. Raises Unavailable, NoSpace or TimeoutError."""
         member, offer = self._member, duty.offer
@@ -190,7 +201,7 @@ class Audits:
         while True:
             try:
                 record = await self._bulk.sealed_input(duty.offer_id, offer, holders)
-                async with asyncio.timeout((duty.by_ms - member.ledger_ms()) / 1000):
+                async with asyncio.timeout((duty.by_ms - KEY_LEAD_MS - member.ledger_ms()) / 1000):
                     return record, await pins.enter_async_context(self._bulk.files_of(offer, holders))
             except Unavailable as error:
                 if isinstance(error, NoSpace) or member.ledger_ms() + KEY_LEAD_MS >= duty.by_ms:
