@@ -1,0 +1,196 @@
+"""Programs that read files, from the user's disk to the checked result, on a platform as it comes."""
+
+import random
+import shutil
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from edgora.client import Client, Journal, Wallet
+from edgora.client.network.steps import Tell
+from edgora.client.programs.results import Result
+from edgora.deploy.chaos.programs import copy_output, copy_program, find_plaintext
+from edgora.ports.faults import Act, FaultOrder, Lie
+from edgora.wire.tasks.files import CHUNK_BYTES as MIB
+from embedded import Embedded
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+
+MARK = b"nobody but the program may read this"
+SIZE = 3 * MIB + 11
+
+
+@pytest.fixture(scope="module")
+def platform() -> Iterator[Embedded]:
+    with Embedded("faults.allowed=true", paced=False) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def wallets(platform: Embedded) -> list[Wallet]:
+    return platform.funded_all(2, 10**17)
+
+
+class User:
+    """Each run has a new client, which has only the user's keys and journal. Its files go to node 1 first."""
+
+    def __init__(self, platform: Embedded, keys: Wallet, folder: Path) -> None:
+        self.platform, self.keys, self.folder = platform, keys, folder
+        self.path, self.told = folder / "data.bin", list[Tell]()
+        self.write()
+
+    def write(self, mark: bytes = MARK) -> None:
+        rng = random.Random(f"{self.folder} {len(self.told)}")
+        self.path.write_bytes(b"".join(mark + rng.randbytes(4_096) for _ in range(SIZE // 4_096 + 1))[:SIZE])
+
+    @contextmanager
+    def client(self, on_progress: Any = lambda _: None) -> Iterator[Client]:
+        def note(tell: Tell) -> None:
+            self.told.append(tell)
+            print(tell.stage, tell.sentence)  # DEBUG
+            on_progress(tell)
+
+        journal, urls = Journal(self.folder / "journal"), self.platform.urls
+        try:
+            with self.platform.client(self.keys, urls[1:] + urls[:1], journal=journal, on_progress=note) as client:
+                yield client
+        finally:
+            journal.close()
+
+    def run(self, client: Client | None = None, **options: Any) -> Result:
+        if client is None:
+            with self.client() as new:
+                return self.run(new, **options)
+        result = client.run(copy_program(self.path, output_bytes=SIZE + 8, **options)).check()
+        assert result.stdout == copy_output(self.path.read_bytes())
+        return result
+
+
+@pytest.fixture
+def user(platform: Embedded, wallets: list[Wallet], tmp_path: Path) -> Iterator[User]:
+    yield User(platform, wallets[0], tmp_path)
+    for node in range(4):
+        act(platform, node, Act.HEAL)
+
+
+def act(platform: Embedded, node: int, what: Act, lie: Lie | None = None) -> None:
+    platform.run(platform.cluster.faults.act(FaultOrder(node=node, act=what, lie=lie)))
+
+
+def copies(platform: Embedded, result: Result) -> list[Path]:
+    """Where servers keep the run's input file."""
+    return list(platform.cluster.folder.glob(f"node*/api/files/{result.ticket.offer.files[0].id.hex()}"))
+
+
+def assert_nobody_was_fined(platform: Embedded) -> None:
+    servers = platform.get("/v1/servers").json()["items"]
+    assert [(server["reputation"]["late"], server["reputation"]["disputed"]) for server in servers] == [(0, 0)] * 4
+
+
+def test_one_upload_serves_many_tasks_and_a_change_is_noticed(user: User) -> None:
+    assert [user.run().uploaded, user.run().uploaded] == [SIZE, 0]
+    user.write()
+    assert user.run().uploaded == SIZE
+
+
+def test_no_disk_has_plaintext_and_no_file_passes_through_consensus(
+    user: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    platform, carried = user.platform, Counter[str]()
+    for node in platform.cluster.nodes:
+        consensus = node.consensus.consensus
+
+        async def call(server: int, request: bytes, timeout_ms: int, real: Any = consensus.call) -> bytes:
+            answer = await real(server, request, timeout_ms)
+            carried["bytes"] += len(request) + len(answer)
+            return answer
+
+        monkeypatch.setattr(consensus, "call", call)
+    result = user.run(verify=True)
+    assert len(copies(platform, result)) >= 2
+    assert 0 < carried["bytes"] < SIZE // 32
+    assert not list(find_plaintext([platform.cluster.folder], MARK))
+
+
+def test_a_public_file_is_stored_as_it_is_and_once_for_all(user: User, wallets: list[Wallet], tmp_path: Path) -> None:
+    user.write(b"everybody may read this")
+    (tmp_path / "other").mkdir()
+    other = User(user.platform, wallets[1], tmp_path / "other")
+    shutil.copy(user.path, other.path)
+    assert [user.run(public=True, source=3).uploaded, other.run(public=True).uploaded] == [SIZE, 0]
+    assert list(find_plaintext([user.platform.cluster.folder], b"everybody may read this"))
+
+
+def test_a_file_that_is_gone_is_uploaded_again(user: User) -> None:
+    with user.client() as client:  # it believes that the source still has the file
+        first = user.run(client)
+        for path in copies(user.platform, first):
+            path.unlink()
+        again = user.run(client)
+    assert again.cost == first.cost
+    assert copies(user.platform, again)
+
+
+def test_a_chunk_that_every_disk_has_lost_costs_nothing_and_fines_nobody(user: User) -> None:
+    first = user.run()
+    for path in copies(user.platform, first):
+        path.write_bytes(path.read_bytes()[:-100] + bytes(100))
+    assert user.run().cost == first.cost
+    assert_nobody_was_fined(user.platform)
+
+
+@pytest.mark.parametrize("lie", [Lie.LOST_CHUNK, Lie.WRONG_CHUNK])
+def test_a_result_comes_from_another_holder_if_one_loses_or_falsifies_a_chunk(user: User, lie: Lie) -> None:
+    def lie_once_filed(tell: Tell) -> None:
+        if tell.stage == "task":
+            tasks.append(tell.sentence)
+        elif tell.stage in {"done", "final"} and not liars:
+            filed = user.platform.get(f"/v1/tasks/{tasks[0]}", node=1).json()["result"]
+            if filed is not None:
+                liars.extend(node for node in range(4) if node != filed["holders"][-1])
+            for node in liars:
+                act(user.platform, node, Act.LIE, lie)
+
+    tasks, liars = list[str](), list[int]()
+    with user.client(lie_once_filed) as client:
+        user.run(client)
+    assert len(liars) == 3
+
+
+def test_after_a_full_disk_in_mid_upload_another_server_takes_the_file(user: User) -> None:
+    act(user.platform, 1, Act.LIE, Lie.FULL_MID_UPLOAD)
+    result = user.run()
+    assert result.ticket.offer.source != 1
+    assert result.attempts == 1
+    assert any("disk is full" in tell.sentence for tell in user.told)
+
+
+def test_a_source_that_dies_after_the_upload_costs_one_more_upload(user: User) -> None:
+    def kill_the_source(tell: Tell) -> None:
+        if tell.stage == "uploaded" and tell.sentence.startswith(user.platform.urls[1]):
+            act(user.platform, 1, Act.KILL)
+
+    with user.client(kill_the_source) as client:
+        result = user.run(client)
+    assert (result.attempts, result.ticket.offer.source != 1) == (1, True)
+
+
+def test_a_source_that_dies_with_the_task_costs_nothing_more(user: User) -> None:
+    first = user.run()
+
+    def kill_the_source(tell: Tell) -> None:
+        if tell.stage == "assigned" and not killed:
+            killed.append(first.ticket.offer.source)
+            act(user.platform, killed[0], Act.KILL)
+            held.close()
+
+    killed: list[int] = []
+    with ExitStack() as held, user.client(kill_the_source) as client:
+        held.enter_context(user.platform.runs_held())
+        again = user.run(client)
+    assert again.servers[0] not in killed
+    assert again.cost <= 2 * first.cost  # another source has another price
