@@ -2,10 +2,12 @@
 
 import asyncio
 import errno
+import itertools
 import random
 from collections.abc import AsyncIterator, Iterable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -336,3 +338,69 @@ async def test_a_server_cannot_send_us_elsewhere_or_flood_us(others: Others) -> 
     ):
         with pytest.raises(Unavailable, match=reason):
             await others.http.get(url, "/v1/x", 5, 600)
+
+
+# ---- seeded schedules of all these faults together
+
+
+class SimulatedHolder:
+    """A node that gives what its real disk has, unless the schedule says otherwise. It stands in for HTTP."""
+
+    def __init__(self, node: Node, rng: random.Random) -> None:
+        self.node, self._rng = node, rng
+        self.lost, self.wrong = (set(rng.sample(range(5), rng.choice((0, 0, 1, 3)))) for _ in range(2))
+
+    async def get(self, path: str) -> bytes:
+        for _ in range(self._rng.randrange(20)):
+            await asyncio.sleep(0)
+        if path.endswith("manifest"):
+            return FILE.manifest.packed
+        index = int(path.rpartition("/")[2])
+        if index in self.lost:
+            raise Conflict("it lacks that part")
+        chunk = await self.node.files.read_chunk(ID, index)
+        return chunk[:-1] + bytes([chunk[-1] ^ 1]) if index in self.wrong else chunk
+
+
+@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(3, 20))])
+async def test_through_any_faults_a_file_is_whole_exactly_if_each_chunk_could_be_had(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
+) -> None:
+    rng, node = random.Random(seed), Node(tmp_path / "own")
+    holders, available = [SimulatedHolder(Node(tmp_path / str(number)), rng) for number in range(3)], set[int]()
+    for holder in holders:
+        chunks = set(rng.sample(range(5), rng.randint(2, 5)))
+        await holder.node.upload(chunks)
+        if rng.random() < 0.3:
+            holder.node.damage(damaged := rng.choice(sorted(chunks)))
+            chunks.remove(damaged)
+        available |= chunks - holder.lost - holder.wrong
+    http: Any = SimpleNamespace(get=lambda url, path, *_: holders[int(url)].get(path))
+
+    async def fetch(writes_that_fit: int) -> None:
+        """After so many chunks the disk takes half of one, and is then full."""
+        me: Any = node
+        downloads, writes, write = Downloads(node.files, http, str, me), itertools.count(), node.files.disk.write
+
+        def write_until_full(manifest: Manifest, index: int, chunk: bytes) -> None:
+            fits = next(writes) < writes_that_fit
+            write(manifest, index, chunk if fits else chunk[: len(chunk) // 2])
+            if not fits:
+                raise OSError(errno.ENOSPC, "No space left on device")
+
+        with monkeypatch.context() as patch:
+            patch.setattr(node.files.disk, "write", write_until_full)
+            await downloads.complete(await downloads.begin(ID, len(DATA), range(3), ALICE), range(3))
+
+    for _ in range(2):
+        with suppress(Unavailable):
+            await fetch(writes_that_fit=rng.randrange(3))
+        if rng.random() < 0.5:  # a kill: only the disk remains
+            node.files.close()
+            node.restart()
+    with suppress(Unavailable):
+        await fetch(writes_that_fit=100)
+    file = await node.files.get(ID)
+    assert (file.missing, file.complete) == (set(range(5)) - available, len(available) == 5)
+    await node.upload(sorted(file.missing))
+    assert node.read() == DATA
