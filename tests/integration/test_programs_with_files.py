@@ -51,7 +51,6 @@ class User:
     def client(self, on_progress: Any = lambda _: None) -> Iterator[Client]:
         def note(tell: Tell) -> None:
             self.told.append(tell)
-            print(tell.stage, tell.sentence)  # DEBUG
             on_progress(tell)
 
         journal, urls = Journal(self.folder / "journal"), self.platform.urls
@@ -123,6 +122,16 @@ def test_a_public_file_is_stored_as_it_is_and_once_for_all(user: User, wallets: 
     shutil.copy(user.path, other.path)
     assert [user.run(public=True, source=3).uploaded, other.run(public=True).uploaded] == [SIZE, 0]
     assert list(find_plaintext([user.platform.cluster.folder], b"everybody may read this"))
+
+
+def test_a_folder_of_many_odd_files_is_one_upload(user: User) -> None:
+    folder = user.folder / "folder"
+    (folder / "empty folder").mkdir(parents=True)
+    for number in range(3_000):
+        (folder / f"{'-é 漢%$;'[number % 7]}{number}").write_bytes(bytes(number % 3))
+    (folder / "data").symlink_to(user.path)
+    result = user.run(files={".": folder})
+    assert (len(result.ticket.offer.files), result.uploaded) == (1, SIZE + 3_000)
 
 
 def test_a_file_that_is_gone_is_uploaded_again(user: User) -> None:

@@ -59,7 +59,7 @@ def _module() -> bytes:
 
 def copy_program(file: Path, rounds: int = 0, *, public: bool = False, **options: Any) -> Program:
     """Return a program that prints `copy_output`. `options` are those of `Program`."""
-    options["public_files" if public else "files"] = {"data": file}
+    options.setdefault("public_files" if public else "files", {"data": file})
     return Program(_module(), rounds.to_bytes(8, "little"), **options)
 
 
