@@ -35,8 +35,7 @@ _MARK = b"the plaintext of a private file"
 _MARK_EVERY = 1_024
 _RUNS_PER_FILE = 2
 _DEPOSIT_WEI = 10**17
-_DEADLINE_S = 90
-"""Short enough to wait for a task that nobody can take over, and long enough for a busy machine."""
+_PATIENCE_MS = 120_000
 _RECOVERY_S = 150.0
 """For how long after healing a failed run is tried again."""
 _RETRY_S = 1.0
@@ -124,10 +123,11 @@ class ProgramLoad:
     async def _run_until_done(
         self, client: AsyncClient, path: Path, content: bytes, rounds: int, *, verify: bool
     ) -> None:
-        limits = {"fuel_limit": _FUEL_PER_ROUND * rounds, "output_bytes": len(content) + 8, "deadline": _DEADLINE_S}
+        limits = {"fuel_limit": _FUEL_PER_ROUND * rounds, "output_bytes": len(content) + 8}
         while True:
             try:
-                result = (await client.run(copy_program(path, rounds, verify=verify, **limits))).check()
+                program = copy_program(path, rounds, verify=verify, **limits)
+                result = (await client.run(program, patience_ms=_PATIENCE_MS)).check()
             except EdgoraError as error:
                 self._report(f"a program is run again: {error.detail}")
                 self.tally.repeated = dict(Counter(self.tally.repeated) + Counter([error.code]))

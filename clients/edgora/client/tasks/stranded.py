@@ -1,0 +1,62 @@
+"""Cancels a task that waits for a dead server, so that its program can be run elsewhere.
+
+The ledger moves a task away from a dead executor only if another server can fetch its input from the source. A task
+with files mostly runs at its source, and would wait there until its deadline, in case the server comes back.
+"""
+
+from contextlib import suppress
+
+from edgora.client.account.orders import server_url
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.keys.trust import unhex
+from edgora.client.network.nodes import PROBE_TIMEOUT_MS, get
+from edgora.client.network.steps import AcquireMutex, Flow, Http, Now, ReleaseMutex, Reply, Tell
+from edgora.client.tasks.transactions import post_task_action
+from edgora.wire import rest
+from edgora.wire.errors import EdgoraError
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.transactions import Cancel
+
+__all__ = ["cancel_if_stranded"]
+
+_PROBE_EVERY_MS = 3_000
+_SILENCE_MS = 15_000
+"""A node's restart takes less."""
+_CANCEL_LANE = 1
+
+
+def cancel_if_stranded(session: Session, state: rest.Task) -> Flow[None]:
+    """Cancel a task of `session.repeatable` whose server answers neither this client nor another node."""
+    watched = session.repeatable.get(state.id)
+    if watched is None or watched.is_given_up or state.state not in {"OPEN", "ASSIGNED"}:
+        return
+    now_ms = yield Now()
+    if now_ms - watched.probed_ms < _PROBE_EVERY_MS:
+        return
+    watched.probed_ms = now_ms
+    server = state.executor if state.state == "ASSIGNED" else state.offer.source
+    path = f"/v1/tasks/{state.id}/progress"
+    with suppress(EdgoraError):  # the next probe tries again
+        platform = yield from get_listing(session, CACHE_TTL_MS)
+        url = next((server_url(session, listed) for listed in platform.servers if listed.id == server), None)
+        if url is None or isinstance(
+            (yield Http("GET", url + path, headers=session.headers, timeout_ms=PROBE_TIMEOUT_MS)), Reply
+        ):
+            watched.silent_since_ms = None
+        elif watched.silent_since_ms is None:
+            watched.silent_since_ms = now_ms
+        elif now_ms - watched.silent_since_ms >= _SILENCE_MS:
+            if (yield from get(session, path, rest.TaskProgress)).stage in {"unknown", "waiting"}:
+                yield from _cancel(session, unhex(state.id))
+                watched.is_given_up = True
+                yield Tell("stranded", f"server {server} is gone; the task is cancelled, to be run elsewhere")
+
+
+def _cancel(session: Session, task: bytes) -> Flow[None]:
+    yield AcquireMutex()
+    try:
+        yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), _CANCEL_LANE)
+    except EdgoraError:
+        yield ReleaseMutex()
+        raise
+    yield ReleaseMutex()
