@@ -35,6 +35,7 @@ __all__ = [
     "CACHE_TTL_MS",
     "Listing",
     "Session",
+    "Vigil",
     "account",
     "ask",
     "connect",
@@ -74,6 +75,15 @@ class Listing(NamedTuple):
 
 
 @dataclass(slots=True)
+class Vigil:
+    """What the client has seen of the server that a task waits for (`tasks.stranded`). Times are monotonic."""
+
+    probed_ms: int
+    silent_since_ms: int | None = None
+    is_given_up: bool = False
+
+
+@dataclass(slots=True)
 class Session(Nodes):
     """One client's view of a platform."""
 
@@ -102,6 +112,8 @@ class Session(Nodes):
     last_accepted_ms: int = 0
     """When the ledger last accepted one of our tasks, by this machine's clock, or 0. Quorum and funds existed then."""
 
+    repeatable: dict[str, Vigil] = field(default_factory=dict)
+    """The awaited tasks that the client would rather start again than wait for a dead server, by id."""
     open_runs: set[str] = field(default_factory=set)
     """The runs of programs that this client is busy with, so that an equal one does not take them for interrupted."""
 

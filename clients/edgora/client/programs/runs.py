@@ -10,7 +10,7 @@ from functools import partial
 from hashlib import sha256
 
 from edgora.client.account.orders import Order, Quote, compute_quote
-from edgora.client.account.session import CACHE_TTL_MS, Session, account, retry_unavailable
+from edgora.client.account.session import CACHE_TTL_MS, Session, Vigil, account, retry_unavailable
 from edgora.client.amounts import format_bytes, format_money, format_ms
 from edgora.client.files import Uploaded, upload_files
 from edgora.client.keys.trust import hex0x
@@ -136,7 +136,7 @@ def _climb(
 ) -> Flow[Result]:
     ended = yield from _take_up(session, state, fields["request"], patience_ms)
     rung, cost, result = agreed.first, state.spent, None
-    lost, is_repeat = 0, False
+    lost, is_repeat, vigil = 0, False, Vigil(0)
     while True:
         if ended is None:
             wanted = rung
@@ -151,17 +151,22 @@ def _climb(
                 if result is None or error.field not in _LIMIT_FIELDS:
                     raise
                 return replace(result, fix=f"a larger attempt is refused: {error.detail}")
+            may_repeat, vigil = lost < _REPEATS and program.patience_ms is None, Vigil((yield Now()))
+            if may_repeat and ticket.offer.runtime:  # only such a task can be cancelled while it is assigned
+                session.repeatable[hex0x(ticket.task)] = vigil
             try:
                 ended = ticket, (yield from _deliver(session, ticket, patience_ms))
             except NoResult as error:
                 lost += 1
-                if lost > _REPEATS or error.reason in _LASTING_REASONS or program.patience_ms is not None:
+                if not may_repeat or (error.reason in _LASTING_REASONS and not vigil.is_given_up):
                     yield from _close(ticket.task)
                     raise
                 yield Tell("repeated", f"{error.detail}; that costs nothing, and it starts again")
                 session.clear_cache()  # its source may be gone, or may have lost a file
                 is_repeat = True
                 continue
+            finally:
+                session.repeatable.pop(hex0x(ticket.task), None)
         (ticket, delivery), ended = ended, None
         offer, met, needs = ticket.offer, limit_met(delivery), needs_of(ticket.offer, delivery)
         may_be_slow = delivery.certified.spent > 2 * delivery.fuel_used  # whatever speed its server had
@@ -172,6 +177,9 @@ def _climb(
         if delivery.code in _MEASURED_CODES:
             has_ended = delivery.code in {ResultCode.OK, ResultCode.TRAP}
             yield WriteJournal(ticket.task, "delivered", {"needs": list(needs), "ended": has_ended})
+        if vigil.is_given_up and delivery.code is ResultCode.CANCELLED:  # its server came back just too late
+            lost, is_repeat = lost + 1, True
+            continue
         if met is None:
             return result
         tried = Rung(offer.fuel_limit, offer.memory_pages, offer.output_octets)

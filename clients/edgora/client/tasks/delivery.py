@@ -19,6 +19,7 @@ from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_e
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask_several, decode_reply, get, learn_epochs, weak_quorum_size
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
 from edgora.client.tasks.inputs import upload_to_executor
+from edgora.client.tasks.stranded import cancel_if_stranded
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import (
@@ -175,6 +176,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
             end_reports.record_denial()
             if (yield Now()) - start_ms > patience_ms:
                 raise timeout_error(state, patience_ms)
+            yield from cancel_if_stranded(session, state)
             yield from upload_to_executor(session, state)  # only if an executor could not fetch the input
             if state.state in PAST_ASSIGNED:
                 yield Pause(100)  # this node cannot reach the servers that hold the result

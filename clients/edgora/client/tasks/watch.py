@@ -12,6 +12,7 @@ from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, decode_reply, get
 from edgora.client.network.steps import Flow, Http, NextEvent, Now, Pause, Reply, Tell, Unreachable, WriteJournal
 from edgora.client.tasks.inputs import upload_to_executor
+from edgora.client.tasks.stranded import cancel_if_stranded
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unavailable, Unknown
 from edgora.wire.ledger.blocks import max_faulty
@@ -137,6 +138,7 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         end_reports.record_denial()
         if (yield Now()) - start_ms > patience_ms:
             raise timeout_error(state, patience_ms)
+        yield from cancel_if_stranded(session, state)
         yield from upload_to_executor(session, state)  # acts only if an earlier executor could not get the input
         event = yield NextEvent(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
         if event is None or isinstance(event, Unreachable):
