@@ -27,17 +27,18 @@ class Compiled(NamedTuple):
 
 
 def compile_c(name: str, folder: Path) -> Compiled:
-    """Compile `c/NAME.c` into `folder`. The first call on a machine also builds the C library, which takes a minute."""
-    import_module("ziglang")  # the command line names the extra if this fails
+    """Compile `c/NAME.c` into the absolute `folder`. The first call on a machine also builds the C library, which takes a minute."""
+    # Zig finds its cached C library again only from the same working folder.
+    (zig_folder,) = import_module("ziglang").__path__
     compiled = Compiled(folder / name, folder / f"{name}.wasm")
     command = [sys.executable, "-m", "ziglang", "cc", *_FLAGS, str(Path(__file__).with_name("c") / f"{name}.c")]
 
     def build(options: list[str]) -> None:
-        done = subprocess.run([*command, *options], capture_output=True, text=True, check=False)
+        done = subprocess.run([*command, *options], cwd=zig_folder, capture_output=True, text=True, check=False)
         if done.returncode:
             raise Unavailable(f"{name}.c does not compile: {done.stderr.strip()}")
 
-    targets = ["-lm", "-o", str(compiled.native)], ["-target", "wasm32-wasi", "-o", str(compiled.module)]
+    targets = ["-lm", "-o", str(compiled.native)], ["-target", "wasm32-wasi", "-msimd128", "-o", str(compiled.module)]
     with ThreadPoolExecutor() as threads:
         list(threads.map(build, targets))
     return compiled
