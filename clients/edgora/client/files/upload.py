@@ -16,7 +16,7 @@ from edgora.client.files.local import LocalFile, changed_error
 from edgora.client.files.transfer import CHUNK_TIMEOUT_MS, Meter, Window, in_thread, shown_bytes
 from edgora.client.keys.file_memory import KnownFile
 from edgora.client.network.nodes import ask, connect, decode_reply
-from edgora.client.network.steps import Entropy, Flow, Http, Now, Pause, Reply, Tell, Together, Unreachable
+from edgora.client.network.steps import Entropy, Flow, Http, Now, Pause, Tell, Together, Unreachable
 from edgora.crypto.files import KEY_BYTES, FileCipher
 from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooMany, Unavailable
 from edgora.wire.problems import error_from_response
@@ -34,6 +34,7 @@ _RETRY_MS = 500
 _MAX_STARTS = 3
 """How often an upload starts again because the node has dropped the file."""
 _PROBE_TIMEOUT_MS = 2_000
+_PROBE_MS_PER_CHUNK = 20
 _PROBED_FILES = 4
 _HASH_THREADS, _CHUNKS_PER_THREAD = 2, 16
 
@@ -89,8 +90,7 @@ def find_source(session: Session, files: Sequence[LocalFile], urls: Sequence[str
             return url
     held = Counter[str]()
     for manifest in manifests:
-        chunks = yield Together([_chunks_at(session, url, manifest) for url in urls])
-        held.update(dict(zip(urls, chunks, strict=True)))
+        held.update((yield from _holdings(session, urls, manifest)))
     return next((url for url, chunks in held.most_common(1) if chunks), None)
 
 
@@ -99,9 +99,24 @@ def _is_confirmed(session: Session, url: str, manifest: Manifest) -> Flow[bool]:
     return confirmed_ms is not None and (yield Now()) - confirmed_ms < _CONFIRMED_MS
 
 
-def _chunks_at(session: Session, url: str, manifest: Manifest) -> Flow[int]:
-    reply = yield Http("GET", url + file_path(manifest.id), headers=session.headers, timeout_ms=_PROBE_TIMEOUT_MS)
-    if isinstance(reply, Reply) and reply.status < 300:
+def _holdings(session: Session, urls: Sequence[str], manifest: Manifest) -> Flow[dict[str, int]]:
+    """Return the number of chunks at each node that answers.
+
+    If the quick ones lack the file, the others are worth waiting for: one may be hashing it after a restart.
+    """
+    held: dict[str, int] = {}
+    for timeout_ms in (_PROBE_TIMEOUT_MS, min(_PROBE_TIMEOUT_MS + manifest.chunks * _PROBE_MS_PER_CHUNK, _STALL_MS)):
+        if (silent := [url for url in urls if url not in held]) and manifest.chunks not in held.values():
+            answers = yield Together([_chunks_at(session, url, manifest, timeout_ms) for url in silent])
+            held |= {url: chunks for url, chunks in zip(silent, answers, strict=True) if chunks is not None}
+    return {url: held[url] for url in urls if url in held}
+
+
+def _chunks_at(session: Session, url: str, manifest: Manifest, timeout_ms: int) -> Flow[int | None]:
+    reply = yield Http("GET", url + file_path(manifest.id), headers=session.headers, timeout_ms=timeout_ms)
+    if isinstance(reply, Unreachable):
+        return None
+    if reply.status < 300:
         with suppress(Unavailable):
             return max(0, manifest.chunks - len(decode_reply(reply, StoredFile).missing))
     return 0

@@ -39,17 +39,18 @@ def cancel_if_stranded(session: Session, state: rest.Task) -> Flow[None]:
     with suppress(EdgoraError):  # the next probe tries again
         platform = yield from get_listing(session, CACHE_TTL_MS)
         url = next((server_url(session, listed) for listed in platform.servers if listed.id == server), None)
-        if url is None or isinstance(
-            (yield Http("GET", url + path, headers=session.headers, timeout_ms=PROBE_TIMEOUT_MS)), Reply
-        ):
+        probe = Http("GET", f"{url}{path}", headers=session.headers, timeout_ms=PROBE_TIMEOUT_MS)
+        if url is None or isinstance((yield probe), Reply):
             watched.silent_since_ms = None
-        elif watched.silent_since_ms is None:
+            return
+        if watched.silent_since_ms is None:
             watched.silent_since_ms = now_ms
-        elif now_ms - watched.silent_since_ms >= _SILENCE_MS:
-            if (yield from get(session, path, rest.TaskProgress)).stage in {"unknown", "waiting"}:
-                yield from _cancel(session, unhex(state.id))
-                watched.is_given_up = True
-                yield Tell("stranded", f"server {server} is gone; the task is cancelled, to be run elsewhere")
+        if now_ms - watched.silent_since_ms < _SILENCE_MS:
+            return
+        if (yield from get(session, path, rest.TaskProgress)).stage in {"unknown", "waiting"}:
+            yield from _cancel(session, unhex(state.id))
+            watched.is_given_up = True
+            yield Tell("stranded", f"server {server} is gone; the task is cancelled, to be run elsewhere")
 
 
 def _cancel(session: Session, task: bytes) -> Flow[None]:

@@ -28,8 +28,8 @@ from edgora.wire.errors import EdgoraError
 __all__ = ["ProgramLoad", "ProgramTally", "copy_output", "copy_program", "find_plaintext"]
 
 _FACTOR = 6364136223846793005
-_ROUNDS = 600_000_000
-_FUEL_PER_ROUND = 12
+_ROUNDS = 400_000_000
+_FUEL_PER_ROUND = 24
 _FILE_BYTES = 4 * 2**20 + 1_000
 _MARK = b"the plaintext of a private file"
 _MARK_EVERY = 1_024
