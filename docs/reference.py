@@ -37,6 +37,12 @@ BANNER = "<!-- made by docs/reference.py -->"
 CITATION = re.compile(r"(?<!\]\()(?<![\w/.`])(?:docs/)?(\w+)\.md(?: (\d+))?")  # `ledger.md 10`, but not in a link
 VARIABLE_COLUMNS = ("variable", "default", "what")
 
+INTERNAL_MEMBERS = {
+    edgora.Plan: {"first", "ladder", "order", "reserve", "affordable_fuel"},
+    edgora.Program: {"has_files", "stdin_bytes", "plaintext", "fingerprint"},
+}
+"""What only the SDK uses of these classes. Whatever the reference lists has to keep working."""
+
 ALLOCATOR_INTERFACES = {
     "edgora.allocator.registry": "problem draw solve evaluate Policy Problem",
     "edgora.allocator.solvers": "Solver Search Found",
@@ -359,7 +365,10 @@ def class_section(kind: type, heading: str = "##") -> Iterator[str]:
         return
     rows, methods = [], []
     for node in class_ast(kind).body:
-        if isinstance(node, ast.AnnAssign) and not (name := ast.unparse(node.target)).startswith("_"):
+        name = ast.unparse(node.target) if isinstance(node, ast.AnnAssign) else getattr(node, "name", "")
+        if name in INTERNAL_MEMBERS.get(kind, ()):
+            continue
+        if isinstance(node, ast.AnnAssign) and not name.startswith("_"):
             rows.append((f"`{name}`", f"`{format_type(ast.unparse(node.annotation))}`", docs.get(name, "")))
         if not isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             continue

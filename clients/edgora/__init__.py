@@ -54,8 +54,8 @@ __all__ = [
     "to_kernel_input",
 ]
 
-_HOMES = ("wire.errors", "wire.market.transactions", "wire.rest", "client", "client.kernels")
-"""The modules that export these names, searched in this order. Each imports the ones before it anyway."""
+_HOMES = ("wire.errors", "client", "client.kernels", "wire.market.transactions", "wire.rest")
+"""The modules that export these names, searched in this order: `wire.rest` has a `Result` too."""
 
 if TYPE_CHECKING:
     from edgora.client import (
