@@ -12,9 +12,12 @@ import pytest
 
 from edgora.client import Client, Journal, Wallet
 from edgora.client.network.steps import Tell
+from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
 from edgora.deploy.chaos.programs import copy_output, copy_program, find_plaintext
 from edgora.ports.faults import Act, FaultOrder, Lie
+from edgora.wire.errors import Refused
+from edgora.wire.market.transactions import LongOffer
 from edgora.wire.tasks.files import CHUNK_BYTES as MIB
 from embedded import Embedded
 
@@ -85,6 +88,11 @@ def copies(platform: Embedded, result: Result) -> list[Path]:
     return list(platform.cluster.folder.glob(f"node*/api/files/{result.ticket.offer.files[0].id.hex()}"))
 
 
+def with_large_module(user: User, **options: Any) -> Program:
+    padding = b"\0\x80\x80\x40" + bytes(MIB)  # a custom section without a name
+    return Program(copy_program(user.path).module + padding, bytes(8), files={"data": user.path}, **options)
+
+
 def assert_nobody_was_fined(platform: Embedded) -> None:
     servers = platform.get("/v1/servers").json()["items"]
     assert [(server["reputation"]["late"], server["reputation"]["disputed"]) for server in servers] == [(0, 0)] * 4
@@ -109,10 +117,20 @@ def test_no_disk_has_plaintext_and_no_file_passes_through_consensus(
             return answer
 
         monkeypatch.setattr(consensus, "call", call)
-    result = user.run(verify=True)
+    with user.client() as client:
+        result = client.run(with_large_module(user, verify=True, output_bytes=SIZE + 8))
+    assert result.stdout == copy_output(user.path.read_bytes())
     assert len(copies(platform, result)) >= 2
     assert 0 < carried["bytes"] < SIZE // 32
     assert not list(find_plaintext([platform.cluster.folder], MARK))
+
+
+def test_an_offer_cannot_understate_its_module(user: User, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        "edgora.client.account.orders.LongOffer", lambda **given: LongOffer(**given | {"module_bytes": 0})
+    )
+    with user.client() as client, pytest.raises(Refused, match=r"the module has \d+ bytes, the offer says 0"):
+        client.run(with_large_module(user))
 
 
 def test_a_public_file_is_stored_as_it_is_and_once_for_all(user: User, wallets: list[Wallet], tmp_path: Path) -> None:

@@ -16,7 +16,9 @@ from fastapi import FastAPI
 from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.disk.archive_db import ArchiveDb
 from edgora.adapters.disk.blob_files import DEFAULT_QUOTA, BlobFiles
+from edgora.adapters.disk.chunk_files import ChunkFiles
 from edgora.adapters.disk.journal_db import JournalDb
+from edgora.adapters.net.peer_http import PeerHttp
 from edgora.compute.runtimes import engine_ids
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.parts import create_app
@@ -127,7 +129,8 @@ class ApiNode:
         self._outbox = member.outbox
         self._shedder = LoadShedder(member.clock_s, index)
         self.follower.listen(self._observe_block)
-        self._data = data = DataParts(member, keys, settings, consensus, self._blobs, DEFAULT_QUOTA)
+        chunks = ChunkFiles(settings.data_dir / "files")
+        self._data = data = DataParts(member, keys, settings, consensus, self._blobs, DEFAULT_QUOTA, chunks, PeerHttp())
         self._chain = chain = ChainParts(
             member, keys, settings, data.document_hash, ports.chain, consensus, self._journal
         )

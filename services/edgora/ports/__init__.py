@@ -9,6 +9,7 @@ log            the replica's write-ahead log
 store          blocks, receipts, events and snapshots
 archive_store  the records of past tasks, rounds and batches
 blobs          modules, sealed inputs, results and logs
+files          the chunks of files, here and at other nodes
 journal        a node's small local values
 
 Communication:

@@ -80,6 +80,7 @@ class Vigil:
 
     probed_ms: int
     silent_since_ms: int | None = None
+    was_assigned: bool = False
     is_given_up: bool = False
 
 

@@ -26,10 +26,15 @@ _CANCEL_LANE = 1
 
 
 def cancel_if_stranded(session: Session, state: rest.Task) -> Flow[None]:
-    """Cancel a task of `session.repeatable` whose server answers neither this client nor another node."""
+    """Cancel a task of `session.repeatable` whose server answers neither this client nor another node.
+
+    The same for one that a server has given back, if no other may take it.
+    """
     watched = session.repeatable.get(state.id)
     if watched is None or watched.is_given_up or state.state not in {"OPEN", "ASSIGNED"}:
         return
+    watched.was_assigned |= state.state == "ASSIGNED"
+    is_unwanted = watched.was_assigned and state.reason is not None and state.reason.code == "NOTHING_FITS"
     now_ms = yield Now()
     if now_ms - watched.probed_ms < _PROBE_EVERY_MS:
         return
@@ -40,7 +45,7 @@ def cancel_if_stranded(session: Session, state: rest.Task) -> Flow[None]:
         platform = yield from get_listing(session, CACHE_TTL_MS)
         url = next((server_url(session, listed) for listed in platform.servers if listed.id == server), None)
         probe = Http("GET", f"{url}{path}", headers=session.headers, timeout_ms=PROBE_TIMEOUT_MS)
-        if url is None or isinstance((yield probe), Reply):
+        if not is_unwanted and (url is None or isinstance((yield probe), Reply)):
             watched.silent_since_ms = None
             return
         if watched.silent_since_ms is None:
@@ -50,7 +55,8 @@ def cancel_if_stranded(session: Session, state: rest.Task) -> Flow[None]:
         if (yield from get(session, path, rest.TaskProgress)).stage in {"unknown", "waiting"}:
             yield from _cancel(session, unhex(state.id))
             watched.is_given_up = True
-            yield Tell("stranded", f"server {server} is gone; the task is cancelled, to be run elsewhere")
+            why = "no other server may take the task over" if is_unwanted else f"server {server} is gone"
+            yield Tell("stranded", f"{why}; the task is cancelled, to be run elsewhere")
 
 
 def _cancel(session: Session, task: bytes) -> Flow[None]:

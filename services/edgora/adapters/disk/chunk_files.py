@@ -14,31 +14,21 @@ from itertools import count
 from pathlib import Path
 from struct import Struct
 from struct import error as struct_error
-from typing import NamedTuple
 
 from edgora.adapters.disk.durable import sync, sync_directory
+from edgora.ports.files import FoundFile
 from edgora.wire.errors import WireError
 from edgora.wire.tasks.files import MAX_MANIFEST_BYTES, Manifest
 
-__all__ = ["ChunkFiles", "FoundFile"]
+__all__ = ["ChunkFiles"]
 
 _HEADER = Struct(">?20s32s")
 _FLUSH_EVERY = 16
 """Chunks between two flushes. Flushing a gigabyte at once would hold up the ledger's log, on the same disk, for seconds."""
 
 
-class FoundFile(NamedTuple):
-    manifest: Manifest
-    complete: bool
-    account: bytes
-    """Empty for a stranger's upload."""
-    task: bytes
-    """Empty unless the file is a result."""
-    used_ms: int
-
-
 class ChunkFiles:
-    """Any thread may call any method. They raise OSError, also if the file is gone."""
+    """A `ports.files.ChunkStore`."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -57,7 +47,6 @@ class ChunkFiles:
             os.close(descriptor)
 
     def found(self) -> Iterator[FoundFile]:
-        """List the files, and delete what a crash left unusable. Call it before any other method."""
         for path in self._folder.iterdir():
             if not path.is_file():  # lost+found, if the folder is a disk of its own
                 continue
@@ -71,6 +60,9 @@ class ChunkFiles:
                 continue
             used_ms = path.stat().st_mtime_ns // 1_000_000
             yield FoundFile(manifest, complete, account if any(account) else b"", task if any(task) else b"", used_ms)
+
+    def total_bytes(self) -> int:
+        return shutil.disk_usage(self._folder).total
 
     def free_bytes(self) -> int:
         return shutil.disk_usage(self._folder).free
@@ -96,17 +88,15 @@ class ChunkFiles:
                 sync(descriptor)
 
     def read(self, manifest: Manifest, index: int) -> bytes:
-        """Return what is in a chunk's place, unchecked."""
         offset, length = manifest.span(index)
         with self._open(manifest, os.O_RDONLY) as descriptor:
             return os.pread(descriptor, length, _HEADER.size + len(manifest.packed) + offset)
 
     def missing(self, manifest: Manifest) -> set[int]:
-        """Hash the whole file, and return the chunks that are not right."""
         return {index for index in range(manifest.chunks) if not manifest.matches(index, self.read(manifest, index))}
 
     def mark_complete(self, manifest: Manifest) -> None:
-        """Make the file durable. The mark itself is not flushed: if it is lost, the file is hashed again."""
+        """The mark itself is not flushed: if it is lost, the file is hashed again."""
         with self._open(manifest, os.O_WRONLY) as descriptor:
             sync(descriptor)
             sync_directory(self._folder)
@@ -117,7 +107,6 @@ class ChunkFiles:
             _write_all(descriptor, b"\x00", 0)
 
     def discard(self, manifest: Manifest) -> Path:
-        """Free the file's name at once. The caller unlinks the returned path, which takes long for a large file."""
         trash = self._folder / f"discarded-{next(self._discards)}"
         with suppress(OSError):
             self._path(manifest).rename(trash)

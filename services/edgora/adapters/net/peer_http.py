@@ -22,6 +22,8 @@ _BUSY_PAUSE_S = 0.5
 
 
 class PeerHttp:
+    """A `ports.files.PeerApi`."""
+
     @cached_property
     def _http(self) -> httpx2.AsyncClient:
         """Built at first use, because loading the certificates takes 30 ms. Servers reach each other without a proxy."""
@@ -36,7 +38,6 @@ class PeerHttp:
     async def get(
         self, base_url: str, path: str, limit: int, timeout_s: float, headers: Mapping[str, str] | None = None
     ) -> bytes:
-        """Return a body of at most `limit` bytes. Raises Conflict for status 409, and Unavailable for all else."""
         if not url_origin(base_url) or any(mark in base_url for mark in "?#@"):  # they would cut our path off
             raise Unavailable("its key document has no usable URL")
         try:

@@ -13,9 +13,9 @@ from io import BytesIO
 from itertools import islice
 from weakref import WeakValueDictionary
 
-from edgora.adapters.net.peer_http import PeerHttp
 from edgora.node.data.files import Files, KeptFile
 from edgora.ports.clock import Clock
+from edgora.ports.files import PeerApi
 from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import Conflict, NoSpace, Refused, Unavailable, WireError
 from edgora.wire.tasks.files import CHUNK_BYTES, MAX_MANIFEST_BYTES, Manifest, chunk_path, manifest_path
@@ -46,7 +46,7 @@ class _Holder:
 
 
 class Downloads:
-    def __init__(self, files: Files, http: PeerHttp, url_of: Callable[[int], str | None], clock: Clock) -> None:
+    def __init__(self, files: Files, http: PeerApi, url_of: Callable[[int], str | None], clock: Clock) -> None:
         """`url_of` returns the URL in a server's certified key document, if that is known."""
         self._files, self._http, self._url_of, self._clock = files, http, url_of, clock
         self._fetching = WeakValueDictionary[bytes, asyncio.Lock]()

@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from contextlib import suppress
 
-from edgora.adapters.disk.chunk_files import ChunkFiles
 from edgora.crypto.files import KEY_BYTES, FileCipher
 from edgora.crypto.seal import Tampered
+from edgora.ports.files import ChunkStore
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES, Manifest
 
@@ -15,7 +15,7 @@ __all__ = ["FileReader", "HeldFiles"]
 class FileReader:
     """`compute.limits.Readable` for one file. It blocks, so it belongs on a runner's thread."""
 
-    def __init__(self, disk: ChunkFiles, manifest: Manifest, key: bytes, damaged: set[bytes]) -> None:
+    def __init__(self, disk: ChunkStore, manifest: Manifest, key: bytes, damaged: set[bytes]) -> None:
         """The file's id is added to `damaged` if this server's copy is not right."""
         self._disk, self._manifest, self._cipher, self._damaged = disk, manifest, FileCipher(key), damaged
         self.size = manifest.size
@@ -53,7 +53,7 @@ class FileReader:
 class HeldFiles:
     """The files of one task, whole on this server's disk."""
 
-    def __init__(self, disk: ChunkFiles, manifests: Sequence[Manifest]) -> None:
+    def __init__(self, disk: ChunkStore, manifests: Sequence[Manifest]) -> None:
         self._disk, self._manifests = disk, manifests
         self.damaged = set[bytes]()
         """The ids of the files in which a reader met a damaged chunk."""

@@ -16,10 +16,10 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
-from edgora.adapters.disk.chunk_files import ChunkFiles
 from edgora.node.data.quota import Owner, Quota
 from edgora.node.data.storage import STRANGER_DIVISOR
 from edgora.ports.clock import Clock
+from edgora.ports.files import ChunkStore
 from edgora.wire.errors import Conflict, NoSpace, NotFound, Refused, TooMany
 from edgora.wire.tasks.files import CHUNK_BYTES, Manifest
 
@@ -79,7 +79,7 @@ def _charge(manifest: Manifest) -> int:
 
 
 class Files:
-    def __init__(self, disk: ChunkFiles, quota_bytes: int, clock: Clock, needs: Needs) -> None:
+    def __init__(self, disk: ChunkStore, quota_bytes: int, clock: Clock, needs: Needs) -> None:
         self.disk, self._clock, self._needs = disk, clock, needs
         self._accounts = Quota(quota_bytes - quota_bytes // STRANGER_DIVISOR, self._is_needed)
         self._strangers = Quota(quota_bytes // STRANGER_DIVISOR, self._is_needed)

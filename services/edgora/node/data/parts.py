@@ -1,6 +1,5 @@
 """Builds the parts that store data and exchange it with other servers."""
 
-import shutil
 from collections.abc import Mapping, Sequence
 
 from edgora.node.data.bulk import Bulk
@@ -15,6 +14,7 @@ from edgora.node.host.settings import NodeSettings
 from edgora.node.view.member import Member
 from edgora.ports.blobs import Blobs, StorageArea
 from edgora.ports.consensus import Consensus
+from edgora.ports.files import ChunkStore, PeerApi
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.errors import Refused
 
@@ -33,6 +33,8 @@ class DataParts:
         consensus: Consensus,
         blobs: Blobs,
         shares: Mapping[StorageArea, int],
+        chunks: ChunkStore,
+        peer_api: PeerApi,
     ) -> None:
         """The disk is divided among the storage areas in the proportions of `shares`.
 
@@ -48,9 +50,10 @@ class DataParts:
         total = sum(shares.values())
         quota = {area: share * settings.limits.disk_octets // total for area, share in shares.items()}
         self.storage = Storage(member, blobs, quota)
-        disk_share = shutil.disk_usage(settings.data_dir).total // _DISK_DIVISOR
-        file_quota = settings.limits.file_bytes or min(settings.limits.disk_octets, disk_share)
-        self.files = TaskFiles(member, self.directory, settings.data_dir / "files", file_quota)
+        file_quota = settings.limits.file_bytes or min(
+            settings.limits.disk_octets, chunks.total_bytes() // _DISK_DIVISOR
+        )
+        self.files = TaskFiles(member, self.directory, chunks, peer_api, file_quota)
         self.bulk = Bulk(member, self.storage, peers, self.files)
         self.peer_answers = PeerAnswers(member, self.directory, self.bulk, self.content_keys)
 

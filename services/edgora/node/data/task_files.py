@@ -4,10 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from functools import partial
-from pathlib import Path
 
-from edgora.adapters.disk.chunk_files import ChunkFiles
-from edgora.adapters.net.peer_http import PeerHttp
 from edgora.crypto.files import SealedBytes
 from edgora.crypto.results import referenced_file
 from edgora.crypto.seal import Envelope
@@ -18,6 +15,7 @@ from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.files import Files
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
+from edgora.ports.files import ChunkStore, PeerApi
 from edgora.wire.errors import Refused, RuleRefused, TooLarge
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import Offer
@@ -29,10 +27,10 @@ _HOLD_WAIT_S = 2.0
 
 
 class TaskFiles:
-    def __init__(self, member: Member, directory: Directory, folder: Path, quota_bytes: int) -> None:
+    def __init__(self, member: Member, directory: Directory, disk: ChunkStore, http: PeerApi, quota_bytes: int) -> None:
         self._member, self._directory = member, directory
-        self._http = PeerHttp()
-        self.kept = Files(ChunkFiles(folder), quota_bytes, member.clock, self)
+        self._http = http
+        self.kept = Files(disk, quota_bytes, member.clock, self)
         self.downloads = Downloads(self.kept, self._http, self._url_of, member.clock)
         self._holds: dict[tuple[bytes, int], tuple[Envelope, asyncio.Task[None]]] = {}
         """Results that are being fetched from their executors, by offer id and executor."""

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from edgora.crypto.keys import SealingPublicKey, parse_public_key
 from edgora.crypto.seal import Envelope, SealError
 from edgora.market.duties import may_fetch_input
-from edgora.node.data.bulk import Bulk
+from edgora.node.data.bulk import MAX_LINK_MODULE, Bulk
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.quota import Owner
 from edgora.node.data.records import InputRecord, context_of
@@ -109,6 +109,14 @@ def _check_envelope(member: Member, offer: Offer, envelope: Envelope) -> None:
         )
 
 
+def _check_module_size(offer: Offer, size: int) -> None:
+    """The ledger allows time for compiling by the stated size, and cannot check it. A small module needs no such time."""
+    stated = offer.module_bytes
+    if stated != size and (stated or offer.runtime) and max(stated, size) > MAX_LINK_MODULE:
+        detail = f"the module has {size} bytes, the offer says {stated}"
+        raise Refused(detail, field="offer.long.module_bytes", fix="give the size of the module that you uploaded")
+
+
 class Uploads:
     """Accepts input uploads from clients."""
 
@@ -140,6 +148,8 @@ class Uploads:
                 field="offer.module_digest",
                 fix=f"PUT /v1/modules/0x{module.hex()} here first",
             )
+        if offer.source == member.index:
+            _check_module_size(offer, self._bulk.size_of(StorageArea.MODULES, module) or 0)
         if offer.source == member.index and offer.files:
             await self._bulk.files.require(offer)
         await self._check_key(record)
