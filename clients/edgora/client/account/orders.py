@@ -206,7 +206,8 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     validators = len(trust.validators)
     is_long = _is_long(order, platform)
     _check_limits(order, info.limits)
-    live = live_sellers(platform.servers)
+    sellers = advertisers(platform.servers)
+    live = live_sellers(sellers)
     source = yield from _choose_source(session, live, order)
     run_ms = (order.run_ms or _default_run_ms(order, live)) if is_long else 0
     unpriced = draft_offer(order, 0, run_ms, validators)
@@ -215,7 +216,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     takers, refusals = _find_takers(offer, live, price)
     settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long)
     if order.auditable:
-        _check_auditable(offer, platform, trust.genesis)
+        _check_auditable(offer, sellers, info, trust.genesis)
     now_ms = platform.to_node_time((yield UnixTime()))
     expected_ms = min(taker.expected_ms(offer, source) + (LEDGER_MS if taker.terms.cores else 0) for taker in takers)
     desired_ms = order.desired_ms or min(max(_DESIRED_FACTOR * expected_ms, 1_000), info.limits.desired_ms)
@@ -228,7 +229,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         patience_ms = min(max(patience_ms, *(_generous_ms(taker, offer, source) for taker in takers)), latest_ms)
     if order.patience_ms is not None:
         patience_ms = order.patience_ms
-    quickest_ms = min(seller.expected_ms(offer, source) for seller in advertisers(platform.servers))
+    quickest_ms = min(seller.expected_ms(offer, source) for seller in sellers)
     _check_deadline(patience_ms, quickest_ms + info.params.slack_ms, latest_ms)
     url = server_url(session, source.server)
     assert url is not None
@@ -259,10 +260,11 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
 
     def compute_limit() -> Flow[int]:
         platform = yield from get_listing(session, CACHE_TTL_MS)
-        auditors, needed = _auditors(platform)
+        auditors = advertisers(platform.servers)
+        needed = _auditors_needed(auditors, platform.info)
         audit_ms = platform.info.params.audit_max_ms
         auditable = sorted(s.advert.speed * (MAX_RUN_MS if s.terms.cores else audit_ms) // 1000 for s in auditors)
-        max_room = max(seller.room for seller in live_sellers(platform.servers))
+        max_room = max(seller.room for seller in live_sellers(auditors))
         return min(auditable[-needed], max_room, runtime_limits(CLASSIC).fuel)
 
     return (yield from retry_unavailable(session, compute_limit, patience_ms))
@@ -433,21 +435,20 @@ def _no_taker_error(offer: Offer, live: Sequence[Seller], refusals: Sequence[str
     return Refused(detail, field=objection.field, fix=f"no price helps: ask for {most}, or split the work")
 
 
-def _auditors(platform: Listing) -> tuple[Sequence[Seller], int]:
-    """Return all servers with an advert, and the number of auditors needed. Raises Unavailable if they are too few."""
-    needed = max_faulty(len(platform.info.validators)) + 1
-    sellers = advertisers(platform.servers)
+def _auditors_needed(sellers: Sequence[Seller], info: rest.Info) -> int:
+    """Raises Unavailable if `sellers` are too few for an audit."""
+    needed = max_faulty(len(info.validators)) + 1
     if len(sellers) < needed:
         raise Unavailable(f"{len(sellers)} servers have an advert, {needed} are needed for audits", field="servers")
-    return sellers, needed
+    return needed
 
 
-def _check_auditable(offer: Offer, platform: Listing, genesis: Genesis) -> None:
+def _check_auditable(offer: Offer, sellers: Sequence[Seller], info: rest.Info, genesis: Genesis) -> None:
     """Raise RuleRefused unless enough servers could recompute the task within the time limit of an audit."""
-    max_ms = platform.info.params.audit_max_ms
+    max_ms = info.params.audit_max_ms
     if offer.run_ms:
         max_ms = times.audit_max_ms(genesis.market, offer.run_ms, offer.file_bytes)
-    sellers, needed = _auditors(platform)
+    needed = _auditors_needed(sellers, info)
     fast_enough = sum(
         times.promised_ms(offer.fuel_limit, offer.run_ms, s.advert.speed, s.terms.cores) <= max_ms for s in sellers
     )

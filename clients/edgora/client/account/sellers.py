@@ -52,6 +52,9 @@ class Seller(NamedTuple):
         if offer.fuel_limit > self.room:
             detail = f"server {self.id} may hold {self.room} fuel at once, {offer.fuel_limit} are needed"
             return Refused(detail, field="fuel_limit")
+        return None if self.terms.holds(offer) else self._too_large(offer)
+
+    def _too_large(self, offer: Offer) -> Refused:
         limits = self.terms.limits
         for field, what, needed, most, shown in (
             ("seconds", "processor time", offer.run_ms, limits.run_ms, format_ms),
@@ -62,10 +65,8 @@ class Seller(NamedTuple):
         ):
             if needed > most:
                 return Refused(f"server {self.id} allows {shown(most)} of {what}, not {shown(needed)}", field=field)
-        if not self.terms.holds(offer):
-            has, needs = (format_bytes(mib * 2**20) for mib in (self.terms.memory_mib, memory_mib(offer)))
-            return Refused(f"server {self.id} has {has} of memory for runs, this one takes {needs}", field="memory")
-        return None
+        has, needs = (format_bytes(mib * 2**20) for mib in (self.terms.memory_mib, memory_mib(offer)))
+        return Refused(f"server {self.id} has {has} of memory for runs, this one takes {needs}", field="memory")
 
 
 def advertisers(listed: Sequence[rest.Server]) -> list[Seller]:
@@ -73,9 +74,9 @@ def advertisers(listed: Sequence[rest.Server]) -> list[Seller]:
     return [Seller(server, server.advert, _terms_of(server.advert)) for server in listed if server.advert is not None]
 
 
-def live_sellers(listed: Sequence[rest.Server]) -> list[Seller]:
+def live_sellers(sellers: Sequence[Seller]) -> list[Seller]:
     """Return the servers that accept tasks now. Raises Unavailable if there are none."""
-    live = [seller for seller in advertisers(listed) if seller.server.live and seller.advert.capacity]
+    live = [seller for seller in sellers if seller.server.live and seller.advert.capacity]
     if not live:
         raise Unavailable("no server has a live advert now", field="servers", fix="ask again in a few seconds")
     return live

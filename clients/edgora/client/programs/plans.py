@@ -95,7 +95,7 @@ def plan(session: Session, program: Program, patience_ms: int = 30_000) -> Flow[
 
 
 def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
-    sellers = [seller for seller in live_sellers(platform.servers) if seller.terms.engine(WASI)]
+    sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(WASI)]
     if not sellers:
         raise Unavailable(f"no live server has the runtime {WASI}", field="runtime", fix="see `edgora doctor`")
     known = known_needs((yield ReadJournal()), hex0x(program.info.digest), program.fingerprint())
