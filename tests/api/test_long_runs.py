@@ -15,6 +15,7 @@ from edgora.node.host.settings import AdvertSettings, TaskSettings
 from edgora.ports.faults import Lie
 from edgora.wire.market.events import SlowRunJudged
 from edgora.wire.market.terms import DEFAULT_CREDIT
+from edgora.wire.market.transactions import OfferFlag
 from edgora.wire.tasks.runtimes import CLASSIC, WASI
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -130,6 +131,15 @@ async def test_a_run_is_stopped_at_its_seconds_and_an_auditor_repeats_the_stop(p
     end = await ended(platform, task)
     assert (end["state"], end["result"]["code"], end["result"]["fuel_used"]) == ("SETTLED", "SLOW", 3 * SPIN_SPEED)
     assert len(end["confirmed_by"]) == 1
+    assert await faults(platform) == [(0, 0)] * 4
+
+
+async def test_a_short_offer_that_is_stopped_gets_a_code_that_every_client_knows(platform: Platform) -> None:
+    draft = (await platform.funded_ue()).sealed(args=b"spin", fuel_limit=SPEED, price=1, flags=OfferFlag.AUDITABLE)
+    with mock.patch("api.stand_ins.SPIN_SPEED", 4_000):
+        end = await ended(platform, await draft.submit())
+    assert (end["state"], end["result"]["code"], len(end["confirmed_by"])) == ("SETTLED", "WALL", 1)
+    assert draft.open_result(await get(platform, f"/v1/tasks/{end['id']}/result")) == b""
     assert await faults(platform) == [(0, 0)] * 4
 
 
