@@ -14,7 +14,7 @@ from edgora.node.view.queries import Queries
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, NotFound, Unavailable
 from edgora.wire.market.events import ResultFiled, TaskEnded
-from edgora.wire.market.transactions import ResultCode, TaskState
+from edgora.wire.market.transactions import ResultCode, TaskState, filed_code
 
 __all__ = ["Deliveries"]
 
@@ -65,7 +65,7 @@ class Deliveries:
             rest.SealedResult,
             filed,
             task=record.offer_id,
-            code=ResultCode(filed.code),
+            code=filed_code(record.offer, ResultCode(filed.code)),
             envelope=envelope.to_jwe(),
             server=server,
         )
