@@ -148,5 +148,4 @@ def test_a_run_takes_no_more_than_is_set_aside_for_it(launch, pages, output):
         sampler.join()
     assert result.code is ResultCode.OK
     assert ProgramOutput.unpack(result.output).stdout.count(7) == written
-    print(max(peaks) // MIB, host_bytes(pages, output, WASI) // MIB)
     assert pages * PAGE < max(peaks) <= host_bytes(pages, output, WASI)

@@ -157,6 +157,10 @@ def test_exceptions_that_are_kept_have_a_limit_of_their_own(launch):
     assert (result.code, result.reason) == (ResultCode.TRAP, "the exceptions that it holds need more than 16.0 MiB")
 
 
+def test_setjmp_as_a_compiler_makes_it(launch):
+    assert lines(launch((PROGRAMS / "jump.c.wasm").read_bytes())) == ["jumped from 5"]
+
+
 def test_legacy_exceptions_are_refused_with_a_fix(sandbox):
     with pytest.raises(BadModule, match="legacy") as refusal:
         sandbox.check(assemble(command("try nop catch_all end")), WASI)
