@@ -12,7 +12,7 @@ from typer.testing import CliRunner, Result
 from edgora.cli import app
 from edgora.client import Client, Journal, Program, ProgramFailed, Tell, Wallet
 from edgora.wire.market.transactions import ResultCode
-from embedded import ECHO, Embedded, binary
+from embedded import ECHO, Embedded, binary, wallet
 
 Edgora = Callable[..., Result]
 
@@ -84,7 +84,7 @@ def test_limits_grow_within_the_total_and_are_remembered(platform: Embedded, ric
         assert charged(ue) == first.cost + second.cost <= plan.maximum
 
 
-@pytest.mark.parametrize("status", [0, 1])
+@pytest.mark.parametrize("status", [pytest.param(0, marks=pytest.mark.slow), 1])
 def test_a_program_whose_malloc_failed_gets_more_memory(platform: Embedded, rich: Wallet, status: int) -> None:
     with platform.client(rich) as ue:
         result = ue.run(Program(command(MALLOC.format(status=status)))).check()
@@ -99,6 +99,7 @@ def test_your_own_limit_is_named_with_its_numbers_and_its_option(platform: Embed
         result.check()
 
 
+@pytest.mark.slow
 def test_a_program_that_never_ends_costs_no_more_than_is_allowed(platform: Embedded, rich: Wallet) -> None:
     with platform.client(rich) as ue:
         allowed = ue.plan(Program(command(FOREVER))).quote.maximum * 5
@@ -106,6 +107,16 @@ def test_a_program_that_never_ends_costs_no_more_than_is_allowed(platform: Embed
         assert (result.code, result.attempts) == (ResultCode.OUT_OF_FUEL, 2)
         assert "--max-cost" in result.fix
         assert charged(ue) == result.cost <= allowed
+
+
+@pytest.mark.slow
+def test_each_attempt_is_paid_by_a_lock_of_its_own(platform: Embedded) -> None:
+    keys = wallet()
+    platform.give_ether(keys.address)
+    with platform.client(keys, open_lock=platform.lock_opener(keys)) as ue:
+        result = ue.run(Program(command(MALLOC.format(status=1)), lock=True))
+        assert (result.stdout, result.attempts, charged(ue)) == (b"answer\n", 2, result.cost)
+        assert ue.account().balance == "0"
 
 
 def interrupt_at(stage: str, times: int = 1) -> Callable[[Tell], None]:
@@ -119,6 +130,7 @@ def interrupt_at(stage: str, times: int = 1) -> Callable[[Tell], None]:
     return on_progress
 
 
+@pytest.mark.slow
 def test_ctrl_c_stops_the_task_for_less_than_its_limit(platform: Embedded, rich: Wallet) -> None:
     with platform.client(rich, on_progress=interrupt_at("running")) as ue:
         plan = ue.plan(Program(command(FOREVER)))
@@ -131,6 +143,7 @@ def test_ctrl_c_stops_the_task_for_less_than_its_limit(platform: Embedded, rich:
         assert int(ended.amount) < int(ended.maximum) // 2
 
 
+@pytest.mark.slow
 async def test_a_cancelled_call_cancels_its_task(platform: Embedded, rich: Wallet) -> None:
     submitted = asyncio.Event()
     async with platform.async_client(rich, on_progress=lambda told: told.stage == "task" and submitted.set()) as ue:

@@ -12,7 +12,7 @@ from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Certificate, Header, Phase, Vote
 from edgora.wire.ledger.members import Handover, Member, epoch_hash
-from edgora.wire.market.state_records import account_key, server_key
+from edgora.wire.market.state_records import account_key, server_key, terms_key
 from edgora.wire.market.transactions import Advert
 
 WORLD = Consortium()
@@ -84,7 +84,8 @@ def state_of(servers: Sequence[rest.Server]) -> dict[bytes, bytes]:
     """The records of these servers. Those of the genesis that are left out have no advert."""
     records = {s.id: Server(s.id, s.signer, s.meta_hash) for s in WORLD.genesis.servers}
     records |= {server.id: record(server) for server in servers}
-    return {server_key(number): encode(known) for number, known in records.items()}
+    terms = {terms_key(s.id): encode(rest.terms_of(s.advert.terms)) for s in servers if s.advert and s.advert.terms}
+    return {server_key(number): encode(known) for number, known in records.items()} | terms
 
 
 def listed(servers: Sequence[rest.Server], height: int = 5, epoch: int = 0) -> rest.ServerList:
