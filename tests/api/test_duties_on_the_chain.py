@@ -17,19 +17,31 @@ from edgora.wire.ledger.blocks import Kind, Phase, Vote
 from edgora.wire.ledger.members import EpochRecord
 from edgora.wire.ledger.pbft import Evidence, Offence, SignedVote
 from edgora.wire.market.gas import PricedParams
-from edgora.wire.market.transactions import Advert
+from edgora.wire.market.terms import LongAdvert
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 async def test_registration_follows_the_genesis_order_and_adverts_commit_a_tip(platform: Platform) -> None:
     assert [platform.chain.registered[key.address] for key in platform.signing] == [0, 1, 2, 3]
-    first: dict[bytes, Advert] = {}
+    first: dict[bytes, LongAdvert] = {}
     for tx, receipt in platform.ordered(Kind.ADVERT):
         if not receipt.code:
-            first.setdefault(tx.tx.sender, decode(tx.tx.payload, Advert))
+            first.setdefault(tx.tx.sender, decode(tx.tx.payload, LongAdvert))
     assert len(first) == len({advert.tip for advert in first.values()}) == 4
     assert all(advert.tip is not None for advert in first.values())
+
+
+async def test_a_deposit_from_the_faucet_counts_at_once_and_other_facts_wait(platform: Platform) -> None:
+    await asyncio.sleep(5)  # until the registrations are old
+    began_ms = platform.clock.now_ms()
+    ue = await platform.funded_ue()
+    assert platform.clock.now_ms() - began_ms < 500
+
+    began_ms = platform.clock.now_ms()
+    platform.chain.put(platform.chain.dev.request_exit(ue.key.address, began_ms // 1000))
+    await platform.funded_ue()
+    assert platform.clock.now_ms() - began_ms >= 2_000, "facts keep their order, and the exit must be saved first"
 
 
 async def test_on_a_development_chain_too_servers_sell_no_more_speed_than_they_keep() -> None:
@@ -139,9 +151,7 @@ async def test_a_chain_that_is_away_is_waited_for() -> None:
         draft = ue.sealed()
         stored = (await draft.upload()).json()["stored"]
         posting = asyncio.ensure_future(draft.post(stored))
-        await platform.until(
-            lambda: bool(platform.nodes[0].duties) and "unreachable" in platform.nodes[0].duties[6].says
-        )
+        await platform.until(lambda: "unreachable" in platform.duty(0, "chain_facts").says)
         platform.chain.down = False
         answer = await posting
         assert answer.status_code == 202, answer.text

@@ -176,6 +176,9 @@ class Platform:
         """Where all nodes keep what they store."""
         return Path(self._folder.name)
 
+    def duty(self, index: int, name: str) -> Any:
+        return next(duty for duty in self.nodes[index].duties if duty.name == name)
+
     def blobs(self, index: int) -> BlobFiles:
         """A node's bulk store, opened beside it."""
         return BlobFiles(self.folder / str(index))

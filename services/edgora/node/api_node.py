@@ -19,7 +19,9 @@ from edgora.adapters.disk.blob_files import DEFAULT_QUOTA, BlobFiles
 from edgora.adapters.disk.chunk_files import ChunkFiles
 from edgora.adapters.disk.journal_db import JournalDb
 from edgora.adapters.net.peer_http import PeerHttp
+from edgora.adapters.workers.pool_runner import PoolRunner
 from edgora.compute.runtimes import engine_ids
+from edgora.compute.sandbox import Sandbox
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.parts import create_app
 from edgora.node.chain.parts import ChainParts
@@ -29,6 +31,7 @@ from edgora.node.data.records import NodeKeys
 from edgora.node.duties.duty import Duty, supervise
 from edgora.node.duties.parts import MarketParts
 from edgora.node.host.settings import NodeSettings
+from edgora.node.host.supply import Supply
 from edgora.node.limits.load_shedding import LoadShedder
 from edgora.node.runs.pacing import Pace
 from edgora.node.runs.parts import RunParts
@@ -51,7 +54,7 @@ from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind
 
-__all__ = ["ApiNode", "MoreDuties", "Ports", "TaskRunnerFactory", "no_extra_duties"]
+__all__ = ["ApiNode", "MoreDuties", "Ports", "TaskRunnerFactory", "create_runner", "no_extra_duties"]
 
 _log = logging.getLogger("edgora.node")
 RECONNECT_S = 0.2
@@ -65,6 +68,14 @@ TaskRunnerFactory = Callable[[Genesis, ContentKeys, Runner], TaskRunner]
 def no_extra_duties(_: Member) -> Sequence[Duty]:
     """Return no extra duties. This is the default `MoreDuties`."""
     return ()
+
+
+def create_runner(settings: NodeSettings) -> PoolRunner:
+    """Create a runner with the node's slots and memory. Compiled modules take a tenth of the disk quota, on top of it."""
+    supply = Supply(settings)
+    folder = settings.compiled_dir or settings.data_dir / "compiled"
+    sandbox = Sandbox(cache_folder=folder, folder_octets=settings.limits.disk_octets // 10)
+    return PoolRunner(sandbox, settings.worker_processes or supply.slots, memory_bytes=supply.memory_bytes)
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.http_connections import HttpConnection
 from edgora.adapters.system_clock import SystemClock
 from edgora.node import consensus_app as consensus_process
-from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, no_extra_duties
+from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, create_runner, no_extra_duties
 from edgora.node.consensus.link import SocketConsensus
 from edgora.node.data.records import NodeKeys
 from edgora.node.host.process import (
@@ -34,7 +34,6 @@ from edgora.node.host.process import (
     wait_until_stopped,
 )
 from edgora.node.host.settings import NodeSettings, read_settings
-from edgora.node.runs.parts import create_runner
 from edgora.node.runs.task_run import TaskRunner
 from edgora.node.view.member import Member
 from edgora.ports.bus import Bus

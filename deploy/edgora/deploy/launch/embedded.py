@@ -34,12 +34,11 @@ from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, open_chain
 from edgora.deploy.setup.run_folder import Setup, generate_setup, loopback_endpoints
 from edgora.market.machine import Market
-from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, no_extra_duties
+from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, create_runner, no_extra_duties
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.node.data.records import NodeKeys
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.runs.pacing import Pace
-from edgora.node.runs.parts import create_runner
 from edgora.node.runs.task_run import TaskRunner
 from edgora.ports.bus import Skipped
 from edgora.ports.runner import Runner

@@ -3,7 +3,8 @@
 Rule 1: facts are attested in chain order and in one lane (a numbered sequence of our transactions), once their block is
         deep enough. Deep enough means that `confirmations` blocks follow it. Without that setting the block must be
         final, or 12 blocks deep if the chain does not report finality. On a development chain the block must have been
-        seen two seconds ago and still be canonical.
+        seen two seconds ago and still be canonical, by when the chain has saved it. Only deposits do not wait there if
+        the faucet or another validator announces them: a user waits for those, and a lost one is retracted (rule 5).
 Rule 2: the read cursor advances only after the attestations have their receipts. A fact that the ledger already has
         from us is not attested again.
 Rule 3: a Head is a heartbeat that says that we see the chain. We file one at once when a task waits for one, and
@@ -20,12 +21,14 @@ from collections.abc import Sequence
 from edgora.market.duties import head_due
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.chain.rollback import cancelling_fact, describe_fatal_loss
+from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member, wait_at_most
-from edgora.ports.chain import Chain, ChainBlock
+from edgora.ports.chain import Chain, ChainBlock, FoundFact
 from edgora.ports.journal import Journal
+from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError
 from edgora.wire.ledger.blocks import Kind, LedgerCode
-from edgora.wire.market.transactions import ChainFact, Code, Head, code_name
+from edgora.wire.market.transactions import ChainFact, Code, Deposited, Head, code_name
 
 __all__ = ["ChainFacts"]
 
@@ -71,6 +74,7 @@ class ChainFacts:
         self._head_requested_ms = 0
         """When a task last asked for a Head."""
         self._wake = asyncio.Event()
+        self._expects_deposit = False
         self._confirms_by_age = confirmations is None and member.genesis.chain_id in DEV_CHAINS
         """Whether a block is attested by its age, as on a development chain, instead of by its depth."""
         self.memory = ChainMemory(journal, first_block, tolerates_rollback=self._confirms_by_age)
@@ -82,6 +86,22 @@ class ChainFacts:
         """Wake the duty to file a Head now, because a task is waiting until the validators see the chain."""
         self._head_requested_ms = self._member.clock.now_ms()
         self._wake.set()
+
+    def expect_deposit(self) -> None:
+        """On a development chain, look for new deposits now."""
+        if self._confirms_by_age:
+            self._expects_deposit = True
+            self._wake.set()
+
+    def observe_block(self, applied: AppliedBlock) -> None:
+        """Look for a deposit as soon as another validator has attested it."""
+        if not self._confirms_by_age:
+            return
+        for signed, receipt in zip(applied.stored.block.txs, applied.stored.receipts, strict=True):
+            if signed.tx.kind == Kind.CHAIN_FACT and not receipt.code:
+                fact = decode(signed.tx.payload, ChainFact)
+                if isinstance(fact.fact, Deposited) and not self._member.market.has_fact(fact, self._member.index):
+                    self.expect_deposit()
 
     async def run(self) -> None:
         """Poll the chain and attest new facts, until cancelled."""
@@ -98,6 +118,7 @@ class ChainFacts:
 
     async def poll_once(self) -> None:
         """Poll the chain once and attest new facts. Raises Unavailable if the chain is unreachable."""
+        expects_deposit, self._expects_deposit = self._expects_deposit, False
         latest = await self._chain.latest()
         await self.memory.check_chain(self._chain, latest)
         if self.memory.lost_fact_block:
@@ -108,7 +129,7 @@ class ChainFacts:
             return
         self.latest = latest
         await self._file_head_if_due(latest)
-        await self._attest_new_facts(latest)
+        await self._attest_new_facts(latest, expects_deposit=expects_deposit)
         self.says = f"attested up to chain block {self.memory.last_read_block} of {latest.number}"
         age_s = self._member.clock.now_ms() // 1000 - latest.time_s
         stalled_after_s = MAX_BACKOFF_S + 10 * self._chain.block_ms // 1000
@@ -169,7 +190,7 @@ class ChainFacts:
             "the chain was rolled back", extra={"lost": len(lost), "missing": memory.fact_log.lost_deposits_message}
         )
 
-    async def _attest_new_facts(self, latest: ChainBlock) -> None:
+    async def _attest_new_facts(self, latest: ChainBlock, *, expects_deposit: bool) -> None:
         """Attest the facts of all unread blocks that are now deep enough."""
         confirmed = await self._deep_enough(latest)
         if not self._confirms_by_age:
@@ -177,10 +198,23 @@ class ChainFacts:
         while self.memory.last_read_block < confirmed:
             last = min(self.memory.last_read_block + BLOCKS_PER_QUERY, confirmed)
             facts = await self._chain.events(self.memory.last_read_block + 1, last)
-            await self._attest_all(
-                [item.fact for item in facts if not self._member.market.has_fact(item.fact, self._member.index)]
-            )
+            await self._attest_unknown(facts)
             await self.memory.mark_read(self._chain, last, facts)
+        if expects_deposit and self.memory.last_read_block < latest.number:
+            await self._attest_deposits(latest)
+
+    async def _attest_deposits(self, latest: ChainBlock) -> None:
+        """Attest the deposits of young blocks, up to the first block with any other fact."""
+        facts = await self._chain.events(self.memory.last_read_block + 1, latest.number)
+        others = (item.block_number for item in facts if not isinstance(item.fact.fact, Deposited))
+        end = min(others, default=latest.number + 1)
+        if deposits := [item for item in facts if item.block_number < end]:
+            await self._attest_unknown(deposits)
+            await self.memory.mark_read(self._chain, deposits[-1].block_number, deposits)
+
+    async def _attest_unknown(self, found: Sequence[FoundFact]) -> None:
+        market, index = self._member.market, self._member.index
+        await self._attest_all([item.fact for item in found if not market.has_fact(item.fact, index)])
 
     async def _attest_all(self, facts: Sequence[ChainFact]) -> None:
         for first in range(0, len(facts), MAX_IN_FLIGHT):

@@ -38,6 +38,7 @@ class ChainParts:
         """The key that hands out test money and funds the reward pool, on a development chain."""
         self.registration = Registration(member, chain, document_hash, settings.code_hash)
         self.facts = ChainFacts(member, chain, journal, settings.confirmations, settings.contract_block)
+        member.follower.listen(self.facts.observe_block)
         self.settle = Settle(member, chain, Proofs(member.follower), self.facts)
         min_exit_wei = 0 if development else MIN_DEPOSIT_WEI  # gas is free on a development chain
         self.exits = ExitRelay(chain, member.signer, min_exit_wei, member.clock_s)

@@ -1,12 +1,10 @@
-"""Builds the runner, and the duties that compute tasks with it and audit those of others."""
+"""Builds the duties that compute tasks and audit those of others."""
 
-from edgora.adapters.workers.pool_runner import PoolRunner
-from edgora.compute.sandbox import Sandbox
 from edgora.node.data.bulk import Bulk
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.duty import Duty
 from edgora.node.host.settings import NodeSettings
-from edgora.node.host.supply import PACED_SPEED, Supply
+from edgora.node.host.supply import PACED_SPEED
 from edgora.node.runs.audits import Audits, Draws
 from edgora.node.runs.pacing import Pacing
 from edgora.node.runs.runs import Runs
@@ -14,15 +12,7 @@ from edgora.node.runs.task_run import TaskRunner
 from edgora.node.view.member import Member
 from edgora.ports.bus import Bus
 
-__all__ = ["RunParts", "create_runner"]
-
-
-def create_runner(settings: NodeSettings) -> PoolRunner:
-    """Create a runner with the node's slots and memory. Compiled modules take a tenth of the disk quota, on top of it."""
-    supply = Supply(settings)
-    folder = settings.compiled_dir or settings.data_dir / "compiled"
-    sandbox = Sandbox(cache_folder=folder, folder_octets=settings.limits.disk_octets // 10)
-    return PoolRunner(sandbox, settings.worker_processes or supply.slots, memory_bytes=supply.memory_bytes)
+__all__ = ["RunParts"]
 
 
 class RunParts:

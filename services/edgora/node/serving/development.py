@@ -25,9 +25,16 @@ MAX_PARTS = 16
 class Faucet:
     """Pays deposits from the deployer's account, with a rate limit and a maximum amount per call."""
 
-    def __init__(self, chain: Chain, key: SigningKey, most_wei: int, clock_s: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        chain: Chain,
+        key: SigningKey,
+        most_wei: int,
+        clock_s: Callable[[], float],
+        on_mined: Callable[[], None] = lambda: None,
+    ) -> None:
         """`most_wei` is the maximum amount per call."""
-        self._chain, self._key, self._max_wei = chain, key, most_wei
+        self._chain, self._key, self._max_wei, self._on_mined = chain, key, most_wei, on_mined
         self._rate_limit = TokenBuckets(FAUCET_CALLS_PER_S, FAUCET_BURST, clock_s, "faucet calls")
 
     async def give(self, order: rest.FaucetOrder) -> rest.FaucetReceipt:
@@ -37,6 +44,7 @@ class Faucet:
             raise Refused(f"wei {wei} is not within 1..{self._max_wei}", field="wei", fix="ask several times for more")
         self._rate_limit.take(key="all")  # one bucket for all clients
         mined = await self._chain.deposit_for(self._key, unhex(order.address, "address"), wei)
+        self._on_mined()
         return rest.FaucetReceipt(address=order.address, wei=str(wei), chain_tx=hex_of(mined.tx_hash))
 
 

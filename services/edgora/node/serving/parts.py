@@ -47,6 +47,10 @@ class Services:
         self.health = Health(member, consensus, duties, lambda: runs.running)
         self.streams = EventStreams(follower, limits.streams)
         key = chain.faucet_key
-        self.faucet = None if key is None else Faucet(chain.chain, key, limits.faucet_wei, member.clock_s)
+        self.faucet = (
+            None
+            if key is None
+            else Faucet(chain.chain, key, limits.faucet_wei, member.clock_s, chain.facts.expect_deposit)
+        )
         self.deliveries = Deliveries(follower, self.queries, self.proofs, data.bulk)
         self.uploads = Uploads(member, data.bulk, data.content_keys, shedder)

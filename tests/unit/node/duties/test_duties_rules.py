@@ -133,6 +133,7 @@ async def test_an_audit_whose_module_nobody_has_is_not_begun_without_a_pause(mon
         source: int = 1
         module_digest: bytes = bytes(32)
         module_bytes: int = 0
+        file_bytes: int = 0
         runtime: str = ""
 
     offer: Any = Wanted()
@@ -154,7 +155,7 @@ async def test_an_audit_whose_module_nobody_has_is_not_begun_without_a_pause(mon
     monkeypatch.setattr("edgora.node.runs.audits.audits_owed", lambda *_: [duty])
     auditor, bulk, runner = member(), Gone(), SimpleNamespace(has_module=lambda *_: False)
     auditor.engines, auditor.ledger_ms = {"": "ours"}, auditor.clock.now_ms
-    auditor.market.servers = list
+    auditor.market = SimpleNamespace(servers=list, server=lambda _: None, params=SimpleNamespace(auditors=2))
     audits = Audits(auditor, cast(Bulk, bulk), cast(TaskRunner, runner))
     running = asyncio.ensure_future(audits.run())
     for _ in range(100):
