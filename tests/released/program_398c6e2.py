@@ -4,6 +4,7 @@ Each function returns what it saw. values_398c6e2.json has what the release retu
 with the release's folders in PYTHONPATH, and with torch.
 """
 
+import asyncio
 import json
 import pickle
 import tempfile
@@ -102,6 +103,51 @@ def ledger_records():
 
 
 @part
+def parts_of_a_replica():
+    from edgora.lab.market_actors import Consortium
+    from edgora.ledger.config import Params, genesis_header
+    from edgora.ledger.executor import Executor
+    from edgora.ledger.pool import Entry, Pool
+    from edgora.ledger.state import Known
+    from edgora.wire.codec import encode
+    from edgora.wire.ledger import Block, Kind, SignedTx, Tx
+
+    consortium = Consortium()
+    pool = Pool(Params(), Executor(consortium.market(), consortium.genesis.addresses, Params()))
+    signed = SignedTx(Tx(Kind.ADVERT, consortium.keys[0].address, 0, 0, 10, b""), bytes(65))
+    answers = [pool.add(signed, b"hash", len(encode(signed)), 7, 1, own=True).name for _ in range(2)]
+    entry = Entry(signed, tx_hash=b"hash", octets=1, arrival=2, now=3, own=False)
+    known = Known(Block(genesis_header(bytes(32), 0), ()), block_hash=b"block", hashes=(b"a", b"a"), octets=1)
+    return answers, pool.octets, list(pool.ready.values()), entry.hash, entry.gossiped_ms, known.hash, [*known.unique]
+
+
+@part
+def frames_in_memory():
+    from edgora.adapters.memory_links import MemoryNetwork
+    from edgora.node.inbox import Frame, Inbox
+    from edgora.wire.pbft import Lane
+
+    async def accept(stream):
+        await inbox.put_frame(peer=1, lane=Lane.SYNC, data=stream.peer_key + await stream.readexactly(2))
+        stream.write(b"!")
+
+    async def exchange():
+        network.listen(0, b"callee", accept)
+        stream = network.dial(1, b"caller", 0)
+        stream.write(b"hi")
+        answer = await stream.readexactly(1)
+        network.leave(0, accept)
+        try:
+            network.dial(1, b"caller", 0)
+        except ConnectionRefusedError as error:
+            return stream.peer_key, answer, str(error)
+
+    network, inbox = MemoryNetwork(), Inbox()
+    seen, frame = asyncio.run(exchange()), inbox.take()
+    return seen, frame.lane.name, frame == Frame(1, lane=Lane.SYNC, data=b"callerhi")
+
+
+@part
 def follower_of_a_store():
     from edgora.adapters.sqlite_store import SqliteStore
     from edgora.lab.market_actors import Consortium
@@ -120,6 +166,8 @@ def follower_of_a_store():
 
 @part
 def simulator():
+    from edgora.lab.sim.agreement import Agreement
+    from edgora.lab.sim.byzantine import Byzantine
     from edgora.lab.sim.history import Operation
     from edgora.lab.sim.liveness import check_drained, check_message_count
     from edgora.lab.sim.options import Options
@@ -127,6 +175,8 @@ def simulator():
     from edgora.lab.sim.reference import Reference
     from edgora.lab.sim.violation import Violation
     from edgora.lab.sim.world import Report, World
+    from edgora.ledger.effects import ALL, Send
+    from edgora.wire.pbft import GetBlocks
 
     options = Options(seed=1, safety_ms=500)
     world = World(options)
@@ -137,11 +187,15 @@ def simulator():
     mended = failed._replace(violation=None)
     parts = (world.reference.headers[0], world.validators, world.domain, world.registry.recover)
     reference = Reference(*parts, world.load.application(), window=4, valid_blocks=100, block_txs=20)
+    agreement = Agreement(reference, *parts[1:], world.load)
+    liar = Byzantine(5, world.registry.key("validator 1"), world.domain, 4, 1, (), 1_000, bytes(32))
+    letters = liar.rewrite(Send(ALL, GetBlocks(0, 1)))
     return (
         [isinstance(report, Report), first == options, violation, states, [door.name for door in world.doors]],
         [failed[1:8], failed.virtual_ms, str(failed.violation), list(failed._asdict()), Report._fields, len(failed)],
         [mended.violation, mended.trace, pickle.loads(pickle.dumps(mended)) == mended],
         [Operation(None, tx_hash=b"h", invoked_ms=3, honest=True).hash, len(reference.headers)],
+        [dict(agreement.certificates), letters],
     )
 
 
@@ -376,10 +430,12 @@ def tcr_resources():
     cold = settle(instance, assoc, start(instance, assoc), final=1e-7, over=lambda: False)
     warm = settle(instance, assoc, X=inside(X=cold.X), mu=1e-3)
     climbed = Climb(instance, Search()).settled(assoc, X=inside(cold.X), final=1e-7)
+    climb = Climb(draw(1, {"N": 16, "M": 3}), Search())
+    starts = [*climb.starts(tightness=1.0), climb.disturbed(np.zeros(16, int), np.random.default_rng(1))]
     [row] = tcr.rows("fig", "paper", 4, 1, {"priced": tcr.Run(1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 7.0, _found())}, upper=9.0)
     return (
         [cold.value, warm.value, climbed.value.max(), cold.X.shape, Pairs.nominal(e=instance).b],
-        [row, tcr.Spread(1.2345, 0.5).text, dpe.Spread(1.2345, 0.5, low=1.0, high=2.0).text],
+        [starts, row, tcr.Spread(1.2345, 0.5).text, dpe.Spread(1.2345, 0.5, low=1.0, high=2.0).text],
     )
 
 

@@ -100,8 +100,8 @@ def test_a_withdrawn_name_or_member_names_its_replacement():
 
 
 def test_the_error_of_a_withdrawn_name_reads_well():
-    from edgora.node.inbox import Frame
+    from edgora.allocator.dpe.listing import Valued
 
     with pytest.raises(ImportError, match=r"service\.Parts .* is gone: use edgora\.node\.view\.member\.Member$"):
         from edgora.node.service import Parts  # noqa: F401
-    assert getattr(Frame(1, 2, b""), "lane", "absent") == "absent"
+    assert getattr(Valued(None, 1.0, 2.0), "moves", "absent") == "absent"

@@ -33,7 +33,10 @@ KEYWORDS: dict[str, dict[str, dict[str, str]]] = {
     "edgora.compute.compiler": {"compile_bounded": {"wall_ms": "cpu_ms"}},
     "edgora.deploy.launch.processes": {"launch_configs": {"ground": "setup"}, "prepare_chain": {"ground": "setup"}},
     "edgora.deploy.setup.chain": {"open_chain": {"ground": "setup"}},
+    "edgora.ledger.pool": {"Entry.__init__": {"tx_hash": "hash", "now": "gossiped_ms"}},
+    "edgora.ledger.state": {"KnownBlock.__init__": {"block_hash": "hash"}},
     "edgora.node.consensus.driver": {"Driver.received": {"lane": "traffic"}},
+    "edgora.node.inbox": {"Frame.__new__": {"lane": "traffic"}, "Inbox.put_frame": {"lane": "traffic"}},
     "edgora.node.lies": {"EquivocatingLinks.send": {"lane": "traffic"}},
     "edgora.ports.blobs": {
         "Blobs.all": {"room": "area"},

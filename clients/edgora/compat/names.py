@@ -399,6 +399,7 @@ NAMES: dict[str, dict[str, str]] = {
     "edgora.node.api.middleware.problems": {"also": "extra_response"},
     "edgora.node.app": {"no_more": "no_extra_duties"},
     "edgora.node.consensus.driver": {"Core": "StateMachine"},
+    "edgora.node.consensus.inbox": {"Frame.lane": "traffic"},
     "edgora.node.consensus.link": {
         "CallAnswer": "Answer",
         "FROM_API": "edgora.node.consensus.link.frames:_decoder",

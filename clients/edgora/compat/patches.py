@@ -162,7 +162,7 @@ class _View(ModuleType):
     def __init__(self, module: ModuleType, old_name: str) -> None:
         super().__init__(old_name, module.__doc__)
         super().__setattr__("_module", module)
-        vars(self)["__spec__"] = module.__spec__
+        vars(self).update(__spec__=module.__spec__, __file__=module.__file__)
 
     def __getattr__(self, name: str) -> Any:
         try:

@@ -24,9 +24,6 @@ _REST = "edgora:Client"
 
 NAMES = {
     "edgora.adapters.contract_chain": {"Reverted.data": "edgora:RuleRefused"},
-    "edgora.adapters.memory_links": {
-        "MemoryNetwork.leave MemoryNetwork.listen": "edgora.adapters.links.memory_links:MemoryNetwork.links"
-    },
     "edgora.allocator.allocd.child": {"WARM_UP main": "edgora.allocator.allocd.engine:ProcessEngine"},
     "edgora.allocator.dpe.association": {"Relaxation.greatest": "edgora.allocator.dpe.association:Relaxation.solve"},
     "edgora.allocator.dpe.listing": {
@@ -62,10 +59,7 @@ NAMES = {
         "Lagrangian.u": "edgora.allocator.mta.lagrange:Lagrangian.best_u",
     },
     "edgora.allocator.tcr.association": {"Association.worth": "edgora.allocator.tcr.association:Association.relax"},
-    "edgora.allocator.tcr.climb": {
-        "Climb.disturbed Climb.follow Climb.steps": "edgora.allocator.tcr.local_search:LocalSearch.improve",
-        "Climb.starts": "edgora.allocator.tcr.local_search:LocalSearch.initial_association",
-    },
+    "edgora.allocator.tcr.climb": {"Climb.follow Climb.steps": "edgora.allocator.tcr.local_search:LocalSearch.improve"},
     "edgora.allocator.tcr.pairs": {
         "Leaves.joined": "edgora.allocator.tcr.terms:concat_fields",
         "Leaves.places": "edgora.allocator.tcr.pairs:FeasiblePoints",
@@ -100,7 +94,7 @@ NAMES = {
     },
     "edgora.ledger.pool": {"Entry.pooled_ms": "edgora.ledger.model.pool:Entry.gossiped_ms"},
     "edgora.ledger.state": {
-        "Core.epochs Core.new_token Core.tokens Known.unique Proposal.incomplete": "edgora.ledger.replica:Replica.step"
+        "Core.epochs Core.new_token Core.tokens Proposal.incomplete": "edgora.ledger.replica:Replica.step"
     },
     "edgora.node.api.node": {"Node NodeApi": "edgora.node.api.parts:create_app"},
     "edgora.node.api.tx": {"OPENAPI_PATHS SCHEMAS": "edgora.node.api.app:build_app"},
@@ -119,7 +113,6 @@ NAMES = {
         "Post.moved_or": "edgora.node.view.follower:Follower.wait_for_block",
     },
     "edgora.node.duties.runs": {"Runs.paces": "edgora.node.runs.pacing:Pacing"},
-    "edgora.node.inbox": {"Frame.lane": "edgora.node.consensus.inbox:Frame.traffic"},
     "edgora.node.lanes": {"Lanes.pending": "edgora.node.view.outbox:Outbox"},
     "edgora.node.queries": {
         "Queries.account Queries.allocation Queries.allocations Queries.batch Queries.batches Queries.info": _REST,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from edgora.compat.patches import adds, converts, replaces
@@ -145,3 +146,22 @@ def _docker_faults(
         return await call(action)
 
     vars(self)["_call"] = call_over_transport
+
+
+_NETWORK = "edgora.adapters.links.memory_links:MemoryNetwork"
+
+
+@adds(f"{_NETWORK}.listen")
+def _listen(self: Any, index: int, key: bytes, accept: object) -> None:
+    self.listening.setdefault(index, SimpleNamespace(index=index, link_key=key, accept=accept))
+
+
+@adds(f"{_NETWORK}.leave")
+def _leave(self: Any, index: int, accept: object) -> None:
+    if index in self.listening and self.listening[index].accept is accept:
+        del self.listening[index]
+
+
+@converts("edgora.adapters.memory_links:MemoryNetwork.dial")
+def _dial(self: Any, caller: int, caller_key: bytes, peer: int) -> object:
+    return self.dial(SimpleNamespace(index=caller, link_key=caller_key), peer)

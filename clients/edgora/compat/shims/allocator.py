@@ -238,6 +238,28 @@ def _settled_as_optimise(
     return _settled(self, assoc, x, mu=mu, final=final_mu)
 
 
+@adds("edgora.allocator.tcr.local_search:LocalSearch.starts")
+def _starts(self: Any, tightness: float = 1.3) -> Iterator[Ints]:
+    """Yield three associations: by gain with a cap on each server's users, evenly spread, and by gain alone."""
+    from math import ceil
+
+    from edgora.allocator.table import associate_greedily
+
+    instance = self.instance
+    yield associate_greedily(instance.gain, ceil(tightness * instance.N / instance.M))
+    yield instance.model.spread()
+    yield instance.gain.argmax(axis=1)
+
+
+@adds("edgora.allocator.tcr.local_search:LocalSearch.disturbed")
+def _disturbed(self: Any, assoc: Ints, rng: Any) -> Ints:
+    """Return the association with some users on another of their strongest servers."""
+    changed = assoc.copy()
+    for user in rng.choice(len(assoc), max(1, len(assoc) // 8), replace=False):
+        changed[user] = rng.choice(self._candidates[user])
+    return changed
+
+
 def _given(**options: object) -> dict[str, Any]:
     return {name: value for name, value in options.items() if value is not None}
 

@@ -1,11 +1,11 @@
-"""Old calls of the ledger. None of them wraps what a replica runs."""
+"""Old calls of the ledger. A replica runs through a wrapper only if the program imports an old module."""
 
 from __future__ import annotations
 
 from types import MappingProxyType, ModuleType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from edgora.compat.patches import after, converts, subclass_struct
+from edgora.compat.patches import after, computes, converts, subclass_struct
 
 if TYPE_CHECKING:
     from edgora.ledger.config import Params
@@ -29,3 +29,16 @@ def _malformed(signed: SignedTx, octets: int, height: int, params: Params) -> ob
     from edgora.ledger.model.pool import find_defect
 
     return find_defect(signed, octets, height, 1, params)
+
+
+@converts("edgora.ledger.pool:Pool.add")
+def _add(
+    self: Any, signed: SignedTx, tx_hash: bytes, octets: int, now: int, next_height: int, *, own: bool = False
+) -> object:
+    """The pool now measures the transaction itself."""
+    return self.add(signed, tx_hash, now, next_height, own=own)
+
+
+@computes("edgora.ledger.model.blocks:KnownBlock.unique")
+def _unique(self: Any) -> frozenset[bytes]:
+    return frozenset(self.hashes)

@@ -91,3 +91,30 @@ def _reference(
 
     params = Params(window=window, validity_window=valid_blocks, block_txs=block_txs)
     Reference.__init__(self, genesis, validators, domain, recover, application, params)
+
+
+@converts("edgora.simulation.machines.agreement:Agreement.__init__")
+def _agreement(self: Any, reference: Any, validators: Any, domain: Any, recover: Any, load: Any) -> None:
+    """The reference now knows the validators and checks their signatures, and the world checks the load."""
+    from edgora.simulation.machines.agreement import Agreement
+
+    Agreement.__init__(self, reference)
+
+
+@converts("edgora.simulation.machines.byzantine:Byzantine.__init__")
+def _byzantine(
+    self: Any,
+    seed: int,
+    signer: Any,
+    domain: Any,
+    n: int,
+    index: int,
+    behaviours: tuple[str, ...],
+    timeout_ms: int,
+    genesis: bytes,
+) -> None:
+    from edgora.simulation.machines.byzantine import Byzantine
+    from edgora.simulation.schedules import Schedule
+
+    options = Schedule(seed=seed, n=n, behaviours=behaviours, timeout_ms=timeout_ms)
+    Byzantine.__init__(self, options, index, signer, domain, genesis)
