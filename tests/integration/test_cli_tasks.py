@@ -196,7 +196,7 @@ def test_quote(edgora: Edgora) -> None:
     told = document(edgora("quote", "--kernel", "spin", "--max-price", "20", "--json"))
     price = told["price_gwei_per_mfuel"]
     assert (price <= 20 == told["max_price_gwei_per_mfuel"], told["servers"]) == (True, 2)
-    assert int(told["maximum_wei"]) == told["fuel_limit"] * price * 1000
+    assert int(told["maximum_wei"]) == told["runs"] * -(-told["fuel_limit"] // 1000) * 1000 * round(1000 * price)
     assert len(told["refusals"]) == 2
     people = edgora("quote", "--kernel", "spin")
     assert people.exit_code == 0
@@ -295,7 +295,7 @@ def test_an_open_task_is_cancelled_from_the_shell(platform: Embedded, edgora: Ed
         (("submit", "--kernel", "spin", "--arg", "surprise=1", "--json"), "surprise"),
         (("submit", "--kernel", "spin", "--module", "x.wat", "--json"), "kernel"),
         (("submit", "--module", "nowhere.wasm", "--fuel-limit", "10", "--json"), "module"),
-        (("submit", "--module", "x.wat", "--json"), "fuel-limit"),
+        (("submit", "--module", "x.wat", "--json"), "module"),
         (("submit", "--kernel", "spin", "--out", "no/such/folder/x", "--json"), "out"),
         (("quote", "--kernel", "spin", "--max-price", "1", "--json"), "price"),
         (("quote", "--kernel", "spin", "--deadline", "7200", "--json"), "deadline"),
