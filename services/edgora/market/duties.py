@@ -122,9 +122,9 @@ def runs_owed(market: Market, server: int) -> list[RunDuty]:
             closes_ms = task.offer.deadline_ms + market.params.file_ms
             file_by_ms = min(task.file_by_ms or closes_ms, closes_ms)
             offer, run = task.offer, task.run
-            budget_ms = times.budget_ms(offer.fuel_limit, run.run_ms, run.speed) if run.speed else 0
+            budget_ms = run.budget_ms
             promised_ms = (
-                times.promised_ms(offer.fuel_limit, run.run_ms, run.speed, run.cores) if run.cores else budget_ms
+                times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores) if run.cores else budget_ms
             )
             owed.append(
                 RunDuty(

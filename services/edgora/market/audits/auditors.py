@@ -83,7 +83,7 @@ def _eligible_auditors(execution: Execution, task: Task, audit: Audit, seed: byt
 def budget_ms_at(task: Task, speed: int) -> int:
     """The executor's budget on an auditor of this speed. A slower one needs more time, and a faster one gets no less."""
     run = task.run
-    return ceil_div(times.budget_ms(task.offer.fuel_limit, run.run_ms, run.speed) * run.speed, min(speed, run.speed))
+    return ceil_div(run.budget_ms * run.speed, min(speed, run.speed))
 
 
 def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int:
@@ -97,6 +97,8 @@ def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int
     assert task.executor is not None
     sender = execution.state.servers[task.executor].advert or advert
     uplink = min(advert.uplink, ceil_div(sender.uplink, execution.params.auditors))
+    if task.run.cores and not offer.run_ms:  # its budget follows its price too
+        run_time_ms = max(run_time_ms, budget_ms_at(task, advert.speed))
     fetch_ms = times.transfer_ms(offer.input_octets + offer.file_bytes, uplink)
     duration_ms = AUDIT_RUN_FACTOR * (run_time_ms + fetch_ms) + AUDIT_EXTRA_MS
     return min(duration_ms, times.audit_max_ms(execution.params, offer.run_ms, offer.file_bytes))

@@ -53,9 +53,9 @@ class Judgement(NamedTuple):
 def may_stop(execution: Execution, task: Task, spent: int, done_ms: int) -> bool:
     """Whether a run had its whole budget, or had the promised time when its deadline came."""
     offer, run = task.offer, task.run
-    due_ms = times.budget_ms(offer.fuel_limit, run.run_ms, run.speed)
+    due_ms = run.budget_ms
     if run.cores and done_ms + execution.params.slack_ms >= offer.deadline_ms:
-        due_ms = min(due_ms, times.promised_ms(offer.fuel_limit, run.run_ms, run.speed, run.cores))
+        due_ms = min(due_ms, times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores))
     return spent >= times.spent_fuel(due_ms, run.speed)
 
 
@@ -96,11 +96,9 @@ def is_verified(task: Task) -> bool:
 
 def overran(task: Task, auditors: Sequence[int]) -> bool:
     """Whether one of these auditors needed more than the executor's budget, so that another may have had to give up."""
-    offer, run = task.offer, task.run
+    run = task.run
     figures = [spent for server, spent in run.timings if server in auditors]
-    return bool(figures) and max(figures) > times.spent_fuel(
-        times.budget_ms(offer.fuel_limit, run.run_ms, run.speed), run.speed
-    )
+    return bool(figures) and max(figures) > times.spent_fuel(run.budget_ms, run.speed)
 
 
 def _payable(task: Task, fuel: int) -> int:

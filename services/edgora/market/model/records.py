@@ -257,8 +257,8 @@ class Run(_Record, frozen=True):
     """Likewise its share of cores; 0 if it is paced."""
     excused_ms: U64 = 0
     """Until this time a busy executor can miss the deadline without a fault."""
-    run_ms: U32 = 0
-    """The most processor time: the offer's, or for a short offer what its auditors have time for; 0 if unlimited."""
+    budget_ms: U32 = 0
+    """The processor time after which the executor stops the run."""
     cancel_ms: U48 = 0
     """When the UE cancelled the running task; 0 if it has not."""
     spent: U48 = 0

@@ -225,13 +225,9 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
     server = execution.state.servers[executor]
     done_by_ms = execution.now_ms + expected_ms
     if execution.version >= since.TIMED_RUNS:
-        offer, advert, terms = task.offer, server.advert, execution.terms_of(server)
-        assert advert is not None
-        run_ms = offer.run_ms or (times.short_run_ms(params) if terms.cores else 0)
-        done_by_ms += times.allowed_ms(offer.fuel_limit, run_ms, offer.module_bytes, advert, terms.cores)
-        done_by_ms -= times.promised_ms(offer.fuel_limit, offer.run_ms, advert.speed, terms.cores)  # counted twice
-        engine = terms.engine(offer.runtime) or ""
-        task = with_run(task, Run(engine, advert.speed, terms.cores, done_by_ms if terms.cores else 0, run_ms))
+        run = _new_run(execution, task.offer, server, done_by_ms)
+        done_by_ms = run.excused_ms
+        task = with_run(task, run if run.cores else replace(run, excused_ms=0))
     file_by_ms = 0 if task.reopened else done_by_ms + params.slack_ms + params.file_ms
     execution.state.put_server(replace(server, used=server.used + weight))
     execution.state.put_task(
@@ -249,6 +245,21 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
     closes_ms = task.offer.deadline_ms + params.file_ms
     due_ms = min(file_by_ms or closes_ms, closes_ms)
     execution.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, due_ms, weight))
+
+
+def _new_run(execution: Execution, offer: Offer, server: Server, expected_at_ms: int) -> Run:
+    """The run of an offer on a server. `excused_ms` is when it is done at the latest."""
+    advert, terms = server.advert, execution.terms_of(server)
+    assert advert is not None
+    fuel, run_ms = offer.fuel_limit, offer.run_ms
+    if terms.cores and not run_ms:
+        # The client of a short offer cannot ask for more time. Its whole price is far above a fine ask, and buys that.
+        fuel, run_ms = fuel * max(1, offer.fine_price // terms.fine_ask), times.short_run_ms(execution.params)
+    allowed_ms = times.allowed_ms(fuel, run_ms, offer.module_bytes, advert, terms.cores)
+    promised_ms = times.promised_ms(offer.fuel_limit, offer.run_ms, advert.speed, terms.cores)  # is expected already
+    done_by_ms = expected_at_ms + max(0, allowed_ms - promised_ms)
+    budget_ms = times.budget_ms(fuel, run_ms, advert.speed)
+    return Run(terms.engine(offer.runtime) or "", advert.speed, terms.cores, done_by_ms, budget_ms)
 
 
 def can_reassign(execution: Execution, task: Task, without: int) -> bool:

@@ -35,8 +35,8 @@ WHOLE_CORE = 1000
 MAX_RUNTIMES = 32
 DEFAULT_CREDIT = 2 * RUNTIMES[WASI].fuel
 """`credit0` for servers that sell their processors: the largest task fits, and leaves as much room to others."""
-_CAPACITY_RUNS = 3
-"""Ordinary programs use fuel up to twice as fast as the code with which servers measure; a third stays free."""
+_CAPACITY_RUNS = 6
+"""Ordinary programs use fuel up to four times as fast as the code with which servers measure; a third stays free."""
 
 
 def runtime_limits(runtime: str) -> RuntimeLimits:

@@ -32,8 +32,8 @@ BASE_MS = 250
 """Processor time that any run may need without using fuel: making its memory, and copying input and output."""
 LONG_MS = 2_000
 """A run that is expected to take longer gets a core to itself. Shorter ones share cores."""
-_COMPILED_BYTES_PER_MS = 125
-"""A quarter of what a core compiles, which leaves time to fetch the module."""
+_COMPILED_BYTES_PER_MS = 100
+"""A busy core compiles a large C++ program at about 170, which leaves time to fetch the module."""
 _AUDIT_RUNS = 3
 """The longest audit, in units of the offer's processor time: an auditor may have only a part of a core."""
 _AUDIT_BYTES_PER_MS = 2_000

@@ -132,13 +132,22 @@ def test_a_false_stop_is_not_paid(w):
 
 
 def test_a_short_offer_shares_its_one_reserved_run_with_the_auditor():
-    w = Cores(replace(CORES_PARAMS, audit_max_ms=60_000))
+    w = Cores(replace(CORES_PARAMS, audit_max_ms=60_000), fine_ask=1_000)
     w.start(short=True, fuel_limit=1_000 * M, price=1)
     stop = w.seller(0).result(w.id, seen_ms=w.now_ms, holders=(1, 2), spent=BUDGET, **STOP)
     w.accepted(w.seller(0).key, Kind.RESULT_HASH, replace(stop, code=ResultCode.WALL))  # released clients lack SLOW
     auditor = w.confirm(**STOP, spent=BUDGET)
     assert w.market.auditor_payments(w.task(w.id)) == {auditor: 500 * M * 1_000}
     assert w.bill() == 1_000 * M * 1_000
+
+
+def test_the_price_of_a_short_offer_buys_it_processor_time():
+    w = Cores(replace(CORES_PARAMS, audit_max_ms=720_000), fine_ask=20)
+    w.start(short=True, fuel_limit=500 * M, price=1)
+    assert runs_owed(w.market, 0)[0].budget_ms == 250 + 50 * 2_000
+    w.ends(fuel_used=500 * M, spent=25_000 * M)
+    (duty,) = audits_owed(w.market, w.auditors(w.id)[0])
+    assert duty.by_ms - w.now_ms > duty.budget_ms == 401_000
 
 
 def test_a_short_offer_gets_only_the_processor_time_that_its_auditors_can_repeat():
