@@ -49,7 +49,7 @@ test("an upload that broke off goes on, is not repeated, and a large result come
   const first = ue.submit(copy, "", await options());
   await assert.rejects(first.result(), /cancelled before it was signed/);
   assert.deepEqual(first.tasks, []);
-  const restarted = await connect([...nodes].reverse(), { storage }); // it would choose another source by itself
+  const restarted = await connect([...nodes].reverse(), { storage });
   const second = await restarted.compute(copy, "", await options());
   assert.ok(second.uploaded > 0 && second.uploaded < data.length, second.uploaded);
   assert.ok(data.equals(second.files.get("copy")));

@@ -18,7 +18,7 @@ import { PAGE_BYTES } from "../wire/amounts.js";
 
 const MIB = 2 ** 20;
 const SHORT = { ms: 300, memory: 64 * MIB, output: 2 * MIB }; // enough for most small programs
-const LONG = { ms: 60_000, memory: 512 * MIB, output: 16 * MIB }; // a long attempt is dear to repeat
+export const LONG = { ms: 60_000, memory: 512 * MIB, output: 16 * MIB }; // a long attempt is dear to repeat
 const FUEL_PER_INPUT_BYTE = 100;
 const LEAST_STEP = 4;
 const OUTPUT_STEP = 16; // a program is stopped at its first byte too many, so what it wanted says little

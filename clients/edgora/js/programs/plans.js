@@ -16,7 +16,7 @@ import { refused, unavailable } from "../wire/errors.js";
 import { moduleDigest } from "../wire/hashing.js";
 import { FINE_PER_WHOLE, fineCost } from "../wire/prices.js";
 import { budgetMs, MAX_RUN_MS } from "../wire/times.js";
-import { firstRung, fuelSteps } from "./ladder.js";
+import { firstRung, fuelSteps, LONG } from "./ladder.js";
 import { PROGRAM_OPTIONS } from "./program.js";
 
 /** @import { Order, Preferences } from "../account/orders.js" */
@@ -27,7 +27,7 @@ import { PROGRAM_OPTIONS } from "./program.js";
 /** @import { Ladder, Needs, Rung } from "./ladder.js" */
 /** @import { Program } from "./program.js" */
 
-/** @typedef {{job: string, needs: Needs, ended: boolean}} KnownRun `ended`: the program came to its own end, and met no limit */
+/** @typedef {{job: string, needs: Needs, ended: boolean}} KnownRun `ended`: the program came to its own end */
 /**
  * @typedef {object} Plan all that the attempts need but the files' contents. The journal stores it
  * @property {Octets} module
@@ -47,6 +47,8 @@ import { PROGRAM_OPTIONS } from "./program.js";
 
 const WASI = "wasi";
 const FASTEST_CODE = 4; // tight loops use fuel up to this many times faster than a server advertises
+const SPARED_ROOM = 8; // an attempt leaves one part in so many of a server's room to short tasks
+const FORWARDED_BYTES = 2 ** 20; // a smaller input goes to the nearest server, even if that has to forward it
 const OUTPUT_FRAME_BYTES = 16; // what a ProgramOutput adds to stdout; a user's limit does not count it
 
 /** @param {Octets} module */
@@ -103,7 +105,12 @@ export async function makePlan(session, storage, program, options, preferences, 
   const job = hex0x(await sha256(concat(plaintext, ...files.map(({ id }) => id))));
   const known = /** @type {KnownRun | undefined} */ (await storage.get(needsKey(module)));
   const first = () => firstRung(ladder, known?.needs, known?.job === job && known.ended);
-  const quote = await quoteFor(orderOf({ module, plaintext, files, source: holder, ladder, runMs }, first()));
+  const quoteFrom = (/** @type {number | undefined} */ source) => quoteFor(orderOf({ module, plaintext, files, source, ladder, runMs }, first()));
+  let quote = await quoteFrom(holder);
+  if (holder === undefined && program.inputBytes > FORWARDED_BYTES) { // large files travel once if their source runs the task
+    const [cheapest] = [...sellers].sort((a, b) => a.terms.fineAsk - b.terms.fineAsk);
+    if (cheapest.id !== quote.source) quote = await quoteFrom(cheapest.id);
+  }
   const { price, maxPrice, settling, source, sourceUrl, refusals } = quote;
   const pricing = { price, runs, settling };
   // The price follows from the first attempt. Later ones must fit a server that accepts it.
@@ -114,8 +121,8 @@ export async function makePlan(session, storage, program, options, preferences, 
   if (maxCost !== undefined) ladder.top.fuel = Math.min(ladder.top.fuel, affordableFuel(pricing, maxCost));
   if (!ladder.top.fuel) throw tooDear(maxCost ?? 0n, reserve(pricing, 1));
   const reserves = fuelSteps(ladder, first()).map((fuel) => reserve(pricing, fuel));
-  // One attempt more, for a program that needs more memory or output.
-  const most = reserves.reduce((sum, wei) => sum + wei, reserves.at(-2) ?? reserves[0]);
+  // One attempt more, for a program that needs more memory or output. A given fuel limit is paid at most once.
+  const most = reserves.reduce((sum, wei) => sum + wei, ladder.fixed.fuel ? 0n : (reserves.at(-2) ?? reserves[0]));
   const total = maxCost !== undefined && maxCost < most ? maxCost : most;
   const knownMs = known?.ended ? Math.max(known.needs.runMs, takers[0].terms.cores ? 0 : (1000 * known.needs.fuel) / ladder.speed) : null;
   return {
@@ -145,8 +152,8 @@ function ladderOf({ limits, initialPages, inputBytes }, sellers, count) {
   }
   const maxOutput = allowed(({ terms }) => terms.limits.outputBytes);
   const outputBytes = limits.outputBytes === undefined ? undefined : Math.max(limits.outputBytes, Math.min(limits.outputBytes + OUTPUT_FRAME_BYTES, maxOutput));
-  const fuel = allowed(({ room, terms }) => Math.min(room, Math.ceil(((terms.cores ? FASTEST_CODE : 1) * speed * runMs) / 1000)));
-  const pagesBeside = (/** @type {number} */ mib) => Math.floor((mib * 2 ** 20 - overheadBytes(outputBytes ?? maxOutput, WASI)) / PAGE_BYTES);
+  const fuel = allowed(({ room, terms }) => Math.min(room - Math.floor(room / SPARED_ROOM), Math.ceil(((terms.cores ? FASTEST_CODE : 1) * speed * runMs) / 1000)));
+  const pagesBeside = (/** @type {number} */ mib) => Math.floor((mib * 2 ** 20 - overheadBytes(outputBytes ?? Math.min(maxOutput, LONG.output), WASI)) / PAGE_BYTES);
   const pages = allowed(({ terms }) => Math.min(terms.limits.memoryPages, terms.memoryMib ? pagesBeside(terms.memoryMib) : Infinity));
   const fixed = { fuel: limits.fuel, memoryPages: limits.memoryPages, outputBytes };
   // A module that starts above the servers' limit is refused by the quote.

@@ -12,8 +12,11 @@ import { isPlainPath } from "./program.js";
 /** @type {Record<string, keyof Rung | undefined>} a run's processor time follows its fuel */
 const LIMIT_OF = { OUT_OF_FUEL: "fuel", SLOW: "fuel", MEMORY: "memoryPages", OUTPUT: "outputBytes" };
 
+/** How a run ended. One that was refused memory may have given up and still exited with 0. @param {Delivery} delivery */
+const endingOf = ({ certified: { codeName }, log }) => (codeName === "OK" && log?.figures?.memoryWanted ? "MEMORY" : codeName);
+
 /** @param {Delivery} delivery */
-export const limitMet = ({ certified }) => LIMIT_OF[certified.codeName];
+export const limitMet = (delivery) => LIMIT_OF[endingOf(delivery)];
 
 /** @param {Delivery} delivery @returns {Needs} */
 export function needsOf({ offer, certified, output, log }) {
@@ -32,9 +35,10 @@ export function written({ offer, output, log }) {
 }
 
 /** Why a run failed, with the numbers of a limit that it met; "" if it did not. @param {Delivery} delivery @param {number | null} [exitStatus] */
-export function reasonOf({ offer, certified, log }, exitStatus) {
+export function reasonOf(delivery, exitStatus) {
+  const { offer, certified, log } = delivery;
   const { memoryWanted = 0, cpuMs = 0 } = log?.figures ?? {};
-  switch (certified.codeName) {
+  switch (endingOf(delivery)) {
     case "OK": return "";
     case "OUT_OF_FUEL": return `it used all of its ${formatCount(offer.fuelLimit)} fuel${cpuMs ? ` in ${formatMs(cpuMs)}` : ""}`;
     case "SLOW": return `it used all of its ${formatMs(Math.min(cpuMs || Infinity, offer.long?.runMs ?? 0))} of processor time`;

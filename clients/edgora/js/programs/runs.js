@@ -61,11 +61,13 @@ export async function climb(session, storage, plan, first, isSigned, attempt, re
   const attempts = [first];
   for (let left = plan.total; ; ) {
     const last = attempts[attempts.length - 1];
-    const { offer, certified: { codeName, fuelUsed } } = last;
+    const { offer, certified: { codeName, fuelUsed, spent } } = last;
     const [met, needs] = [limitMet(last), needsOf(last)];
-    left -= (last.wasSlow ? maxCost(offer) : last.cost) + plan.settling;
+    const mayBeSlow = last.wasSlow || spent > 2 * fuelUsed; // whatever speed its server had
+    const mostFuel = Math.min(offer.fuelLimit, Math.max(fuelUsed, spent));
+    left -= (mayBeSlow ? maxCost({ ...offer, fuelLimit: mostFuel }) : last.cost) + plan.settling;
     if (codeName !== "CANCELLED") {
-      await Promise.resolve(storage.set(needsKey(plan.module), { job: plan.job, needs, ended: !met })).catch(() => {}); // it only saves attempts
+      await Promise.resolve(storage.set(needsKey(plan.module), { job: plan.job, needs, ended: ["OK", "TRAP"].includes(codeName) })).catch(() => {}); // it only saves attempts
     }
     if (!met) return { attempts, fix: "" };
     const tried = { fuel: offer.fuelLimit, memoryPages: offer.memoryPages, outputBytes: offer.outputOctets };
