@@ -126,9 +126,8 @@ def test_no_disk_has_plaintext_and_no_file_passes_through_consensus(
 
 
 def test_an_offer_cannot_understate_its_module(user: User, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(
-        "edgora.client.account.orders.LongOffer", lambda **given: LongOffer(**given | {"module_bytes": 0})
-    )
+    honest = LongOffer.of
+    monkeypatch.setattr(LongOffer, "of", lambda offer, **given: honest(offer, **given | {"module_bytes": 0}))
     with user.client() as client, pytest.raises(Refused, match=r"the module has \d+ bytes, the offer says 0"):
         client.run(with_large_module(user))
 
@@ -160,6 +159,17 @@ def test_a_file_that_is_gone_is_uploaded_again(user: User) -> None:
         again = user.run(client)
     assert again.cost == first.cost
     assert copies(user.platform, again)
+
+
+def test_an_executor_repairs_its_damaged_copy_from_another_server(user: User) -> None:
+    first = user.run(verify=True)
+    (own,) = (path for path in copies(user.platform, first) if f"node{first.servers[0]}" in path.parts)
+    whole = own.read_bytes()
+    own.write_bytes(whole[:-100] + bytes(100))
+    assert len(copies(user.platform, first)) > 1
+    again = user.run()
+    assert (again.attempts, again.uploaded) == (1, 0)
+    assert again.servers[0] != first.servers[0] or own.read_bytes()[-100:] == whole[-100:]
 
 
 def test_a_chunk_that_every_disk_has_lost_costs_nothing_and_fines_nobody(user: User) -> None:

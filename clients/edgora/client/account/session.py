@@ -80,7 +80,8 @@ class Vigil:
 
     probed_ms: int
     silent_since_ms: int | None = None
-    was_assigned: bool = False
+    is_repeat: bool = False
+    """Whether a server has had this work before: this task, or an attempt that it repeats."""
     is_given_up: bool = False
 
 

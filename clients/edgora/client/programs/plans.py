@@ -104,8 +104,8 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     order = _order(program, ladder, _first_rung(ladder, known), run_ms)
     source = program.source
     if source is None and program.files:
-        numbers = {url: s.id for s in sellers if (url := server_url(session, s.server)) not in {None, *session.demoted}}
-        source = numbers.get((yield from find_source(session, program.files, [url for url in numbers if url])))
+        numbers = {url: s.id for s in sellers if (url := server_url(session, s.server))}
+        source = numbers.get((yield from find_source(session, program.files, list(numbers))))
     quote = yield from compute_quote(session, replace(order, source=source), CACHE_TTL_MS)
     price = exact_price(quote.price, "price")
     offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from hashlib import sha256
 
-from edgora.client.account.orders import Order, Quote, compute_quote
+from edgora.client.account.orders import Order, Quote, compute_quote, server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, Vigil, account, retry_unavailable
 from edgora.client.amounts import format_bytes, format_money, format_ms
 from edgora.client.files import Uploaded, upload_files
@@ -151,7 +151,10 @@ def _climb(
                 if result is None or error.field not in _LIMIT_FIELDS:
                     raise
                 return replace(result, fix=f"a larger attempt is refused: {error.detail}")
-            may_repeat, vigil = lost < _REPEATS and program.patience_ms is None, Vigil((yield Now()))
+            may_repeat, vigil = (
+                lost < _REPEATS and program.patience_ms is None,
+                Vigil((yield Now()), is_repeat=is_repeat),
+            )
             if may_repeat and ticket.offer.runtime:  # only such a task can be cancelled while it is assigned
                 session.repeatable[hex0x(ticket.task)] = vigil
             try:
@@ -162,7 +165,7 @@ def _climb(
                     yield from _close(ticket.task)
                     raise
                 yield Tell("repeated", f"{error.detail}; that costs nothing, and it starts again")
-                session.clear_cache()  # its source may be gone, or may have lost a file
+                yield from _avoid_source(session, state)
                 is_repeat = True
                 continue
             finally:
@@ -188,6 +191,15 @@ def _climb(
         if above is None:
             return replace(result, fix=_limit_fix(program, agreed, met, delivery.code))
         rung, is_repeat = above, False
+
+
+def _avoid_source(session: Session, state: Run) -> Flow[None]:
+    """The last source may be gone, and servers that could not fetch from it get none of its tasks for a while."""
+    for server in session.listing.servers if session.listing else ():
+        if server.id == state.source and (url := server_url(session, server)) is not None:
+            yield from demote_node(session, url)
+    state.source = None
+    session.clear_cache()
 
 
 def _take_up(

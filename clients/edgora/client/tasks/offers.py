@@ -35,6 +35,7 @@ from edgora.crypto.seal import ContentKey, Context, Envelope, seal
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.market.transactions import Offer
+from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.units import whole_price
 
 __all__ = ["PreparedOffer", "SourceFailed", "ensure_funds", "prepare_offer", "upload_module"]
@@ -90,7 +91,10 @@ def prepare_offer(
     if not use_cache:
         session.stored_modules.clear()
         yield from retry_unavailable(session, lambda: require_quorum(session), patience_ms)
-    bid = yield from _choose_quote(session, order, agreed, patience_ms, use_cache=use_cache)
+    if agreed is not None and not is_retry and sum(file.size for file in files) > CHUNK_BYTES:
+        bid, is_retry = agreed, True  # another source would cost another upload, so a slow one is waited for
+    else:
+        bid = yield from _choose_quote(session, order, agreed, patience_ms, use_cache=use_cache)
     try:
         yield from upload_module(session, order, bid, is_retry=is_retry)  # before funding: the module may be refused
     except EdgoraError as error:

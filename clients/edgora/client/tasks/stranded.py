@@ -33,8 +33,8 @@ def cancel_if_stranded(session: Session, state: rest.Task) -> Flow[None]:
     watched = session.repeatable.get(state.id)
     if watched is None or watched.is_given_up or state.state not in {"OPEN", "ASSIGNED"}:
         return
-    watched.was_assigned |= state.state == "ASSIGNED"
-    is_unwanted = watched.was_assigned and state.reason is not None and state.reason.code == "NOTHING_FITS"
+    watched.is_repeat |= state.state == "ASSIGNED"
+    is_unwanted = watched.is_repeat and state.reason is not None and state.reason.code == "NOTHING_FITS"
     now_ms = yield Now()
     if now_ms - watched.probed_ms < _PROBE_EVERY_MS:
         return

@@ -52,6 +52,7 @@ The extra attempts give the UE time to notice and to upload the input to this se
 """
 MAX_STARTS = 3
 """How many times a task is started if its worker keeps failing. After that the task is left to the next server."""
+_REPAIR_SHARE = 4
 
 
 class _Fetched(NamedTuple):
@@ -184,16 +185,22 @@ class Runs:
         """Fetch, run, replicate and file one task. Return why the run is not paid, or None if it is paid."""
         now_ms = self._member.clock.now_ms
         began_ms = now_ms()
-        async with AsyncExitStack() as pins:  # keeps the task's files on disk
-            fetched = await self._fetch_in_time(duty, work, pins)
-            if isinstance(fetched, RunOutcome):
-                self._record_span(duty, Stage.FETCH, began_ms, error=fetched.detail)
-                await self._file(duty, fetched)
-                return fetched.detail
-            fetched_ms = now_ms()
-            self._member.record_stage_ms("transfer", fetched_ms - began_ms)
-            self._record_span(duty, Stage.FETCH, began_ms, source=duty.offer.source)
-            outcome = await self._run_paced(duty, work, fetched)
+        for may_repair in (True, False):
+            async with AsyncExitStack() as pins:  # keeps the task's files on disk
+                fetched = await self._fetch_in_time(duty, work, pins)
+                if isinstance(fetched, RunOutcome):
+                    self._record_span(duty, Stage.FETCH, began_ms, error=fetched.detail)
+                    await self._file(duty, fetched)
+                    return fetched.detail
+                fetched_ms = now_ms()
+                self._member.record_stage_ms("transfer", fetched_ms - began_ms)
+                self._record_span(duty, Stage.FETCH, began_ms, source=duty.offer.source)
+                outcome = await self._run_paced(duty, work, fetched)
+            # A run that met a damaged chunk starts again with another server's copy, unless it might end up late.
+            has_time = _REPAIR_SHARE * (now_ms() - began_ms) < duty.file_by_ms - self._member.ledger_ms()
+            if not (may_repair and has_time and fetched.files.damaged and outcome.sealed_output is None):
+                break
+            work.stage = "fetching"
         done_ms = now_ms()
         self._member.record_stage_ms("run", done_ms - fetched_ms)
         if outcome.sealed_output is None:  # only a paid run has a result to keep
