@@ -53,6 +53,7 @@ The extra attempts give the UE time to notice and to upload the input to this se
 MAX_STARTS = 3
 """How many times a task is started if its worker keeps failing. After that the task is left to the next server."""
 _REPAIR_SHARE = 4
+"""A run starts again only if this many times the time that it has used is left."""
 
 
 class _Fetched(NamedTuple):
