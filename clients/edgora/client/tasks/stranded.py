@@ -9,7 +9,7 @@ from contextlib import suppress
 from edgora.client.account.orders import server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import unhex
-from edgora.client.network.nodes import PROBE_TIMEOUT_MS, get
+from edgora.client.network.nodes import get
 from edgora.client.network.steps import AcquireMutex, Flow, Http, Now, ReleaseMutex, Reply, Tell
 from edgora.client.tasks.transactions import post_task_action
 from edgora.wire import rest
@@ -20,6 +20,8 @@ from edgora.wire.market.transactions import Cancel
 __all__ = ["cancel_if_stranded"]
 
 _PROBE_EVERY_MS = 3_000
+_PROBE_TIMEOUT_MS = 10_000
+"""Long, because a server that is only busy must not lose its run."""
 _SILENCE_MS = 15_000
 """A node's restart takes less."""
 _CANCEL_LANE = 1
@@ -44,7 +46,7 @@ def cancel_if_stranded(session: Session, state: rest.Task) -> Flow[None]:
     with suppress(EdgoraError):  # the next probe tries again
         platform = yield from get_listing(session, CACHE_TTL_MS)
         url = next((server_url(session, listed) for listed in platform.servers if listed.id == server), None)
-        probe = Http("GET", f"{url}{path}", headers=session.headers, timeout_ms=PROBE_TIMEOUT_MS)
+        probe = Http("GET", f"{url}{path}", headers=session.headers, timeout_ms=_PROBE_TIMEOUT_MS)
         if not is_unwanted and (url is None or isinstance((yield probe), Reply)):
             watched.silent_since_ms = None
             return
