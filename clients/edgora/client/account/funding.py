@@ -12,7 +12,7 @@ from edgora.client.account.session import Session, account, fetch_state_proof, r
 from edgora.client.amounts import format_money
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask, decode_reply, get
-from edgora.client.network.steps import Flow, Http, Tell, Unreachable
+from edgora.client.network.steps import Flow, Http, Pause, Tell, Unreachable
 from edgora.wire import rest
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.encoding.codec import from_u96, to_u96
@@ -25,6 +25,8 @@ __all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "sign_voucher"]
 
 CLOCK_SLACK_S = 5
 """The allowance for clock skew in the expiry times of vouchers, and of locks (money set aside for one task)."""
+_ATTESTING_MS = 100
+"""What validators need to attest a faucet's deposit. An earlier poll would only be followed by a longer pause."""
 _NOT_ATTESTED = "the deposit is on the chain, and a quorum has not attested it yet"
 
 
@@ -61,6 +63,7 @@ def deposit(
                 session, "POST", "/v1/dev/faucet", msgspec.json.encode(order), node=faucet, timeout_ms=30_000
             )
             paid = True
+            yield Pause(_ATTESTING_MS)
         funds = yield from account(session)
         if is_enough(funds):
             return funds
