@@ -200,7 +200,7 @@ def test_a_quote_signs_and_sends_nothing(platform: Embedded) -> None:
     with httpx2.Client(transport=transport) as http, platform.client(http=http) as ue:
         order = order_for_kernel("sobel", photo(), {})
         quote = ue.quote(order)
-        assert quote.maximum == order.fuel_limit * quote.price * 1000
+        assert quote.maximum == 2 * -(-order.fuel_limit // 1000) * 1000 * round(1000 * quote.price), "f + 1 runs"
         assert 1 <= quote.servers <= 4
         assert quote.expected_ms > 0
         assert quote.source_url in platform.urls
@@ -289,7 +289,7 @@ def test_an_open_task_is_cancelled(platform: Embedded) -> None:
         with platform.client(keys) as fresh:  # it has asked nothing yet
             cancelled = fresh.cancel(ticket.task)
         assert cancelled.state == "REFUNDED"
-        assert int(ue.account().reserved) == reserved - ticket.offer.fuel_limit * ticket.offer.price * 1000
+        assert int(ue.account().reserved) == reserved - ticket.offer.max_cost
         with pytest.raises(RuleRefused) as refused:
             ue.cancel(ticket.task)
         assert refused.value.rule == "NOT_OPEN"
