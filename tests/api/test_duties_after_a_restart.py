@@ -97,6 +97,7 @@ async def test_a_new_sealing_key_counts_once_it_is_certified_and_the_old_one_sti
                 1
             ].public.digest:
                 await platform.see_the_chain()
+                await asyncio.sleep(1)
         assert (await earlier.post(stored)).status_code == 202
         later = await ue.submit(source=1)
         for task in ("0x" + earlier.id.hex(), later):

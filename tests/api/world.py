@@ -11,6 +11,7 @@ It wants a loop of `idle_time`. No pytest in any of them.
 
 import asyncio
 import tempfile
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -103,7 +104,7 @@ class Platform:
             tx_per_s=100_000, tx_burst=100_000, requests_per_s=100_000, request_burst=100_000
         )
         self.live, self.urls = live, urls
-        self.engines = [{CLASSIC: "echo", WASI: "echo"}] * 4
+        self.engines = defaultdict[int, Mapping[str, str]](lambda: {CLASSIC: "echo", WASI: "echo"})
         """Those of each node, when it starts."""
         self.lies: dict[int, Lie] = {}
         """What nodes lie about; FALSE_SEAL is told only."""

@@ -155,7 +155,7 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     stands for a slower machine, with this many fuel per second in each slot.
     """
     capacity: Positive | None = None
-    """The most fuel that it takes on at once. If unset, half an hour of each core; paced, 2,000,000,000."""
+    """The most fuel that it takes on at once. If unset, an hour of each core; paced, 2,000,000,000."""
     slots: Positive | None = None
     """The tasks that it runs in parallel. If unset, 4 for each core and at least 16; paced, 2."""
     ask: int | float | None = None

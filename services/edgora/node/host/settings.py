@@ -39,7 +39,7 @@ class AdvertSettings(BaseModel):
     Under versions 1 and 2 of the rules every server is paced, by default at 2,000,000.
     """
     capacity: Annotated[int, Field(ge=0, lt=2**48)] | None = None
-    """Most fuel of all tasks that the server holds at a time. With 0 it accepts no work. If unset, half an hour of
+    """Most fuel of all tasks that the server holds at a time. With 0 it accepts no work. If unset, an hour of
     each core; paced, 2,000,000,000.
     """
     slots: Annotated[int, Field(ge=1, le=MAX_SLOTS)] | None = None

@@ -26,7 +26,7 @@ def advert(machine: Machine = SERVER, credit: int = DEFAULT_CREDIT, **settings: 
 def test_a_server_sells_its_cores_and_most_of_its_memory() -> None:
     found = advert()
     assert (found.speed, found.slots, found.terms.cores, found.terms.memory_mib) == (SPEED, 32, 8_000, 24 * 1024 - 256)
-    assert found.capacity == 8 * 1_800 * SPEED
+    assert found.capacity == 8 * 3_600 * SPEED
     limits = found.terms.limits
     assert (limits.run_ms, limits.memory_pages, limits.output_bytes) == (600_000, 32_768, 256 * MIB)
     assert (limits.module_bytes, limits.file_bytes) == (64 * MIB, 2 * GIB)
@@ -37,7 +37,7 @@ def test_nodes_on_one_machine_divide_it_and_each_still_takes_ten_minutes() -> No
     assert (found.speed, found.slots, found.terms.cores, found.terms.memory_mib) == (SPEED, 16, 500, 4_352)
     limits = found.terms.limits
     assert (limits.memory_pages, limits.output_bytes) == (32_768, 256 * MIB)
-    assert limits.fuel >= 600 * SPEED
+    assert limits.fuel >= 3 * 600 * SPEED, "also for code that is three times faster than ordinary"
 
 
 @pytest.mark.parametrize("gib", [0.25, 1, 2, 3, 4, 5, 8, 64])
