@@ -114,9 +114,9 @@ def call_in_slices(
             between()
     finally:
         _delete_future(future)  # unwinds the module's stack if it has not finished
-    if trap:
+    if ctypes.cast(trap, _P).value:
         raise wasmtime.Trap._from_ptr(trap)
-    if error:
+    if ctypes.cast(error, _P).value:
         raise wasmtime.WasmtimeError._from_ptr(error)
     return int(result.of.i64)
 

@@ -7,7 +7,6 @@ import heapq
 import itertools
 import math
 import os
-import sys
 import threading
 import time
 from collections.abc import Callable
@@ -44,7 +43,7 @@ def _thread_clock() -> Callable[[], float]:
 
     Where there is none, it stands still, and wall time alone limits the run.
     """
-    if sys.platform == "linux":
+    if hasattr(time, "pthread_getcpuclockid"):
         return partial(time.clock_gettime, time.pthread_getcpuclockid(threading.get_ident()))
     return lambda: 0.0
 

@@ -133,9 +133,11 @@ _RUNS: Final[dict[int, "_Run"]] = {}
 _FUNCTION_BITS: Final = 6
 
 
-@native.HostCallback
 def _on_host_call(number: int, _caller: int, values: Any, _count: int) -> int:
     return _RUNS[number >> _FUNCTION_BITS].host_call(number & (1 << _FUNCTION_BITS) - 1, values)
+
+
+_HOST_CALLBACK: Final = native.HostCallback(_on_host_call)
 
 
 class _Run:
@@ -237,7 +239,7 @@ class _Run:
 
     def _host_function(self, name: str) -> wasmtime.Func:
         number = id(self) << _FUNCTION_BITS | _NAMES.index(name)
-        return native.host_function(self._store, _function_type(name), _on_host_call, number)
+        return native.host_function(self._store, _function_type(name), _HOST_CALLBACK, number)
 
     # ---- the run
 
