@@ -21,32 +21,48 @@ from edgora.wire.tasks.files import CHUNK_BYTES, Manifest, chunk_count
 __all__ = ["KEY_BYTES", "FileCipher", "SealedBytes"]
 
 KEY_BYTES = 32
-_NONCE_BYTES = 12
+_NONCE_BYTES, _TAG_BYTES = 12, 16
 
 
 class FileCipher:
     """Seals and opens the chunks of one file. A public file has the empty key, and its chunks are its plaintext."""
 
-    __slots__ = ("_aead", "_nonce_key")
+    __slots__ = ("_aead", "_nonce_key", "_seals")
 
     def __init__(self, key: bytes) -> None:
         self._aead = AESGCM(hmac.digest(key, b"edgora file key", "sha256")) if key else None
         self._nonce_key = hmac.digest(key, b"edgora file nonce", "sha256")
+        self._seals: dict[int, tuple[bytes, bytes]] = {}
+        """The nonce and the tag of each chunk that was sealed, by index."""
 
     def seal(self, index: int, plaintext: bytes) -> bytes:
-        return plaintext if self._aead is None else self._seal(self._aead, index, plaintext, sha256(plaintext).digest())
+        if self._aead is None:
+            return plaintext
+        if index in self._seals:
+            # Hashing is most of the work. The same tag shows that the plaintext is the same, and so is its nonce. With
+            # another tag the ciphertext has reused a nonce, and never leaves this method.
+            nonce, tag = self._seals[index]
+            sealed = self._aead.encrypt(nonce, plaintext, index.to_bytes(4, "big"))
+            if hmac.compare_digest(sealed[-_TAG_BYTES:], tag):
+                return nonce + sealed
+        return b"".join(self._seal(self._aead, index, plaintext, sha256(plaintext).digest()))
 
     def hashes(self, index: int, plaintext: bytes) -> tuple[bytes, bytes]:
         """Return the SHA-256 of the plaintext, and that of its chunk."""
         digest = sha256(plaintext).digest()
-        return digest, digest if self._aead is None else sha256(
-            self._seal(self._aead, index, plaintext, digest)
-        ).digest()
+        if self._aead is None:
+            return digest, digest
+        nonce, sealed = self._seal(self._aead, index, plaintext, digest)
+        of_chunk = sha256(nonce)
+        of_chunk.update(sealed)
+        return digest, of_chunk.digest()
 
-    def _seal(self, aead: AESGCM, index: int, plaintext: bytes, digest: bytes) -> bytes:
+    def _seal(self, aead: AESGCM, index: int, plaintext: bytes, digest: bytes) -> tuple[bytes, bytes]:
         position = index.to_bytes(4, "big")
         nonce = hmac.digest(self._nonce_key, position + digest, "sha256")[:_NONCE_BYTES]
-        return nonce + aead.encrypt(nonce, plaintext, position)
+        sealed = aead.encrypt(nonce, plaintext, position)
+        self._seals[index] = nonce, sealed[-_TAG_BYTES:]
+        return nonce, sealed
 
     def open(self, index: int, chunk: bytes) -> bytes:
         """Raises Tampered if the chunk was changed, or was sealed with another key or for another place."""

@@ -53,3 +53,10 @@ def test_what_is_no_manifest(packed: bytes) -> None:
 def test_the_hash_of_a_large_output_does_not_pass_for_that_output() -> None:
     output = bytes(MAX_SEALED_OCTETS + 1)
     assert salted_digest(KEY, 0, output) != salted_digest(KEY, 0, sha256(output).digest())
+
+
+def test_a_cipher_that_has_sealed_before_seals_like_a_new_one() -> None:
+    used = FileCipher(bytes(32))
+    used.hashes(3, b"first")
+    for plaintext in (b"first", b"other", b"other", b"first", b""):
+        assert used.seal(3, plaintext) == FileCipher(bytes(32)).seal(3, plaintext)

@@ -60,10 +60,10 @@ def upload_files(session: Session, files: Sequence[LocalFile], url: str) -> Flow
     uploaded = []
     confirmed = session.files.confirmed
     for file in files:
-        known = yield from _identify(session, file)
+        known, cipher = yield from _identify(session, file)
         manifest, sent = known.manifest, 0
         if not (yield from _is_confirmed(session, url, manifest)):
-            sent = yield from _upload(session, file, known, url)
+            sent = yield from _upload(session, file, manifest, cipher, url)
             if len(confirmed) >= _MAX_CONFIRMED:
                 confirmed.clear()
             confirmed[url, manifest.id] = yield Now()
@@ -77,7 +77,7 @@ def find_source(session: Session, files: Sequence[LocalFile], urls: Sequence[str
     manifests = []
     for file in large[:_PROBED_FILES]:
         # Somebody else may have uploaded a public file. A private one that we do not know is nowhere.
-        known = yield from (_identify(session, file) if file.public else _recall(session, file))
+        known = (yield from _identify(session, file))[0] if file.public else (yield from _recall(session, file))
         if known is not None:
             manifests.append(known.manifest)
     if not manifests:
@@ -129,11 +129,11 @@ def _recall(session: Session, file: LocalFile) -> Flow[KnownFile | None]:
     return (yield from in_thread(partial(session.files.recall, session.wallet.address, file.fingerprint)))
 
 
-def _identify(session: Session, file: LocalFile) -> Flow[KnownFile]:
-    """Return a file's key and manifest: from memory, or else by reading it."""
+def _identify(session: Session, file: LocalFile) -> Flow[tuple[KnownFile, FileCipher]]:
+    """Return a file's key and manifest, from memory or else by reading it, and its cipher."""
     known = yield from _recall(session, file)
     if known is not None:
-        return known
+        return known, FileCipher(known.key)
     key = b"" if file.public else (yield Entropy(KEY_BYTES))
     cipher = FileCipher(key)
 
@@ -152,22 +152,23 @@ def _identify(session: Session, file: LocalFile) -> Flow[KnownFile]:
     content = sha256(bytes([file.public]) + b"".join(plain for plain, _ in hashes)).digest()
     known = KnownFile(Manifest.of(file.size, b"".join(stored for _, stored in hashes), sealed=not file.public), key)
     remember = partial(session.files.remember, session.wallet.address, file.fingerprint, content, known)
-    return (yield from in_thread(remember))
+    known = yield from in_thread(remember)  # with an earlier key, if the content is known
+    return known, cipher if known.key == key else FileCipher(known.key)
 
 
 # ---- chunks
 
 
-def _upload(session: Session, file: LocalFile, known: KnownFile, url: str) -> Flow[int]:
+def _upload(session: Session, file: LocalFile, manifest: Manifest, cipher: FileCipher, url: str) -> Flow[int]:
     """Return the number of bytes sent."""
     sent: list[int] = []
     for _ in range(_MAX_STARTS):
-        missing = yield from _put_manifest(session, known.manifest, url)
+        missing = yield from _put_manifest(session, manifest, url)
         try:
-            yield from _put_chunks(session, file, known, url, missing, sent)
+            yield from _put_chunks(session, file, manifest, cipher, url, missing, sent)
         except NotFound:
             continue
-        sent_bytes = sum(map(known.manifest.plain_length, sent))
+        sent_bytes = sum(map(manifest.plain_length, sent))
         if sent:
             yield Tell("uploaded", f"{url} keeps {file.label}; {shown_bytes(sent_bytes)} sent")
         return sent_bytes
@@ -184,10 +185,16 @@ def _put_manifest(session: Session, manifest: Manifest, url: str) -> Flow[list[i
 
 
 def _put_chunks(
-    session: Session, file: LocalFile, known: KnownFile, url: str, missing: list[int], sent: list[int]
+    session: Session,
+    file: LocalFile,
+    manifest: Manifest,
+    cipher: FileCipher,
+    url: str,
+    missing: list[int],
+    sent: list[int],
 ) -> Flow[None]:
     """Send the `missing` chunks, and add them to `sent`. Raises NotFound if the node no longer knows the file."""
-    manifest, cipher, window = known.manifest, FileCipher(known.key), Window()
+    window = Window()
 
     def put(index: int) -> Flow[EdgoraError | None]:
         chunk = yield from in_thread(lambda: cipher.seal(index, file.read_chunk(index)))
