@@ -156,7 +156,10 @@ def test_what_a_client_remembers_may_be_wrong(platform: Embedded, rich: Wallet) 
         ue.compute(spin())
         seen = ue.session.listing
         assert seen is not None
-        cheap = [replace(s, advert=s.advert and replace(s.advert, ask=1, forward="0")) for s in seen.servers]
+        cheap = [
+            replace(s, advert=replace(s.advert, ask=1, forward="0", terms=replace(s.advert.terms, fine_ask=1)))
+            for s in seen.servers
+        ]
         ue.session.listing = seen._replace(servers=cheap)
         dear = ue.submit(spin())
         assert dear.offer.price > 1
