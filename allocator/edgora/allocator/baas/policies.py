@@ -165,7 +165,7 @@ class PairPolicy:
         if sizes != (PAIR_FEATURES, BLOCK_FEATURES, 1) or self.pairs.outputs > 2:
             raise ValueError("its networks read or answer something else")
 
-    def scores(self, slots: Slots) -> Floats:
+    def scores(self, slots: Slots) -> NDArray[np.floating[Any]]:
         """Return what serving each pair is worth (B,U,M)."""
         outputs = self.pairs(pair_features(slots))
         worth = outputs[..., 0]

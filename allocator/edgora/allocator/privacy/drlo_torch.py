@@ -61,7 +61,8 @@ class QNetwork(nn.Module):  # type: ignore[misc]  # torch is optional, so its ty
 
     def __init__(self, instance: Instance, options: Options, rng: np.random.Generator) -> None:
         super().__init__()
-        self.heads, self.choices = (1, 2**instance.M) if instance.M <= MAX_JOINT else (instance.M, 2)
+        self.heads: int = 1 if instance.M <= MAX_JOINT else instance.M
+        self.choices: int = 2**instance.M if instance.M <= MAX_JOINT else 2
         widths = (feature_count(instance), *options.hidden)
         layers = []
         for inputs, outputs in pairwise(widths):

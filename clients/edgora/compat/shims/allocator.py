@@ -171,7 +171,8 @@ def _total(self: RewardTerms, x: Bools) -> Floats:
     waiting_alone = (work * (streams - 1).clip(0)).sum(axis=1)  # `value` counts this much already
     waiting = work.sum(axis=1) * (streams.sum(axis=1) - 1).clip(0)
     total: Floats = self.stay.sum(axis=(1, 2)) + self.value(x).sum(axis=1)
-    return total - 0.5 * self.wait_price * (waiting - waiting_alone)
+    total -= 0.5 * self.wait_price * (waiting - waiting_alone)
+    return total
 
 
 @adds("edgora.allocator.privacy.policies:alone")

@@ -19,7 +19,7 @@ class EngineOverTransport(docker.APIClient):
         super().__init__("http://engine:80", version="1.44")
         self._http, self._loop = httpx2.AsyncClient(transport=transport), loop
 
-    def send(self, request: requests.PreparedRequest, **_options: Any) -> requests.Response:  # type: ignore[override]
+    def send(self, request: requests.PreparedRequest, **_options: Any) -> requests.Response:
         url = re.sub(r"/v[0-9.]+/", "/", request.url or "", count=1)  # the release named no version
         content = request.body.encode() if isinstance(request.body, str) else b""
         call = self._http.request(request.method or "GET", url, content=content, headers=dict(request.headers))
