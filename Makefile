@@ -139,7 +139,7 @@ test-release: $(VENV)/.dev node_modules/.ready ## a release made twice and insta
 	  tests/e2e/test_stored_data.py tests/e2e/test_rolling_upgrade.py tests/e2e/test_engine_move.py
 
 quick: $(VENV)/.references node_modules/.ready ## every table and figure of the papers, and their notebooks, with few seeds; PPO and torch
-	@# Two papers at a time, the longest first. torch takes twice as long for networks this small; its tests follow below.
+	@# Two papers at a time, the longest first. torch is slower for networks this small; its tests follow below.
 	printf '%s\n' privacy tcr baas dpe mta | xargs -P 2 -I PAPER $(BIN)/edgora reproduce PAPER --quick --library numpy --out run/quick
 	$(BIN)/python docs/notebooks.py run/quick/notebooks
 	$(BIN)/pytest -q -m slow tests/integration/test_own_learner.py tests/integration/test_torch_learners.py tests/released/test_restored.py

@@ -12,6 +12,7 @@ import sys
 import tomllib
 import warnings
 from pathlib import Path
+from unittest.mock import MagicMock
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
@@ -71,8 +72,16 @@ def differences(release, part=""):
                     yield f"{place}:{path}" + ("" if why == "is gone" else "()"), why
 
 
+def _import_without_torch(place):
+    """torch may be missing, and takes seconds to load. Signatures do not need it."""
+    sys.modules["torch"] = MagicMock()
+    importlib.import_module(place)
+    del sys.modules["torch"]  # SciPy would take the stand-in for torch
+
+
 def main(part=""):
     stand_in_for_ray()
+    _import_without_torch("edgora.allocator.learn.torch_state")
     warnings.filterwarnings("error", "edgora.compat")
     faults = []
     for release, offered in OFFERED.items():
