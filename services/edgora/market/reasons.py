@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Iterator
 
 from edgora.market.machine import Market
-from edgora.market.model.costs import GWEI
 from edgora.market.model.records import Server, Task
 from edgora.market.model.rules import exclusion, pair_value, room_of
 from edgora.market.payments.settlement import freeze_at_ms
@@ -15,7 +14,7 @@ from edgora.wire.codes import Code, refusal_sentence
 from edgora.wire.encoding.codec import from_u128
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Reason, TaskState
-from edgora.wire.reasons import NODE_REASON_CODES, reason_sentence, skipped_sentence
+from edgora.wire.reasons import NODE_REASON_CODES, reason_sentence, skipped_sentence, worth_numbers
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import FINE_PER_WHOLE
 
@@ -34,18 +33,17 @@ def explain_winner(closed: events.RoundClosed, late: int, prefer: str) -> Reason
 
     `late` counts the proposals that arrived after the close. `prefer` names the consortium's preferred policy, if any.
     """
-    value_gwei = from_u128(closed.value) // GWEI
-    greedy_gwei = from_u128(closed.greedy) // GWEI
+    value, greedy = from_u128(closed.value), from_u128(closed.greedy)
     if closed.winner is not None:  # a validator's proposal won, not the built-in greedy plan
         if prefer and closed.policy == prefer:
-            return Reason("PREFERRED", closed.policy, (value_gwei, greedy_gwei))
-        if from_u128(closed.value) > from_u128(closed.greedy):
-            return Reason("WORTH_MORE", closed.policy, (value_gwei, greedy_gwei))
-        return Reason("AS_GOOD", closed.policy, (greedy_gwei,))
+            return Reason("PREFERRED", closed.policy, worth_numbers(value, greedy))
+        if value > greedy:
+            return Reason("WORTH_MORE", closed.policy, worth_numbers(value, greedy))
+        return Reason("AS_GOOD", closed.policy, worth_numbers(greedy))
     if closed.bound is not None and not closed.accepted:  # no proposal claimed this bound: the market proved it
-        return Reason("UNBEATABLE", closed.policy, (greedy_gwei,))
+        return Reason("UNBEATABLE", closed.policy, worth_numbers(greedy))
     if closed.accepted:
-        return Reason("EQUAL_TO_GREEDY", closed.policy, (len(closed.accepted), greedy_gwei))
+        return Reason("EQUAL_TO_GREEDY", closed.policy, (len(closed.accepted), *worth_numbers(greedy)))
     if closed.refused:
         return Reason("PROPOSALS_REFUSED", closed.policy, (len(closed.refused),))
     return Reason("PROPOSALS_LATE", closed.policy, (late,)) if late else Reason("NO_PROPOSAL", closed.policy)

@@ -5,6 +5,7 @@ A reason is a code with numbers, and only this module turns it into words. The s
 """
 
 from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 from typing import NamedTuple
 
 from edgora.wire.codes import Code, LedgerCode, refusal_sentence
@@ -20,6 +21,7 @@ __all__ = [
     "ConsensusWait",
     "reason_sentence",
     "skipped_sentence",
+    "worth_numbers",
 ]
 
 
@@ -220,10 +222,27 @@ class _Number(int):
             return f"{self:d}"
 
 
+_GWEI = 10**9
+_WORTH_CODES = frozenset(
+    ("LESS_VALUE", "NOT_CHOSEN", "WORTH_MORE", "AS_GOOD", "PREFERRED", "EQUAL_TO_GREEDY", "UNBEATABLE")
+)
+"""The reasons whose numbers end with `worth_numbers`."""
+
+
+def worth_numbers(*wei: int) -> tuple[int, ...]:
+    """Return values in whole gwei. If that would hide what they are, the same values in wei follow."""
+    gwei = tuple(value // _GWEI for value in wei)
+    return (*gwei, *wei) if any(wei) and all(0 <= value < 10 for value in gwei) else gwei
+
+
 def _fill(template: str, reason: Reason) -> str:
     """Format a template. Its field {rest} lists all numbers but the first."""
+    numbers: list[int | str] = [*map(_Number, reason.numbers)]
+    if reason.code in _WORTH_CODES and (wei := reason.numbers[template.count("{") :]):
+        template = template.replace(":,}", "}")
+        numbers[-2 * len(wei) :] = (f"{Decimal(value) / _GWEI:f}" for value in wei)
     try:
-        return template.format(*map(_Number, reason.numbers), rest=", ".join(map(str, reason.numbers[1:])))
+        return template.format(*numbers, rest=", ".join(map(str, reason.numbers[1:])))
     except IndexError:
         return _raw_text(reason)
 

@@ -23,6 +23,7 @@ from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import events
 from edgora.wire.market.instances import LongInstance, LongOpenTask
 from edgora.wire.market.transactions import Allocation, Code, LiveServer, OpenTask, Reason, RoundInstance, TaskState
+from edgora.wire.reasons import worth_numbers
 from edgora.wire.units import Digest
 
 __all__ = [
@@ -424,7 +425,7 @@ def _why_not_chosen(table: rules.Table, j: int, server: int, chosen_value: int |
         return obstacle
     pair_value, weight = table.W[j][i], table.weight[j][i]
     if chosen_value is not None and pair_value < chosen_value:
-        return Reason("LESS_VALUE", "", (pair_value // rules.GWEI, chosen_value // rules.GWEI))
+        return Reason("LESS_VALUE", "", worth_numbers(pair_value, chosen_value))
     if weight > room_left[i]:
         return Reason("ROOM_TAKEN", "", (weight, max(0, room_left[i])))
-    return Reason("NOT_CHOSEN", "", (pair_value // rules.GWEI,))
+    return Reason("NOT_CHOSEN", "", worth_numbers(pair_value))

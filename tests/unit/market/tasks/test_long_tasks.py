@@ -4,8 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.market.model.rules import pair_weight
+from edgora.market.reasons import explain_winner, reason_sentence
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.events import ProposalRefused
+from edgora.wire.market.events import ProposalRefused, RoundClosed
 from edgora.wire.market.instances import LongLiveServer, LongOpenTask
 from edgora.wire.market.terms import RaiseCredit, TaskLimits
 from edgora.wire.market.transactions import FileRef, OfferFlag, TaskState
@@ -112,6 +113,15 @@ def test_fuel_is_paid_in_thousands_at_the_fine_price():
     assert w.market.account(w.ue.address).reserved == 2 * 1_001_000
     w.ends(fuel_used=1_001)
     assert w.bill() == 2_000
+
+
+def test_reasons_show_values_of_less_than_a_gwei():
+    w = Cores()
+    w.start(fuel_limit=M)  # 50 wei a fuel above the ask; forwarding its 10 KiB costs 10 wei
+    closed = last(w, RoundClosed)
+    elsewhere = closed.choices[0].alternatives[0].reason
+    assert reason_sentence(elsewhere) == "worth 0.04999999 gwei there, 0.05 gwei where it went"
+    assert reason_sentence(explain_winner(closed, 0, "")).endswith("greedy's 0.05 gwei")
 
 
 def test_tasks_in_every_state_go_on_across_the_upgrade():
