@@ -164,7 +164,7 @@ def sell_processors(home: Path) -> None:
         # A tenth of 0.0192 ether pays twice 2.4 * 10^12 fuel at the second highest ask, 20 wei, for one result in 20.
         covered = 2_400_000_000_000
         votes = [("consortium", "raise", "--home", str(folder / f"node{number}")) for number in range(4)]
-        assert str(covered) in str(edgora(*votes[0], "--credit", str(covered + 1), status=2)).replace(",", "")
+        assert str(covered) in str(edgora(*votes[0], "--credit", str(covered + 1), status=1)).replace(",", "")
         assert [edgora(*vote)["credit"] for vote in votes[:3]] == [2 * 10**9, 2 * 10**9, covered]
         assert edgora(*votes[3])["votes"] == {}, "a member who comes late has nothing to do"
         while any(server.advert.terms.limits.fuel < large.fuel_limit for server in edge.servers()):
