@@ -7,17 +7,14 @@ import { leave, exitStatus, withdraw } from "./account/exits.js";
 import { deposit, totalDeposits } from "./account/funding.js";
 import { Journal } from "./tasks/journal.js";
 import { Wallet } from "./keys/wallet.js";
-import { runLocally } from "./kernels/local.js";
 import { mostFuel, quoteOrders, tooDear } from "./account/orders.js";
 import { mergeStrips } from "./kernels/images.js";
 import { nodeUrls } from "./network/nodes.js";
-import { makePlan } from "./programs/plans.js";
-import { isProgram, readProgram } from "./programs/program.js";
 import { refused } from "./wire/errors.js";
 import { Session } from "./account/session.js";
 import { Ticket } from "./ticket.js";
 import { cancel } from "./tasks/transactions.js";
-import { isImageRequest, decodeOutput, readRequest, prepareOrders } from "./kernels/request.js";
+import { isImageRequest, isProgram, decodeOutput, readRequest, prepareOrders } from "./kernels/request.js";
 
 /** @import { Octets } from "./wire/bytes.js" */
 /** @import { TicketEntry } from "./tasks/journal.js" */
@@ -66,6 +63,7 @@ class UE {
   async quote(kernel, file, options = {}) {
     const preferences = preferencesOf(options);
     if (isProgram(kernel, options)) {
+      const { makePlan, readProgram } = await import("./programs/index.js");
       const program = await readProgram(/** @type {Octets} */ (kernel), file, options);
       const plan = () => makePlan(this.session, this.journal.storage, program, options, preferences, this.report);
       return (await this.session.retryUnavailable(plan, QUOTE_WAIT_MS, this.report)).quote;
@@ -103,6 +101,7 @@ class UE {
       if (entry.isProgram) {
         const { maxCost } = entry.wishes;
         if (options.agreed && (maxCost === undefined || options.agreed.maximum < maxCost)) entry.wishes.maxCost = options.agreed.maximum;
+        const { readProgram } = await import("./programs/index.js");
         return { program: await readProgram(/** @type {Octets} */ (kernel), file, options), options };
       }
       const request = await readRequest(kernel, file, options, this.readPicture);
@@ -123,6 +122,7 @@ class UE {
   /** @param {string} kernel @param {InputFile} [file] @param {Options} [options] */
   async computeHere(kernel, file, options = {}) {
     const orders = prepareOrders(await readRequest(kernel, file, options, this.readPicture));
+    const { runLocally } = await import("./kernels/local.js"); // few pages need it
     const outputs = [];
     for (let number = 0; number < orders.count; number += 1) outputs.push(await runLocally(orders.build(number)));
     const output = orders.strips ? mergeStrips(orders.strips, outputs) : outputs[0];

@@ -9,9 +9,6 @@ import { deliver } from "./tasks/delivery.js";
 import { postUntilAccepted, submit } from "./tasks/flow.js";
 import { describeStrip, mergeStrips } from "./kernels/images.js";
 import { mostFuel } from "./account/orders.js";
-import { makePlan, orderOf } from "./programs/plans.js";
-import { reasonOf, written } from "./programs/results.js";
-import { chooseHolder, climb, fileBringer } from "./programs/runs.js";
 import { cancel } from "./tasks/transactions.js";
 import { proofDocument } from "./tasks/proofs.js";
 import { fileBytes } from "./account/sellers.js";
@@ -193,6 +190,7 @@ export class Ticket {
       throw refused("the file was lost before everything was signed", { field: "FILE", fix: "submit it again" });
     }
     if (this.entry.isProgram) {
+      const { orderOf } = await import("./programs/index.js");
       const plan = request && ("program" in request ? await this.#prepareProgram(request) : /** @type {Plan} */ (request));
       this.#plan = plan ?? null;
       // Without a plan no attempt can follow, and only the last one matters.
@@ -207,6 +205,7 @@ export class Ticket {
   /** Plan a program and upload its files. The signing lock is not held meanwhile. @param {{program: Program, options: Options}} work */
   async #prepareProgram({ program, options }) {
     const { session, journal, entry } = this;
+    const { chooseHolder, fileBringer, makePlan } = await import("./programs/index.js");
     const { signal } = this.#cancelled;
     const { plan, uploads } = await this.#retry(() => makePlan(session, journal.storage, program, options, entry.wishes, this.#report, signal));
     this.#uploads = uploads;
@@ -309,6 +308,7 @@ export class Ticket {
   /** Follow a program's first attempt with larger ones, as it needs them. @param {(Delivery & {salt: string})[]} delivered */
   async #attempts(delivered) {
     if (!this.#plan) return { attempts: delivered, fix: "" };
+    const { climb } = await import("./programs/index.js");
     const isSigned = async (/** @type {number} */ number) => Boolean(await this.journal.record(this.id, number));
     return climb(this.session, this.journal.storage, this.#plan, delivered[0], isSigned, (number, order) => {
       const orders = this.#single(order);
@@ -325,7 +325,8 @@ export class Ticket {
     this.#plan = null;
     const failed = parts.find(({ certified }) => certified.code); // code 0 is OK
     const { certified, log, output } = failed ?? parts[0];
-    const own = this.kernel === "" ? written(parts[0]) : null;
+    const results = failed || this.kernel === "" ? await import("./programs/results.js") : null; // a kernel that ended well needs none of it
+    const own = results && this.kernel === "" ? results.written(parts[0]) : null;
     const { strips } = this.entry;
     const fullOutput = failed || !strips ? output : mergeStrips(strips, parts.map((part) => part.output));
     const proofs = parts.map((part, number) => {
@@ -337,7 +338,7 @@ export class Ticket {
       output: fullOutput,
       ...(failed ? {} : decodeOutput(this.kernel, fullOutput)),
       ...own,
-      reason: reasonOf(failed ?? parts[0], own?.exitStatus),
+      reason: results?.reasonOf(failed ?? parts[0], own?.exitStatus) ?? "",
       fix,
       log: log && { reason: log.reason, exitStatus: log.exitStatus, stderr: log.stderr },
       uploaded: this.#uploads.reduce((sum, { sent }) => sum + sent, 0),

@@ -3,7 +3,7 @@
 import { badSeal } from "../keys/sealing.js";
 import { sha256 } from "../keys/wallet.js";
 import { sendRequest } from "../network/transport.js";
-import { bytesEqual, fromBigEndian, hex0x, utf8 } from "../wire/bytes.js";
+import { bytesEqual, fromBigEndian, hex0x } from "../wire/bytes.js";
 import { unavailable } from "../wire/errors.js";
 import { CHUNK_BYTES, CHUNK_TIMEOUT_MS, chunkIndices, fileCipher, forEachChunk, isListed, packManifest } from "./chunks.js";
 import { meter } from "./meter.js";
@@ -11,12 +11,8 @@ import { meter } from "./meter.js";
 /** @import { Report } from "../account/session.js" */
 /** @import { Octets } from "../wire/bytes.js" */
 
-const REFERENCE_IV = utf8("edgora file\0");
 const CHUNKS_AT_ONCE = 2; // they are not retried one by one, so they must not time out on a slow link
 const MANIFEST_TIMEOUT_MS = 15_000;
-
-/** Whether an envelope only names a file. @param {{iv: Octets}} envelope from `decodeEnvelope` */
-export const isReference = ({ iv }) => bytesEqual(iv, REFERENCE_IV);
 
 /**
  * Return the output that a certified reference names. A part that one node lacks or falsifies comes from the next.

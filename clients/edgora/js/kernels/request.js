@@ -31,6 +31,7 @@ import { TaskInput } from "../wire/structures.js";
  *   numbered from 0 and built on demand; `strips` is null unless a picture takes several tasks
  */
 
+export const PROGRAM_OPTIONS = /** @type {const} */ (["files", "publicFiles", "env", "seconds", "memory"]);
 const IMAGE_KERNELS = ["sobel", "blur"];
 const DEFAULT_OUTPUT_OCTETS = 1_048_576; // for the user's own module
 const DEFAULT_BLUR_RADIUS = 4;
@@ -66,6 +67,18 @@ export async function readRequest(kernel, file, { args = {}, fuelLimit, outputOc
     file = await readPicture(file instanceof Blob ? file : new Blob([await readOctets(file)]));
   }
   return { kernel, module: null, input: writeRaster(toPicture(file)), ...callOptions };
+}
+
+/**
+ * Whether a module runs as a program. With a fuel limit and none of a program's options, it is one task on the classic
+ * runtime, which consortia of every version take.
+ * @param {string | Octets} kernel @param {Options} options
+ */
+export function isProgram(kernel, options) {
+  const option = PROGRAM_OPTIONS.find((name) => options[name] !== undefined);
+  if (typeof kernel !== "string") return option !== undefined || options.fuelLimit === undefined;
+  if (option) throw refused(`${option} is for a module of your own, not for the kernel ${kernel}`, { field: option, fix: "leave it out" });
+  return false;
 }
 
 /** Whether the request is for an image kernel, and so can be split into several tasks. @param {Request} request */

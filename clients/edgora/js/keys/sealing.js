@@ -17,6 +17,7 @@ import { OAEP, sha256, subtleCrypto } from "./wallet.js";
 
 const MAX_PLAINTEXT_OCTETS = 16 * 1024 * 1024;
 const TAG_OCTETS = 16;
+const REFERENCE_IV = utf8("edgora file\0");
 const PREHASHED = 0x8000; // marks the code in a digest over the hash of an output
 const PROTECTED_HEADER = base64url(utf8('{"enc":"A256GCM"}'));
 
@@ -113,6 +114,9 @@ export function decodeEnvelope(jwe) {
   ];
   return { aad, iv, sealed: concat(ciphertext, tag), digest: keccak(iv, ciphertext, tag) };
 }
+
+/** Whether an envelope only names a file. @param {{iv: Octets}} envelope from `decodeEnvelope` */
+export const isReference = ({ iv }) => bytesEqual(iv, REFERENCE_IV);
 
 /** Derive a result's key of 32 bytes, and then its iv of 12. @param {string} secret @param {string} task @param {Uint8Array} digest */
 export async function resultKeyAndIv(secret, task, digest) {

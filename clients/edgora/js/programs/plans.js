@@ -8,6 +8,7 @@ import { finePrice, LEDGER_MS, quoteOrders, tooDear } from "../account/orders.js
 import { haveTerms, liveSellers, median, overheadBytes, upgradeNeeded } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { Upload } from "../files/upload.js";
+import { PROGRAM_OPTIONS } from "../kernels/request.js";
 import { maxFaulty } from "../keys/certificates.js";
 import { sha256 } from "../keys/wallet.js";
 import { formatMs, PAGE_BYTES } from "../wire/amounts.js";
@@ -17,7 +18,6 @@ import { moduleDigest } from "../wire/hashing.js";
 import { FINE_PER_WHOLE, fineCost } from "../wire/prices.js";
 import { budgetMs, MAX_RUN_MS } from "../wire/times.js";
 import { firstRung, fuelSteps, LONG } from "./ladder.js";
-import { PROGRAM_OPTIONS } from "./program.js";
 
 /** @import { Order, Preferences } from "../account/orders.js" */
 /** @import { Seller } from "../account/sellers.js" */

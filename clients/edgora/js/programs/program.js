@@ -3,9 +3,9 @@
 import { readModule } from "../kernels/modules.js";
 import { argumentList } from "../kernels/request.js";
 import { formatBytes, formatCount, PAGE_BYTES, parseBytes } from "../wire/amounts.js";
-import { utf8 } from "../wire/bytes.js";
 import { refused, tooLarge } from "../wire/errors.js";
 import { pack } from "../wire/msgpack.js";
+import { isPlainPath } from "./results.js";
 
 /** @import { LocalFile } from "../files/upload.js" */
 /** @import { Files, InputFile, Options } from "../types/index.d.ts" */
@@ -14,26 +14,11 @@ import { pack } from "../wire/msgpack.js";
 /** @typedef {Awaited<ReturnType<typeof readProgram>>} Program */
 /** @typedef {{path: string, blob: Blob}} NamedBlob */
 
-export const PROGRAM_OPTIONS = /** @type {const} */ (["files", "publicFiles", "env", "seconds", "memory"]);
 const MAX_INLINE_STDIN = 256 * 1024; // a larger stdin travels as a file: then it is uploaded once, and not with every attempt
 const MAX_UPLOADS = 31; // of private and of public files; with stdin they fit the 64 of an offer
 // The limits of edgora.wire.tasks.inputs. A server would refuse the input only after the task was signed.
 const MAX_PATHS = 65_536;
 const MAX_STRINGS = 65_536;
-const MAX_PATH_BYTES = 4_096;
-const MAX_NAME_BYTES = 255;
-
-/**
- * Whether a module runs as a program. With a fuel limit and none of a program's options, it is one task on the classic
- * runtime, which consortia of every version take.
- * @param {string | Octets} kernel @param {Options} options
- */
-export function isProgram(kernel, options) {
-  const option = PROGRAM_OPTIONS.find((name) => options[name] !== undefined);
-  if (typeof kernel !== "string") return option !== undefined || options.fuelLimit === undefined;
-  if (option) throw refused(`${option} is for a module of your own, not for the kernel ${kernel}`, { field: option, fix: "leave it out" });
-  return false;
-}
 
 /** No large file is read yet. @param {Octets} wasm @param {InputFile | undefined} stdin @param {Options} options */
 export async function readProgram(wasm, stdin, { args = [], env = {}, files, publicFiles, seconds, memory, memoryPages, fuelLimit, outputOctets }) {
@@ -112,11 +97,6 @@ function grouped(named) {
   const largest = new Set([...named].sort((a, b) => b.blob.size - a.blob.size).slice(0, MAX_UPLOADS - 1));
   return [...[...largest].map((file) => [file]), named.filter((file) => !largest.has(file))];
 }
-
-/** Whether a path stays below the folder that it is joined to. @param {string} path */
-export const isPlainPath = (path) =>
-  !/[\0\\\p{Cs}]/u.test(path) && utf8(path).length <= MAX_PATH_BYTES
-  && path.split("/").every((name) => !["", ".", ".."].includes(name) && utf8(name).length <= MAX_NAME_BYTES);
 
 /** Throw unless files with these paths form a tree. @param {string[]} paths */
 function checkTree(paths) {

@@ -1,14 +1,16 @@
 // What a program did, and in words why it failed.
 
 import { formatBytes, formatCount, formatMs, PAGE_BYTES } from "../wire/amounts.js";
+import { utf8 } from "../wire/bytes.js";
 import { badEncoding } from "../wire/errors.js";
 import { decode } from "../wire/shapes.js";
 import { ProgramOutput } from "../wire/structures.js";
-import { isPlainPath } from "./program.js";
 
 /** @import { Delivery } from "../tasks/delivery.js" */
 /** @import { Needs, Rung } from "./ladder.js" */
 
+const MAX_PATH_BYTES = 4_096;
+const MAX_NAME_BYTES = 255;
 /** @type {Record<string, keyof Rung | undefined>} a run's processor time follows its fuel */
 const LIMIT_OF = { OUT_OF_FUEL: "fuel", SLOW: "fuel", MEMORY: "memoryPages", OUTPUT: "outputBytes" };
 
@@ -24,6 +26,11 @@ export function needsOf({ offer, certified, output, log }) {
   const memoryBytes = Math.max(peakMemory, memoryWanted) || offer.memoryPages * PAGE_BYTES;
   return { fuel: certified.fuelUsed, memoryBytes, outputBytes: Math.max(output.length, outputWanted), runMs: cpuMs };
 }
+
+/** Whether a path stays below the folder that it is joined to. @param {string} path */
+export const isPlainPath = (path) =>
+  !/[\0\\\p{Cs}]/u.test(path) && utf8(path).length <= MAX_PATH_BYTES
+  && path.split("/").every((name) => !["", ".", ".."].includes(name) && utf8(name).length <= MAX_NAME_BYTES);
 
 /** The result's fields for what the user's own module wrote. @param {Delivery} delivery */
 export function written({ offer, output, log }) {

@@ -6,10 +6,9 @@
 
 import { hex0x, bytesEqual, unhex } from "../wire/bytes.js";
 import { EdgoraError, isRefusal, untrusted } from "../wire/errors.js";
-import { downloadResult, isReference } from "../files/download.js";
 import { uploadToExecutor } from "./inputs.js";
 import { runCost } from "../wire/prices.js";
-import { sealContext, openSealed, openResult, decodeEnvelope, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
+import { sealContext, openSealed, openResult, decodeEnvelope, isReference, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { dispute } from "./transactions.js";
 import { monotonicMs, pause } from "../network/transport.js";
@@ -183,6 +182,7 @@ async function verifyAndOpen(session, { task, salt, secret, submission }, { enve
   }
   const open = async () => {
     if (!offer.long?.runtime || !secret || !isReference(parts)) return openResult(envelope, wallet, sealContext(trust, offer), resultDigest, task, secret);
+    const { downloadResult } = await import("../files/download.js"); // few pages need it
     const key = (await resultKeyAndIv(secret, task, resultDigest)).slice(0, 32);
     return downloadResult(parts, key, offer.outputOctets, await holderUrls(session, [executor, ...(holders ?? [])]), report);
   };

@@ -190,12 +190,14 @@ export function formatPrice(amount) {
 // Format a fine price, which is in wei per fuel, as a number of gwei per Mfuel: 24 is "0.024".
 export const formatFinePrice = (fine) => formatGwei(BigInt(fine) * 1_000_000n).replace(" gwei", "");
 
-// Format fuel per second to three digits: "3.12 Gfuel/s".
-export function formatSpeed(speed) {
-  const rounded = Number(Number(speed).toPrecision(3));
-  const power = [3, 2, 1].find((each) => rounded >= 1000 ** each) ?? 0;
-  return `${rounded / 1000 ** power} ${["", "k", "M", "G"][power]}fuel/s`;
+// Format fuel to three digits: "3.12 Gfuel".
+export function formatRoundFuel(fuel) {
+  const rounded = Number(Number(fuel).toPrecision(3));
+  const power = [4, 3, 2, 1].find((each) => rounded >= 1000 ** each) ?? 0;
+  return `${rounded / 1000 ** power} ${["", "k", "M", "G", "T"][power]}fuel`;
 }
+
+export const formatSpeed = (speed) => `${formatRoundFuel(speed)}/s`;
 
 // Format a duration given in ms, in the unit that suits its length.
 export function formatDuration(duration) {

@@ -1,6 +1,6 @@
 // The servers view: each server's advert, load, earnings and reputation.
 
-import { append, copyableHex, formatDuration, formatFinePrice, formatGwei, formatInteger, formatOctets, formatSpeed, h, setText, timeWithUtc } from "../dom.js";
+import { append, copyableHex, formatDuration, formatFinePrice, formatGwei, formatInteger, formatOctets, formatRoundFuel, formatSpeed, h, setText, timeWithUtc } from "../dom.js";
 import { Poller } from "../requests.js";
 import { bars, lines } from "../plot.js";
 import { LiveTable } from "../live-table.js";
@@ -68,7 +68,7 @@ class ServersView {
       yLabel: "tasks", unit: "", time: true, step: true, whole: true, series: [], empty: "nothing happened yet" });
     this.table = new LiveTable("Servers", [
       "Server", "Standing", { text: "Tasks", class: "num" }, { text: "Load", class: "num" },
-      { text: "Credit, fuel", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Speed", class: "num" },
+      { text: "Credit", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Speed", class: "num" },
       { text: "Slots", class: "num" }, { text: "Earned", class: "num" }, { text: "Reputation", class: "num" }, "Advert until", "Address",
     ], { empty: "no server is registered yet", class: "servers" });
     this.machines = new LiveTable("What the servers run, and their largest task", [
@@ -108,7 +108,7 @@ class ServersView {
   #cells(server) {
     const { advert, reputation } = server;
     return [
-      `server ${server.id}`, standingText(server), server.tasks, `${loadPercent(server).toFixed(1)} %`, formatInteger(server.credit),
+      `server ${server.id}`, standingText(server), server.tasks, `${loadPercent(server).toFixed(1)} %`, { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
       advert ? formatFinePrice(fineAsk(advert)) : "", advert ? formatSpeed(advert.speed) : "", advert?.slots ?? "",
       formatGwei(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3),
       advert ? timeWithUtc(advert.until_ms) : "", copyableHex(server.signer, "address"),
