@@ -103,7 +103,8 @@ def test_a_module_that_misbehaves_is_paid_for_what_it_used(
     assert answer.output == b""
     assert (answer.fuel_used == FUEL) == whole
     assert answer.fuel_used > 0
-    assert (ended.state, int(ended.amount)) == ("SETTLED", answer.fuel_used * ticket.offer.price * 1000)
+    paid_fuel = 1000 * -(-answer.fuel_used // 1000)  # fuel is paid in whole thousands
+    assert (ended.state, int(ended.amount)) == ("SETTLED", paid_fuel * ticket.offer.fine_price)
 
 
 def test_less_memory_than_a_module_starts_with(platform: Embedded, rich: Wallet) -> None:
