@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from edgora.adapters.chain.rpc_chain import RpcChain
-from edgora.wire.errors import RuleRefused
 from embedded import Embedded, spin
 
 JS = Path(__file__).parents[2] / "clients/edgora/js/index.js"
@@ -43,8 +42,8 @@ def coins(platform: Embedded) -> list[int]:
 
 def test_the_one_that_settles_gets_more_than_it_pays_for_gas(platform: Embedded) -> None:
     with platform.client(platform.funded()) as ue:
-        with pytest.raises(RuleRefused, match="even in a full batch"):
-            ue.quote(spin())
+        small = ue.quote(spin())  # its computing is worth less than its gas, and the quote shows both
+        assert small.maximum > small.settling == 103_924 * PAID * 1000
         terms, before = ue.quote(spin(ROUNDS)), coins(platform)
         ended = ue.finish(ue.compute(spin(ROUNDS)).task)
     spent = {

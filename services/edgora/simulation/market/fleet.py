@@ -159,6 +159,8 @@ class Fleet:
         program = self._program(seller, duty)
         if not machine.cores:  # its processor is far faster than the speed that it keeps to
             program = program._replace(slowness_percent=100)
+        if duty.offer_id[2] % 2:  # half of the runs go on after a CANCEL
+            duty = duty._replace(cancelled=False)
         outcome = program.execute(duty, max(duty.assigned_ms, machine.up_since_ms), now_ms)
         if seller.id in self._liars and rng.random() < 0.2:
             outcome = self._lie(program, duty)

@@ -194,7 +194,9 @@ def _check_agreement(task: Task, f: int) -> Iterator[str]:
             yield f"J10: charged {charge} fuel for its time, which servers found to be worth {figures}"
     if charge < filing.fuel_used and not run.cancel_ms:
         yield f"J4: charged {charge} of the {filing.fuel_used} fuel that it used"
-    if task.code == ResultCode.CANCELLED and 1000 * charge > (run.cancel_ms + 500 - task.assigned_ms) * run.speed:
+    paid_ms, took_ms = run.cancel_ms + 500 - task.assigned_ms, task.result.done_ms - task.assigned_ms
+    went_on_for_pay = run.cancel_ms and charge * took_ms > max(filing.fuel_used, run.spent) * paid_ms
+    if went_on_for_pay or (task.code == ResultCode.CANCELLED and 1000 * charge > paid_ms * run.speed):
         yield f"J10: charged {charge} fuel, more than the time until its CANCEL is worth"
 
 
