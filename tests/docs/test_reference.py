@@ -40,7 +40,7 @@ def test_verbs_and_options_on_pages_are_there(reference: ModuleType) -> None:
     unknown = []
     for page in PAGES:
         for command in commands(page):
-            words = command.split()
+            words = [*takewhile(lambda word: word != "--", command.split())]  # the rest is a program's own
             named = [*takewhile(lambda word: re.fullmatch(r"[a-z]+", word), words)]
             verb = next((" ".join(named[:n]) for n in range(len(named), 0, -1) if " ".join(named[:n]) in verbs), None)
             options = {word.partition("=")[0].rstrip(".,;:)") for word in words if re.match(r"-{1,2}[a-z]", word)}

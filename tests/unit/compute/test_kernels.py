@@ -3,6 +3,7 @@
 import hashlib
 import math
 import random
+import shutil
 import struct
 
 import pytest
@@ -60,17 +61,16 @@ def test_a_stale_binary_is_named(monkeypatch):
 
 
 def test_build_writes_binaries_and_digests_that_the_manifests_lack(monkeypatch, tmp_path):
+    committed, copy = builder._FOLDER, tmp_path / "kernels"
+    shutil.copytree(committed, copy, ignore=shutil.ignore_patterns("*.wasm", "__pycache__"))
     for name in kernels.names():
-        manifest = (builder._TARGET / f"{name}.json").read_text()
-        (tmp_path / f"{name}.json").write_text(manifest.replace(kernels.load(name).manifest.digest, "00" * 32))
-    committed = builder._TARGET
-    monkeypatch.setattr(builder, "_TARGET", tmp_path)
+        manifest = copy / name / f"{name}.json"
+        manifest.write_text(manifest.read_text().replace(kernels.load(name).manifest.digest, "00" * 32))
+    monkeypatch.setattr(builder, "_FOLDER", copy)
     assert main(["build"]) == 0
-    assert {path.name for path in tmp_path.iterdir()} == {
-        p.name for p in committed.iterdir() if p.suffix in {".json", ".wasm"}
-    }
-    for path in tmp_path.iterdir():
-        assert path.read_bytes() == (committed / path.name).read_bytes()
+    for name in kernels.names():
+        for path in (f"{name}/{name}.json", f"{name}/{name}.wasm"):
+            assert (copy / path).read_bytes() == (committed / path).read_bytes()
 
 
 def test_the_recipe_s_command_says_what_is_stale(monkeypatch, capsys):
