@@ -33,6 +33,8 @@ from edgora.wire.market.transactions import Deposited, ResultCode
 from embedded import ECHO, Embedded, own_module, spin
 
 PAGE = Path(__file__).parents[2] / "docs" / "faults.md"
+TOO_LATE = {"NO_ROUND", "WRONG_ROUND"}
+"""The refusals of a proposal that came after its round had closed."""
 HEADER = {"X-Edgora-Board": "1"}
 
 
@@ -224,7 +226,8 @@ def test_a_false_allocation_is_refused_with_its_reason(breakable: Embedded, keys
     while set(lies) != {"false-value", "false-pairs"}:  # a busy machine may end a round before the liar has proposed
         task = pays(breakable, keys, [0, 2, 3])
         told = breakable.get(f"/v1/allocations/{task['round']}").json()
-        lies |= {p["policy"]: p for p in told["proposals"] if p["policy"].startswith("false-")}
+        told_lies = (p for p in told["proposals"] if p["policy"].startswith("false-"))
+        lies |= {p["policy"]: p for p in told_lies if p["accepted"] or p["reason"]["code"] not in TOO_LATE}
     assert all(p["validator"] == 1 and not p["accepted"] for p in lies.values())
     assert lies["false-value"]["reason"]["code"] == "VALUE_WRONG"
     assert lies["false-pairs"]["reason"]["code"] in {"PAIR_NOT_OK", "ROOM_EXCEEDED", "SERVER_NOT_IN_ROUND"}
