@@ -105,7 +105,8 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     source = program.source
     if source is None and program.files:
         numbers = {url: s.id for s in sellers if (url := server_url(session, s.server))}
-        source = numbers.get((yield from find_source(session, program.files, list(numbers))))
+        holder = yield from find_source(session, program.files, list(numbers))
+        source = None if holder is None else numbers[holder]
     quote = yield from compute_quote(session, replace(order, source=source), CACHE_TTL_MS)
     price = exact_price(quote.price, "price")
     offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))
@@ -120,7 +121,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         ladder = replace(ladder, top=ladder.top._replace(fuel=min(ladder.top.fuel, fuel)))
     first = _first_rung(ladder, known)
     reserves = [_reserve(quote, fuel) for fuel in ladder.fuel_steps(first)]
-    maximum = sum(reserves)
+    maximum: int = sum(reserves)
     if program.fuel_limit is None:  # one attempt more, for a program that needs more memory or output
         maximum += reserves[-2:][0]
     expected_ms, expected_cost = None, None

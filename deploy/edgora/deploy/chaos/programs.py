@@ -123,10 +123,10 @@ class ProgramLoad:
     async def _run_until_done(
         self, client: AsyncClient, path: Path, content: bytes, rounds: int, *, verify: bool
     ) -> None:
-        limits = {"fuel_limit": _FUEL_PER_ROUND * rounds, "output_bytes": len(content) + 8}
+        fuel_limit, output_bytes = _FUEL_PER_ROUND * rounds, len(content) + 8
         while True:
             try:
-                program = copy_program(path, rounds, verify=verify, **limits)
+                program = copy_program(path, rounds, verify=verify, fuel_limit=fuel_limit, output_bytes=output_bytes)
                 result = (await client.run(program, patience_ms=_PATIENCE_MS)).check()
             except EdgoraError as error:
                 self._report(f"a program is run again: {error.detail}")

@@ -193,7 +193,7 @@ class Runs:
                     self._record_span(duty, Stage.FETCH, began_ms, error=fetched.detail)
                     await self._file(duty, fetched)
                     return fetched.detail
-                fetched_ms = now_ms()
+                record, fetched_ms = fetched.record, now_ms()
                 self._member.record_stage_ms("transfer", fetched_ms - began_ms)
                 self._record_span(duty, Stage.FETCH, began_ms, source=duty.offer.source)
                 outcome = await self._run_paced(duty, work, fetched)
@@ -215,12 +215,12 @@ class Runs:
         work.stage = "storing"
         work.advance(0, self._member.market.execution.f + 1)
         if outcome.code is not ResultCode.OK or outcome.log.stderr or outcome.log.peak_memory:
-            await self._bulk.store_log(duty.offer_id, self._seal_log(fetched.record, outcome))
+            await self._bulk.store_log(duty.offer_id, self._seal_log(record, outcome))
         result_record = ResultRecord(duty.offer_id, int(outcome.code), outcome.digest, outcome.sealed_output)
         try:
             held = await self._bulk.replicate_result(result_record, report_copies, outcome.output_file)
         except (NoSpace, TooMany) as error:
-            await self._file(duty, await self._runner.give_up(fetched.record, error.detail))
+            await self._file(duty, await self._runner.give_up(record, error.detail))
             return error.detail
         self._member.record_stage_ms("hold", now_ms() - done_ms)
         self._record_span(duty, Stage.HOLD, done_ms, holders=len(held))

@@ -13,11 +13,11 @@ def has_engine(member: Member, runtime: str, engine: str) -> bool:
 def engine_trouble(member: Member) -> str:
     """Return "problem; fix" if another engine than this node's counts for one of its runtimes, or none does."""
     if member.market.version < 3:
-        own, agreed = member.engines[CLASSIC], member.genesis.engine
-        if own == agreed:
+        own, founding = member.engines[CLASSIC], member.genesis.engine
+        if own == founding:
             return ""
         return (
-            f"this node runs {own} and the consortium {agreed}, so it takes no tasks and audits none; install that "
+            f"this node runs {own} and the consortium {founding}, so it takes no tasks and audits none; install that "
             "version of wasmtime, or upgrade the consortium to version 3 of the rules, under which it can move to another"
         )
     counting = member.market.engines()
