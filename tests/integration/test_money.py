@@ -123,7 +123,8 @@ def test_a_deposit_that_the_chain_lost_stops_nobody_else(platform: Embedded, key
 
 
 def test_who_comes_once_pays_by_a_lock_and_gets_the_rest_back(platform: Embedded, keys: Wallet) -> None:
-    done = told(platform, "submit", "--kernel", "spin", "--arg", "rounds=20000", "--pay", "lock", "--settled", "--yes")
+    task = ("--kernel", "spin", "--arg", "rounds=20000", "--fuel-limit", "1000000")  # it uses 400,099
+    done = told(platform, "submit", *task, "--pay", "lock", "--settled", "--yes")
     assert done["state"] == "SETTLED"
     [opened] = [lock for lock in locks_of(platform, keys.address) if lock.offer.hex() == done["task"][2:]]
     cost = int(done["amount_wei"])

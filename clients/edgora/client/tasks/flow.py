@@ -91,9 +91,11 @@ _STALE_OFFER_RULES = frozenset(
     )
 )
 """Refusals which suggest that the offer was based on servers' stale adverts, or on a node's wrong clock."""
-_TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"))
-"""Refusals that may pass: the transaction was signed from stale account data, or the refusing node is behind."""
+_TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"))
+"""Refusals that may pass: the transaction was signed from stale account data, or a node or the chain is behind."""
 _RETRY_PAUSE_MS = 250
+_SETTLEMENT_PAUSE_MS = 2_000
+"""The pause while the ledger takes no tasks because payments are behind. Each try is a transaction."""
 _STOP_WAIT_MS = 15_000
 """How long `cancel` waits for an executor to stop. One that is there needs well under a second."""
 _DEPOSIT_RETRIES = 4
@@ -199,6 +201,9 @@ def _submit(
         elif not retryable:
             yield from require_quorum(session)  # a missing quorum may be the real cause; if so, raise that instead
             raise refusal
+        if refusal.rule == "SETTLEMENT_BEHIND":
+            yield Tell("waiting", "the ledger takes no tasks until the chain has caught up with its payments")
+            yield Pause(_SETTLEMENT_PAUSE_MS)
         if attempt > 0:  # refreshing the account did not help, so this node is behind
             session.prefer_next()
             yield Pause(_RETRY_PAUSE_MS)

@@ -105,3 +105,12 @@ def test_nothing_is_locked_where_a_lock_cannot_pay_for_gas() -> None:
     with pytest.raises(RuleRefused) as refused:
         play(submit(session, replace(SPIN, lock=True), agreed), Platform(), 1_000).value()
     assert refused.value.rule == "LOCK_UNPRICED"
+
+
+@pytest.mark.parametrize("patience_ms", [60_000, 0])
+def test_a_submission_waits_while_payments_are_behind(patience_ms: int) -> None:
+    ledger = Ledger()
+    ledger.refuses = "SETTLEMENT_BEHIND"
+    seen = play(submit(Session(list(NODES), WALLET), SPIN, patience_ms=patience_ms), ledger, 1_000)
+    assert [rule for _, rule in ledger.executed.values()] == ["SETTLEMENT_BEHIND", ""][: 2 if patience_ms else 1]
+    assert (seen.error is None) == any("caught up" in sentence for sentence in seen.told) == bool(patience_ms)
