@@ -37,7 +37,7 @@ def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
     liar = next(strategy for strategy in STRATEGIES if strategy.name == "makes results up")
     monkeypatch.setattr(
         "edgora.simulation.market.strategies.compare_strategies",
-        partial(compare_strategies, tasks=40, strategies=(liar,)),
+        partial(compare_strategies, tasks=40, strategies=(liar,), audit_bps=5_000),  # or a few lies may escape by luck
     )
     monkeypatch.setattr(
         "edgora.simulation.market.time_strategies.compare_time_strategies",
