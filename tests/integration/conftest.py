@@ -22,7 +22,10 @@ def spans(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="package")
 def platform(spans: Path) -> Iterator[Embedded]:
-    running = Embedded("market.file_ms=600000")  # a task may be held for as long as a test looks at it
+    running = Embedded(
+        "market.file_ms=600000",  # a task may be held for as long as a test looks at it
+        "market.margin_ms=240000",  # the ledger refuses tasks once payments are half of this behind
+    )
     with pytest.MonkeyPatch.context() as environment:  # read when the nodes start
         environment.setenv("EDGORA_TRACE", "file")
         environment.setenv("EDGORA_TRACE_FILE", str(spans))
