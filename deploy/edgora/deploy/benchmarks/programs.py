@@ -11,6 +11,7 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -47,6 +48,8 @@ _LONG_S = 200
 _LONG_RUNS = 2
 _IDLE_TASKS = 40
 _WARM_UP_TASKS = 3
+_WARM_UP_FUEL = Fuel(10**9)
+"""Enough to start a worker process, as a server has one ready."""
 _POLL_S = 0.1
 
 
@@ -133,6 +136,7 @@ def _measure_alone(compiled: Compiled, stdin: bytes, seconds: float) -> _Measure
     program, sandbox, most = Program(compiled.module, stdin, args=[work]), Sandbox(), RUNTIMES[WASI]
     limits = Limits(Fuel(most.fuel), most.memory_pages, Octets(most.output_bytes), Millis(MAX_WALL_MS))
     digest = sandbox.prepare(program.module, WASI)
+    sandbox.run(None, program.plaintext(), replace(limits, fuel=_WARM_UP_FUEL), digest=digest, runtime=WASI)
     began = time.perf_counter()
     run = sandbox.run(None, program.plaintext(), limits, digest=digest, runtime=WASI)
     measured = _Measured(compiled, work, stdin, output, run.fuel_used, took_s, time.perf_counter() - began)
