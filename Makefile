@@ -17,7 +17,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo test test-all test-processes test-docker test-browser test-chains test-ray test-release check layers house \
+.PHONY: help demo test test-all test-processes test-programs test-docker test-browser test-chains test-ray test-release check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long gas artifacts docs clean
 
 help: ## this list
@@ -67,6 +67,10 @@ test-all: $(VENV)/.references node_modules/.ready ## the slow ones too, with exa
 
 test-processes: $(VENV)/.dev node_modules/.ready ## whole consortia as processes: chaos, a lost disk, hosts on a lossy network
 	$(BIN)/pytest -q -n 2 tests/e2e/test_hosts.py tests/e2e/test_node_processes.py tests/e2e/test_chaos.py --dist loadfile
+
+test-programs: $(VENV)/.dev node_modules/.ready ## programs of seconds on a platform as it comes: files, slow runs, cancelling, large memory
+	$(BIN)/pytest -q -m slow tests/integration/test_programs.py tests/integration/test_long_tasks.py \
+	  tests/integration/test_programs_with_files.py
 
 test-docker: $(VENV)/.dev node_modules/.ready ## the container tests: needs a running engine
 	EDGORA_REQUIRE_DOCKER=1 $(BIN)/pytest -q -m docker tests/e2e

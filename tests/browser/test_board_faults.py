@@ -120,7 +120,8 @@ def test_lies_show_in_what_the_others_noticed(own_platform: BoardPlatform, payer
         while not reasons:  # a round may have closed before the liar's plan came
             assert ue.finish(ue.submit(spin(source=0)).task).state == "SETTLED"
             plans = [p for e in own_platform.json("/v1/allocations")["items"] for p in e["proposals"]]
-            reasons = [p["reason"]["sentence"] for p in plans if p["policy"] == "false-value"]
+            refusals = [p["reason"] for p in plans if p["policy"] == "false-value"]
+            reasons = [reason["sentence"] for reason in refusals if reason["code"] == "VALUE_WRONG"]
     notes = page.locator(".fault-notes")
     expect(notes).to_contain_text(f'the plan "false-value" of node {liar} was refused')
     expect(notes).to_contain_text(reasons[0])
