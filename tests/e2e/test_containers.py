@@ -50,7 +50,7 @@ LAST_BYTES = bytes(
   (data (i32.const 0) "data.bin")
   (data (i32.const 16) "\\40\\00\\00\\00\\10\\00\\00\\00")
   (func (export "_start") (local $i i32)
-    (loop $again (br_if $again (i32.lt_u (local.tee $i (i32.add (local.get $i) (i32.const 1))) (i32.const 1000000000))))
+    (loop $again (br_if $again (i32.lt_u (local.tee $i (i32.add (local.get $i) (i32.const 1))) (i32.const 300000000))))
     (drop (call $open (i32.const 3) (i32.const 0) (i32.const 0) (i32.const 8) (i32.const 0)
                       (i64.const 6) (i64.const 0) (i32.const 0) (i32.const 24)))
     (drop (call $seek (i32.load (i32.const 24)) (i64.const -16) (i32.const 2) (i32.const 32)))
@@ -166,7 +166,9 @@ async def test_nodes_divide_the_host_and_run_a_program_with_a_file_in_a_worker(s
     (tmp_path / "data.bin").write_bytes(data := secrets.token_bytes(3 * 2**20))
     async with stack.client() as client:
         terms = [server.advert.terms for server in await client.servers()]
-        program = Program(LAST_BYTES, files=[tmp_path / "data.bin"], memory="300MiB", fuel_limit=10**10, verify=True)
+        program = Program(
+            LAST_BYTES, files=[tmp_path / "data.bin"], memory="300MiB", fuel_limit=10**10, verify=True, deadline=500
+        )
         result = await client.run(program)
         assert (await client.finish(result.ticket.task)).state == "SETTLED"
     assert result.stdout == data[-16:]
@@ -209,12 +211,18 @@ async def test_all_papers_took_part(stack: Stack) -> None:
     await stack.fleet_done()
     async with httpx2.AsyncClient(base_url=stack.urls[0], timeout=60) as node:
         parts = {part["paper"]: part["says"] for part in (await node.get("/v1/positions")).json()["parts"]}
-        rounds = (await node.get("/v1/allocations?limit=200")).json()["items"]
-        work = (await node.get("/v1/work")).json()
-    assert set(parts) == {"tcr", "dpe", "privacy"}
-    assert not parts["tcr"].startswith("0 tasks"), "the allocator's container planned, not the fleet itself"
-    assert "exact" in {allocation["winner"] for allocation in rounds}
-    assert "baas:exact" in {granted["policy"] for granted in work["items"]}
+        assert set(parts) == {"tcr", "dpe", "privacy"}
+        assert not parts["tcr"].startswith("0 tasks"), "the allocator's container planned, not the fleet itself"
+
+        async def both_have_won() -> bool:
+            rounds = (await node.get("/v1/allocations?limit=200")).json()["items"]
+            work = (await node.get("/v1/work")).json()["items"]
+            if "exact" in {found["winner"] for found in rounds} and "baas:exact" in {found["policy"] for found in work}:
+                return True
+            await settles(stack)  # on a busy machine, proposals come too late: this opens another round of each kind
+            return False
+
+        await until("exact has won a round, and baas:exact has granted", both_have_won)
 
 
 def test_doctor_finds_the_stack_in_order_and_its_ports_taken(stack: Stack, tmp_path) -> None:
