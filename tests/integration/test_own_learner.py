@@ -16,7 +16,8 @@ from edgora.allocator import registry
 from edgora.cli import app
 from live_policies import unhurried
 
-pytestmark = pytest.mark.slow  # stable-baselines3 brings torch; `make quick` installs both and runs this file
+# stable-baselines3 brings torch; `make quick` installs both and runs this file.
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 PAGE = (Path(__file__).parents[2] / "docs" / "allocators" / "own_learner.md").read_text()
 ROWS = re.findall(r"^\| `edgora/(\w+)-v0` \| `(.+?)` \|", PAGE, re.MULTILINE)

@@ -29,6 +29,7 @@ def run(*arguments):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.timeout(300)  # it imports every module
 def test_every_module_name_member_and_argument_is_there():
     run(missing.__file__)
 

@@ -50,6 +50,7 @@ def test_a_goal_is_measured_with_a_learner_and_its_options(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)  # the allocator may have to be compiled first
 def test_a_node_of_the_first_releases_arguments_serves_a_task(monkeypatch):
     from edgora.deploy.launch import embedded
     from edgora.node.app import ApiNode
