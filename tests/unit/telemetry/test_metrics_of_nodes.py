@@ -6,6 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from edgora.compute.runtimes import engine_ids
 from edgora.node.serving.health import Health
 from edgora.node.view.member import Member
 from edgora.ports.consensus import ConsensusStatus
@@ -69,7 +70,9 @@ def health(now_ms: int, **market: Any) -> Health:
     """Health over a market of the test's own; only figures are asked."""
     tasks = market.get("tasks", [])
     followed = SimpleNamespace(
-        core=SimpleNamespace(state=SimpleNamespace(open=market.get("open", ()))),
+        execution=SimpleNamespace(state=SimpleNamespace(open=market.get("open", ()))),
+        version=3,
+        engines=engine_ids,
         round_state=lambda: market.get("round"),
         tasks=lambda *states: iter([task for task in tasks if task.state in states]),
     )
@@ -92,6 +95,7 @@ def test_ages_run_by_the_nodes_clock_from_the_oldest() -> None:
         "unsettled_age_seconds": 4.0,
         "chain_seen": 1.0,
         "chain_trouble": 0.0,
+        "engine_trouble": 0.0,
     }
 
 
