@@ -40,7 +40,7 @@ def promtool(*arguments: str, folder: Path = FOLDER, check: bool = True) -> str:
 
 def test_rules_do_what_their_tests_say(engine: None) -> None:
     assert "SUCCESS" in promtool("test", "rules", "tests.yml")
-    assert "9 rules found" in promtool("check", "rules", "alerts.yml")
+    assert f"{len(ALERTS)} rules found" in promtool("check", "rules", "alerts.yml")
 
 
 @pytest.mark.parametrize(
