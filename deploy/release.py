@@ -22,8 +22,8 @@ from typing import Any
 ROOT = Path(__file__).parent.parent
 UV = (sys.executable, "-m", "uv")
 BILL_TOOL = "cyclonedx-bom==7.5.0"
-NOT_FOR_USERS = {"dev", "docs", "references"}
-"""The extras that are left out of the bill of materials, because users do not install them."""
+UNBILLED = {"dev", "docs", "references", "torch", "zig"}
+"""The extras that the bill of materials leaves out. Users need none but torch, whose build and gigabytes they choose."""
 IMAGES = {"genesis": "edgora-node", "allocator": "edgora-allocator", "fleet": "edgora-fleet"}
 """Image names, keyed by the service in docker-compose.yml that builds each image."""
 
@@ -49,7 +49,7 @@ def extract_last_commit(folder: Path) -> int:
 def bill_of_materials(source: Path, wheel: Path, version: str) -> dict[str, Any]:
     """Return a CycloneDX bill of materials: Python dependencies with all user extras, and vendored npm packages."""
     project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
-    extras = ",".join(sorted(project["optional-dependencies"].keys() - NOT_FOR_USERS))
+    extras = ",".join(sorted(project["optional-dependencies"].keys() - UNBILLED))
     run(*UV, "venv", "--quiet", "--python", sys.executable, "installed", cwd=source)
     install = (*UV, "pip", "install", "--quiet", "--python", "installed", "--constraints", "constraints.txt")
     run(*install, f"edgora[{extras}] @ {wheel.as_uri()}", cwd=source)
