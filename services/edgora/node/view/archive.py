@@ -222,7 +222,7 @@ class Archive:
                 task.confirmed_height = receipt.height
         elif tx.kind == Kind.SETTLEMENT:
             batch = self.batches.get(msgspec.msgpack.decode(tx.payload, type=SettlementPayload).batch_id)
-            if batch is not None and batch.settlement_tx is None:
+            if batch is not None:  # the contract takes only the newest: one of an earlier epoch has the wrong signers
                 batch.settlement_tx = receipt.tx_hash
 
     def _record_late_proposal(self, tx: Tx, receipt: Receipt) -> None:
