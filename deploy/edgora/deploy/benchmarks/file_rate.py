@@ -9,9 +9,10 @@ import subprocess
 import tempfile
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple, Self
 
@@ -84,10 +85,11 @@ class FileUser:
             wallet.save(Path(name) / "key")
             yield cls(pool, await asyncio.wrap_future(pool.submit(_own_pid)), urls, Path(name))
 
-    async def run(self, module: Path, file: Path, args: Sequence[str], node_pids: Sequence[int] = ()) -> FileRun:
-        return await asyncio.wrap_future(
-            self._pool.submit(_run, self._urls, self._folder, module, file, args, node_pids)
-        )
+    async def run(
+        self, module: Path, file: Path, args: Sequence[str], node_pids: Sequence[int] = (), seconds: int | None = None
+    ) -> FileRun:
+        program = partial(Program, module, args=args, files={file.name: file}, seconds=seconds)
+        return await asyncio.wrap_future(self._pool.submit(_run, self._urls, self._folder, program, node_pids))
 
 
 def _own_pid() -> int:
@@ -95,9 +97,7 @@ def _own_pid() -> int:
     return os.getpid()
 
 
-def _run(
-    urls: Sequence[str], folder: Path, module: Path, file: Path, args: Sequence[str], node_pids: Sequence[int]
-) -> FileRun:
+def _run(urls: Sequence[str], folder: Path, program: Callable[[], Program], node_pids: Sequence[int]) -> FileRun:
     def clocks() -> tuple[float, float, float]:
         return time.perf_counter(), time.process_time(), sum(map(process_cpu_ms, node_pids)) / 1000
 
@@ -109,7 +109,7 @@ def _run(
     try:
         with Client(urls, Wallet.load(folder / "key"), journal=journal, on_progress=note_upload) as client:
             marks = [clocks()]
-            result = client.run(Program(module, args=args, files={file.name: file})).check()
+            result = client.run(program()).check()
     finally:
         journal.close()
     wall_s, client_s, nodes_s = (end - start for start, end in zip(marks[0], marks[-1], strict=True))

@@ -166,7 +166,8 @@ async def _on_platform(
         async with FileUser.start(urls, wallets[3]) as user:
             for wallet in wallets[4:]:
                 await stack.enter_async_context(_long_run(urls, wallet, measured[0]))
-            upload = asyncio.ensure_future(user.run(checksum.module, file, args=()))
+            # Without `seconds`, a task with a large file counts as long, and would wait for the long runs' end.
+            upload = asyncio.ensure_future(user.run(checksum.module, file, args=(), seconds=1))
             busy = await _time_small_tasks(clients[0], lambda count: not (count and upload.done()))
             upload_s = round((await upload).upload_s, 2)
     return ProgramsResult(
