@@ -53,7 +53,7 @@ node_modules/.ready: package.json package-lock.json
 	npm ci --silent --no-fund --no-audit --ignore-scripts
 	@touch $@
 
-demo: $(VENV)/.lab ## four nodes, a fleet, >= 24 real tasks, in one process; under a minute
+demo: $(VENV)/.lab ## four nodes, a fleet, >= 24 real tasks, in one process; about a minute
 	$(BIN)/edgora demo $(DEMO_ARGS)
 
 test: $(VENV)/.collected node_modules/.ready ## the quick tests; they need no container engine
