@@ -40,6 +40,7 @@ class ClassicRuntime:
         except BadModule:  # the cache also remembers bad modules
             return False
 
+    # Both runtimes have this signature.
     def prepare(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> Artifact:  # noqa: ARG002
         def make() -> Artifact:
             if wasm is None:
@@ -58,7 +59,7 @@ class ClassicRuntime:
         digest: ModuleDigest,
         wasm: bytes | None,
         plaintext: bytes,
-        files: Sequence[Readable],  # noqa: ARG002
+        files: Sequence[Readable],  # noqa: ARG002  # both runtimes have this signature
         limits: Limits,
         stop: Stop,
         progress: Progress,

@@ -15,4 +15,5 @@ def _keccak(data: bytes) -> bytes:
     """Today's `keccak` is a compiled function, whose argument has another name."""
     from edgora.wire.encoding.hashing import keccak
 
+    # Released callers pass any buffer.
     return keccak(data if isinstance(data, bytes) else memoryview(data).tobytes())  # type: ignore[redundant-expr]

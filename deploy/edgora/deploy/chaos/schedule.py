@@ -111,6 +111,7 @@ def _draw_program_faults(scenario: Scenario) -> Iterable[PlannedFault]:
         for_s = min(round(chaos.every_s * rng.uniform(0.6, 3), 1), math.floor(10 * (chaos.seconds - at_s)) / 10)
         kind = rng.choice(_PROGRAM_KINDS)
         victims = nodes if kind == "kill_mid_run" else rng.sample(nodes, rng.randint(1, max_faulty(len(nodes)) + 1))
+        # `kind` is one of the literal kinds, which mypy sees as str.
         yield PlannedFault(at_s=at_s, for_s=for_s, kind=kind, nodes=tuple(sorted(victims)))  # type: ignore[arg-type]
         at_s = round(at_s + for_s + chaos.every_s * rng.uniform(0.1, 0.5), 1)
 

@@ -233,6 +233,7 @@ class Execution:
         if isinstance(seller, LongLiveServer):
             return seller
         terms = self.terms_of(self.state.servers[seller.id])
+        # mypy cannot count the unpacked fields.
         return LongLiveServer(*astuple(seller), terms.fine_ask, terms.cores, terms.memory_mib)  # type: ignore[call-arg]
 
     def sellers(self) -> list[LiveServer]:

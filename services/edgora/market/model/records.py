@@ -347,6 +347,7 @@ class LongTask(Task, frozen=True):
 def with_run(task: Task, run: Run) -> Task:
     if isinstance(task, LongTask):
         return msgspec.structs.replace(task, run=run)
+    # mypy cannot count the unpacked fields.
     return LongTask(*msgspec.structs.astuple(task), run)  # type: ignore[call-arg]
 
 

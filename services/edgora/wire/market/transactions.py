@@ -372,6 +372,7 @@ class LongOffer(Offer, frozen=True):
     ) -> Self:
         """Extend `offer`, whose own price is ignored."""
         fields = {name: getattr(offer, name) for name in Offer.__struct_fields__} | {"price": whole_price(fine_price)}
+        # mypy cannot count the unpacked fields.
         return cls(*fields.values(), fine_price, run_ms, runs, module_bytes, runtime, files)  # type: ignore[call-arg]
 
     def line(self, fuel: int) -> tuple[int, int]:
