@@ -21,6 +21,8 @@ The API returns errors as problem+json (RFC 9457), with their `code`. The CLI ex
 import copyreg
 from typing import Any, ClassVar
 
+from edgora.wire.urls import redact
+
 __all__ = [
     "BadSignature",
     "Broken",
@@ -43,17 +45,18 @@ class EdgoraError(Exception):
     """The base class of the errors in this module.
 
     `detail` says in one sentence what is wrong, and with which value. `fix` says what to do. `field` names the wrong
-    input. Errors can be pickled, so that a worker process can raise them in its parent.
+    input. Errors can be pickled, so that a worker process can raise them in its parent. URLs in both
+    texts lose their passwords and keys, because errors are printed, logged and served.
     """
 
     code: ClassVar[str] = "internal"
     status: ClassVar[int] = 500
 
     def __init__(self, detail: str, *, field: str | None = None, fix: str | None = None) -> None:
-        super().__init__(detail)
-        self.detail = detail
+        self.detail = redact(detail)
         self.field = field
-        self.fix = fix
+        self.fix = fix and redact(fix)
+        super().__init__(self.detail)
 
     def __reduce__(self) -> tuple[Any, ...]:
         # By default, unpickling calls the class with only `detail`. That fails for subclasses that require more.

@@ -21,12 +21,26 @@ from edgora.wire.errors import (
 )
 from edgora.wire.rest import Problem
 
-__all__ = ["error_from_problem", "error_from_response", "problem_from_error"]
+__all__ = ["error_from_problem", "error_from_response", "problem_from_error", "proxy_refusal"]
 
 _ERROR_CLASSES: dict[str, type[EdgoraError]] = {
     kind.code: kind for kind in (WireError, BadSignature, Forbidden, TooLarge, NotFound, Conflict, NoSpace, Unknown)
 }
 """Error classes by code. `error_from_problem` handles the remaining codes itself."""
+_MOVED = ("redirects the request", "use the address that it redirects to; usually that is https:// for http://")
+_NO_SERVER = ("cannot reach it", "check that the server runs, and the address that the proxy forwards to")
+_PROXY_REFUSALS: dict[int, tuple[str, str]] = {
+    **dict.fromkeys((301, 302, 303, 307, 308), _MOVED),
+    401: ("wants a user and password", "write USER:PASSWORD@ before the host in the URL"),
+    403: ("forbids the request", "ask its operator to admit your address and this path"),
+    407: ("wants a user and password", "write USER:PASSWORD@ before the host in HTTP_PROXY"),
+    413: ("refuses a request of this size", "raise its limit; in nginx, set `client_max_body_size 0`"),
+    429: ("limits the rate of requests", "try again later, or ask its operator for a higher limit"),
+    502: _NO_SERVER,
+    503: _NO_SERVER,
+    504: ("gave up waiting for it", "raise its timeout; in nginx, set `proxy_read_timeout 300s`"),
+}
+"""What a proxy means by a status, and the cure. Our servers say the same only in a problem document."""
 
 
 def problem_from_error(error: EdgoraError) -> Problem:
@@ -62,7 +76,18 @@ def error_from_response(status: int, body: bytes, what: str) -> EdgoraError:
     try:
         return error_from_problem(msgspec.json.decode(body, type=Problem))
     except (msgspec.DecodeError, UnicodeDecodeError):
-        detail = f"{what}: HTTP {status}"
+        detail, fix = f"{what}: HTTP {status}", None
         if status == NotFound.status:
             return NotFound(detail)
-        return Refused(detail) if status < 500 else Unavailable(detail)
+        if not what.startswith("HEAD ") and (refusal := proxy_refusal(status)) is not None:
+            detail, fix = f"{detail}: {refusal[0]}", refusal[1]
+        kind = TooLarge if status == TooLarge.status else Refused if status < 500 else Unavailable
+        return kind(detail, field="proxy" if fix else None, fix=fix)
+
+
+def proxy_refusal(status: int) -> tuple[str, str] | None:
+    """Return the cause and the cure of a status that came without the server's own kind of body, if proxies send it."""
+    if status not in _PROXY_REFUSALS:
+        return None
+    cause, fix = _PROXY_REFUSALS[status]
+    return f"a proxy in front of the server {cause}", fix

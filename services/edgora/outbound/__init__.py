@@ -1,0 +1,8 @@
+"""The one rule for all HTTP that Edgora sends (proxies.md).
+
+Proxies and private certificate authorities come from the environment, this machine is never reached through a proxy,
+a reply has a size limit, and a failure names its cause and cure. `wire.urls` keeps passwords and keys out of messages.
+
+environment  which proxy and which authorities apply to a URL; for libraries that bring their own HTTP client
+clients      httpx2 clients and transports that follow the rule; nothing else builds one
+"""
