@@ -5,6 +5,9 @@ Call `Replica.step` with the time and one input, then perform the returned effec
 batch of inputs, only the last step advances the protocol. Equal inputs give equal effects.
 """
 
+from collections.abc import Callable
+from typing import Any
+
 from edgora.crypto.sign import recover as recover_signer
 from edgora.ledger.agreement import chain, checkpoints, epochs, evidence, gossip, normal_case, proposing, views
 from edgora.ledger.config import LedgerConfig, Recover, Signer
@@ -17,6 +20,36 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.application import Application
 
 __all__ = ["Replica"]
+
+
+def _on_status(replica: ReplicaState, peer: int, status: pbft.Status) -> None:
+    if status.active and status.view == replica.view.view and replica.config.primary(status.view) == peer:
+        timers.on_heartbeat(replica)
+    sync.on_status(replica, peer, status)
+
+
+_HANDLERS: dict[type[pbft.Message], Callable[[ReplicaState, int, Any], None]] = {
+    pbft.PrePrepare: normal_case.on_pre_prepare,
+    pbft.Prepare: normal_case.on_vote,
+    pbft.Commit: normal_case.on_vote,
+    pbft.TxGossip: gossip.on_gossip,
+    pbft.Status: _on_status,
+    pbft.ViewChange: views.on_view_change,
+    pbft.NewView: views.on_new_view,
+    pbft.CheckpointVote: checkpoints.on_checkpoint,
+    pbft.Evidence: evidence.receive,
+    pbft.PrimaryVote: evidence.on_primary_vote,
+    pbft.GetBlocks: sync.on_get_blocks,
+    pbft.PutBlocks: sync.on_put_blocks,
+    pbft.GetBody: sync.on_get_body,
+    pbft.PutBody: sync.on_put_body,
+    pbft.PutCertificate: sync.on_put_certificate,
+    pbft.SnapshotOffer: transfer.on_snapshot_offer,
+    pbft.GetChunk: transfer.on_get_chunk,
+    pbft.PutChunk: transfer.on_put_chunk,
+    pbft.PutHandovers: other_epochs.on_put_handovers,
+}
+"""What handles each message of a validator of this epoch."""
 
 
 class Replica:
@@ -43,21 +76,21 @@ class Replica:
         replica = self._state
         replica.out = out = Effects()
         elapsed = replica.set_clocks(now_ms)
-        if elapsed > max(replica.params.timeout_ms, 2 * replica.params.status_interval_ms):
+        if elapsed > replica.params.timeout_ms and elapsed > 2 * replica.params.status_interval_ms:
             # So long without a step counts as a pause of the process, or as a jump of its clock.
             timers.on_clock_jump(replica, elapsed)
         match event:
+            case Recv() if replica.booted:  # first, because most inputs are messages
+                self._receive(replica.peer_number_of(event.peer), event.message)
+                is_vote = type(event.message) in (pbft.Prepare, pbft.Commit)
+                if is_vote and not replica.votes.ripe and not self._advance_deferred:
+                    return out  # shortcut: this vote completed no quorum, so nothing can advance
             case Boot(state):
                 if replica.booted:
                     raise ValueError("a replica boots once")
                 boot.boot(replica, state)
             case _ if not replica.booted:
                 raise ValueError("the first input of a replica is Boot")
-            case Recv(server_id, message):
-                self._receive(replica.peer_number_of(server_id), message)
-                is_vote = isinstance(message, pbft.Prepare | pbft.Commit)
-                if is_vote and not replica.votes.ripe and not self._advance_deferred:
-                    return out  # shortcut: this vote completed no quorum, so nothing can advance
             case TimerFired(name):
                 timers.on_timer(replica, name)
             case ClientTx():
@@ -83,49 +116,7 @@ class Replica:
             if peer >= GUEST_OFFSET or peer in replica.peers:  # a validator of any epoch; unknown nodes are ignored
                 other_epochs.on_message(replica, peer, message)
             return
-        match message:
-            case pbft.Prepare() | pbft.Commit():
-                normal_case.on_vote(replica, peer, message)
-            case pbft.PrePrepare():
-                normal_case.on_pre_prepare(replica, peer, message)
-            case pbft.TxGossip():
-                gossip.on_gossip(replica, peer, message)
-            case pbft.Status():
-                if (
-                    message.active
-                    and message.view == replica.view.view
-                    and replica.config.primary(message.view) == peer
-                ):
-                    timers.on_heartbeat(replica)
-                sync.on_status(replica, peer, message)
-            case pbft.ViewChange():
-                views.on_view_change(replica, peer, message)
-            case pbft.NewView():
-                views.on_new_view(replica, peer, message)
-            case pbft.CheckpointVote():
-                checkpoints.on_checkpoint(replica, peer, message)
-            case pbft.Evidence():
-                evidence.receive(replica, peer, message)
-            case pbft.PrimaryVote():
-                evidence.on_primary_vote(replica, peer, message)
-            case pbft.GetBlocks():
-                sync.on_get_blocks(replica, peer, message)
-            case pbft.PutBlocks():
-                sync.on_put_blocks(replica, peer, message)
-            case pbft.GetBody():
-                sync.on_get_body(replica, peer, message)
-            case pbft.PutBody():
-                sync.on_put_body(replica, peer, message)
-            case pbft.PutCertificate():
-                sync.on_put_certificate(replica, peer, message)
-            case pbft.SnapshotOffer():
-                transfer.on_snapshot_offer(replica, peer, message)
-            case pbft.GetChunk():
-                transfer.on_get_chunk(replica, peer, message)
-            case pbft.PutChunk():
-                transfer.on_put_chunk(replica, peer, message)
-            case pbft.PutHandovers():
-                other_epochs.on_put_handovers(replica, peer, message)
+        _HANDLERS[type(message)](replica, peer, message)
 
     def _on_verified(self, token: int, ok: tuple[bool, ...]) -> None:
         work = self._state.verifying.pop(token, None)  # a proposal, or gossip as (peer, transactions)

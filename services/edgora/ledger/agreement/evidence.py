@@ -136,13 +136,11 @@ def _primary_vote(replica: ReplicaState, view: int, height: int) -> ReceivedVote
     primary = replica.config.primary(view)
     cast = replica.votes.verified_vote((Phase.PREPARE, view, height), primary)
     if cast is None:  # the vote may have been pruned, but a PRIMARY_VOTE that we sent still holds a copy
-        sent_votes = (peer.primary_vote for peer in replica.peers.values() if peer.primary_vote is not None)
-        copies = (
-            ReceivedVote(vote.block_hash, vote.signature)
-            for vote in sent_votes
-            if (vote.view, vote.height) == (view, height)
-        )
-        cast = next(copies, None)
+        for peer in replica.peers.values():
+            vote = peer.primary_vote
+            if vote is not None and (vote.view, vote.height) == (view, height):
+                cast = ReceivedVote(vote.block_hash, vote.signature)
+                break
     return None if cast is None or _has_evidence(replica, primary, pbft.Offence.DOUBLE_VOTE) else cast
 
 

@@ -117,11 +117,12 @@ def on_verified(replica: ReplicaState, proposal: Proposal, ok: tuple[bool, ...])
 
 def advance_votes(replica: ReplicaState) -> bool:
     """Build a certificate wherever a quorum has voted, and act on it. Return True if any was built."""
+    ripe = replica.votes.ripe  # the slots with a quorum of votes, whose signatures are still to be checked
+    if not ripe:
+        return False
     certified = False
     view = replica.view
-    for slot in sorted(
-        replica.votes.ripe
-    ):  # the slots with a quorum of votes, whose signatures are still to be checked
+    for slot in sorted(ripe):
         phase, vote_view, height = slot
         if phase == Phase.PREPARE:
             accepted = view.accepted.get(height) if view.active and vote_view == view.view else None

@@ -211,8 +211,10 @@ def _suspicion_reason(replica: ReplicaState) -> str:
     if timers.overdue:
         return next(iter(timers.overdue.values()))
     deadline, reason = timers.suspicion
+    if replica.now >= deadline:
+        return ""
     peer_left = any(s != replica.me and c.body.new_view > view.view for s, c in view.changes.items())
-    return reason if peer_left and replica.now < deadline else ""
+    return reason if peer_left else ""
 
 
 def _count_suspecters(replica: ReplicaState) -> int:

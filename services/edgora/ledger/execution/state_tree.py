@@ -68,14 +68,15 @@ class FrozenState:
 
     def merged(self) -> dict[bytes, bytes]:
         """The whole state as one mapping, in bucket order."""
-        return {key: value for bucket in self._buckets for key, value in sorted(bucket.items())}
+        return {key: value for bucket in filter(None, self._buckets) for key, value in sorted(bucket.items())}
 
 
 class StateTree:
     """A key-value store with a Merkle root."""
 
     def __init__(self, state: Mapping[bytes, bytes] | None = None) -> None:
-        self._buckets: list[dict[bytes, bytes]] = [{} for _ in range(pbft.BUCKETS)]
+        self._buckets: list[dict[bytes, bytes]] = [{}] * pbft.BUCKETS
+        """The empty buckets are all one object, which `write` copies like any other."""
         self._levels = _empty_levels()
         """The tree's hashes, level by level from the buckets up to the root."""
         self._dirty: set[int] = set()
@@ -106,14 +107,13 @@ class StateTree:
     def root(self) -> Digest:
         """State root after all writes so far."""
         if self._dirty:
-            changed = sorted(self._dirty)
-            self._dirty.clear()
+            changed, self._dirty = self._dirty, set()
             row = self._levels[0]
             for index in changed:
                 row[index] = bucket_hash(sorted(self._buckets[index].items()))
             for depth in range(1, DEPTH + 1):
                 children, row = row, self._levels[depth]
-                changed = list(dict.fromkeys(index >> 1 for index in changed))
+                changed = {index >> 1 for index in changed}
                 for index in changed:
                     row[index] = keccak(_INNER_NODE + children[2 * index] + children[2 * index + 1])
             self._root = Digest(row[0])

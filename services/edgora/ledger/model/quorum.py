@@ -137,9 +137,10 @@ class VoteBook:
         votes[signer] = ReceivedVote(block_hash, signature)
         if verified:
             self._verified.setdefault(slot, set()).add(signer)
-        matching = sum(cast.block_hash == block_hash for cast in votes.values())
-        if matching >= self._quorum_size and slot not in self._certified:
-            self.ripe[slot] = block_hash
+        if len(votes) >= self._quorum_size and slot not in self._certified:
+            matching = [cast.block_hash for cast in votes.values()].count(block_hash)
+            if matching >= self._quorum_size:
+                self.ripe[slot] = block_hash
         return None
 
     def try_certify(self, slot: VoteSlot) -> tuple[Certificate | None, list[int]]:

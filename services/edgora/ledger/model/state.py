@@ -261,7 +261,9 @@ class ReplicaState:
 
     def peer_number_of(self, server_id: int) -> int:
         """Convert a server id to a peer number: the validator index, GUEST_OFFSET + id if known, or else -1."""
-        return self._indices.get(server_id, GUEST_OFFSET + server_id if server_id in self._known_server_ids else -1)
+        if server_id in self._indices:
+            return self._indices[server_id]
+        return GUEST_OFFSET + server_id if server_id in self._known_server_ids else -1
 
     def server_id_of(self, peer: int) -> int:
         return peer - GUEST_OFFSET if peer >= GUEST_OFFSET else self._server_ids[peer]
@@ -294,8 +296,9 @@ class ReplicaState:
     @property
     def timeout_ms(self) -> int:
         """T: how long pending work may wait for a commit in this view."""
-        doublings = min(self.view.failures, 16)  # only keeps the number small: `timeout_cap_ms` limits the timeout
-        return min(self.params.timeout_ms << doublings, self.params.timeout_cap_ms)
+        failures, cap_ms = self.view.failures, self.params.timeout_cap_ms
+        timeout_ms = self.params.timeout_ms << (failures if failures < 16 else 16)  # 16 only keeps the number small
+        return timeout_ms if timeout_ms < cap_ms else cap_ms
 
     @property
     def fetch_deadline_ms(self) -> int:

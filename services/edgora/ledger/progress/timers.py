@@ -127,15 +127,19 @@ def _follow_deadline(replica: ReplicaState, peer: PeerState) -> int | None:
 
 
 def _stranded_deadline(replica: ReplicaState) -> int | None:
-    times = [_follow_deadline(replica, peer) for peer in replica.peers.values()]
-    return min((time for time in times if time is not None), default=None)
+    earliest = None
+    for peer in replica.peers.values():
+        if peer.ahead_since is not None and (deadline := _follow_deadline(replica, peer)) is not None:
+            earliest = deadline if earliest is None else min(earliest, deadline)
+    return earliest
 
 
 def update(replica: ReplicaState) -> None:
     """Recompute the deadlines. Broadcast a STATUS if we have started or stopped suspecting the primary."""
     timers, params = replica.timers, replica.params
-    is_voting = replica.may_sign and replica.view.active
-    awaits_view = replica.may_sign and not replica.view.active
+    may_sign, armed = replica.may_sign, timers.armed
+    is_voting = may_sign and replica.view.active
+    awaits_view = may_sign and not is_voting
     quorum_since = timers.new_view_since
     for name, deadline in (
         ("progress", _progress_deadline(replica) if is_voting else None),
@@ -150,7 +154,8 @@ def update(replica: ReplicaState) -> None:
             if deadline is not None and deadline <= replica.now:
                 continue  # the timer is still overdue
             del timers.overdue[name]
-        replica.set_timer(name, deadline)
+        if armed.get(name) != deadline:  # most steps move no timer
+            replica.set_timer(name, deadline)
     for reason in timers.overdue.values():  # renew the suspicion, with the reason of the last timer that expired
         binding_until = replica.now + _SUSPICION_INTERVALS * params.resend_view_change_ms
         timers.suspicion = (binding_until, reason)

@@ -161,6 +161,9 @@ def advance_sync(replica: ReplicaState) -> None:
     _advance_blocks(replica)
     _advance_body(replica)
     sync = replica.sync
+    if sync.behind_since is None and sync.wanted_since is None and sync.blocks is None and sync.body is None:
+        replica.set_timer("fetch", None)  # the usual case: nothing is missing
+        return
     deadlines = [fetch.deadline_ms for fetch in (sync.blocks, sync.body) if fetch is not None]
     if sync.blocks is None and sync.behind_since is not None:
         deadlines.append(sync.behind_since + _FETCH_DELAY_MS)

@@ -4,6 +4,7 @@ import hashlib
 import heapq
 import random
 from collections.abc import Callable
+from functools import lru_cache
 
 from edgora.ledger.config import Params
 from edgora.simulation.machines.agreement import Agreement
@@ -22,6 +23,11 @@ EPOCH_MS = 1_800_000_000_000
 
 GENESIS_ID = bytes(31) + b"\x07"
 LEDGER_DOMAIN = Domain.ledger(7, GENESIS_ID)  # 7 is an arbitrary consortium id
+
+
+@lru_cache(1)  # every message to or from a twin asks, and seeding a generator is slow
+def _twin_sides(seed: int, period: int, n: int) -> int:
+    return random.Random(f"twins:{seed}:{period}").getrandbits(2 * n)
 
 
 class Environment:
@@ -78,7 +84,7 @@ class Environment:
     def note(self, *fields: object) -> None:
         """Add an entry to the trace, which must be identical in every run of a seed."""
         self.trace.update(repr((self.now, *fields)).encode())
-        if self.log is not None and fields[0] != "to":  # "to" marks a delivery, which `Transport` logs itself
+        if self.log is not None:
             self.log(f"{self.now:>7} {' '.join(map(str, fields))}")
 
     def passes(self, _host: Host, _receiver: Host, _message: pbft.Message) -> bool:
@@ -87,7 +93,7 @@ class Environment:
 
     def twin_sides(self) -> int:
         """Return the mask of the peers that each twin talks to (see `twin_talks_to`). It changes every two seconds."""
-        return random.Random(f"twins:{self.options.seed}:{self.now // 2_000}").getrandbits(2 * self.options.n)
+        return _twin_sides(self.options.seed, self.now // 2_000, self.options.n)
 
     @property
     def height(self) -> int:

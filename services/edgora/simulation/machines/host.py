@@ -212,7 +212,7 @@ class Host:
 
     def offer(self, event: Input) -> None:
         """Deliver an input. A paused or busy machine queues it, and a crashed machine drops it."""
-        if not self.up:
+        if self.replica is None:
             return
         paused = self.world.now < self.paused_until
         if not paused and not self._batches_inputs:
@@ -231,12 +231,12 @@ class Host:
         """Give the replica an input and perform its effects. `more` says that another input follows immediately."""
         assert self.replica is not None
         incarnation = self.boots
-        next_inputs: deque[Input] = deque((event,))
-        while next_inputs and self.up and incarnation == self.boots:
-            effects = self.replica.step(self.local_ms(), next_inputs.popleft(), more=more)
+        next_inputs = [event]
+        while next_inputs and incarnation == self.boots:
+            effects = self.replica.step(self.local_ms(), next_inputs.pop(0), more=more)
             self._perform(effects, next_inputs)
 
-    def _perform(self, effects: Effects, next_inputs: deque[Input]) -> None:
+    def _perform(self, effects: Effects, next_inputs: list[Input]) -> None:
         """Perform the effects of one step. Inputs that result at once are appended to `next_inputs`."""
         if effects.persist or effects.snapshot is not None:
             self.disk.append(effects.persist, effects.snapshot, compacted=effects.compacted)
@@ -252,12 +252,16 @@ class Host:
             self.world.alarmed(self, effects.alarm)
         if effects.send or effects.executed or effects.answers or effects.snapshot is not None:
             self._outbox.append((self._sync_target, effects))
-        self._flush()
+        if self._outbox or effects.sync:
+            self._flush()
 
     def _schedule_unless_crashed(self, when_ms: int, act: Callable[..., None], *args: object) -> None:
         """Schedule `act(*args)` at a virtual time. The call is skipped if the machine crashes before then."""
-        incarnation = self.boots
-        self.world.at(when_ms, lambda: act(*args) if incarnation == self.boots else None)
+        self.world.at(when_ms, self._run_unless_crashed, self.boots, act, args)
+
+    def _run_unless_crashed(self, incarnation: int, act: Callable[..., None], args: tuple[object, ...]) -> None:
+        if incarnation == self.boots:
+            act(*args)
 
     def _set_timer(self, name: str, deadline_ms: int | None) -> None:
         if deadline_ms is None:
@@ -272,7 +276,7 @@ class Host:
             del self._timers[name]
             self.offer(TimerFired(name))
 
-    def _verify(self, work: Verify, next_inputs: deque[Input]) -> None:
+    def _verify(self, work: Verify, next_inputs: list[Input]) -> None:
         recover = self._registry.recover
         max_delay_ms = self._options.verify_ms
         result = Verified(work.token, tuple(recover(digest, sig) == signer for signer, digest, sig in work.items))

@@ -80,16 +80,17 @@ class Network:
         """Return the delay in ms of each copy of the message that arrives. The tuple is empty if it is lost."""
         options, rng = self._options, self._rng
         if self._healed:
-            return (rng.randint(1, 8),)
-        if not all(rule(now_ms, source, target, message) for until, rule in self._filters if until > now_ms):
-            return ()
+            return (1 + rng.randrange(8),)
+        for until, rule in self._filters:
+            if until > now_ms and not rule(now_ms, source, target, message):
+                return ()
         # `drop`, `burst` (a long delay) and `duplicate` are rates per mille.
         if options.drop and rng.randrange(1_000) < options.drop:
             return ()
         delay = rng.randint(*options.delay_ms)
         if options.burst and rng.randrange(1_000) < options.burst:
             delay = rng.randint(1, 600)
-        late = any(until > now_ms and mask >> target & 1 for mask, until in self._vote_delays)
+        late = self._vote_delays and any(until > now_ms and mask >> target & 1 for mask, until in self._vote_delays)
         if late and isinstance(message, pbft.Prepare | pbft.Commit):
             delay = rng.randint(*_LATE_VOTE_MS)
         if options.duplicate and rng.randrange(1_000) < options.duplicate:

@@ -73,7 +73,7 @@ class Transport:
             self.views += 1
         self._fault_injector.on_send(host, message)
         envelope = Envelope.from_bytes(pbft.encode_message(message))
-        if not isinstance(message, pbft.Status | pbft.TxGossip):
+        if type(message) not in (pbft.Status, pbft.TxGossip):
             self.sent += options.n - 1 if send.dest == ALL else 1
         # Spares, the machines outside the first validator set, are numbered from n.
         targets = range(options.n + options.spares) if send.dest == ALL else (send.dest,)
@@ -98,17 +98,16 @@ class Transport:
 
     def _are_connected(self, host: Host, receiver: Host) -> bool:
         """Whether two machines are connected. Each twin is connected to only some of the other machines."""
-        for twin, other in ((host, receiver), (receiver, host)):
-            is_twin = len(self._world.machines[twin.index]) > 1
-            if is_twin:
-                return twin_talks_to(self._world.twin_sides(), twin, other)
-        return True
+        world = self._world
+        if len(world.machines[host.index]) > 1:
+            return twin_talks_to(world.twin_sides(), host, receiver)
+        return len(world.machines[receiver.index]) == 1 or twin_talks_to(world.twin_sides(), receiver, host)
 
     def deliver(self, receiver: Host, source: int, envelope: Envelope) -> None:
         """Deliver one copy of a message."""
         world, message = self._world, envelope.message
         self.octets += len(envelope.data)
-        world.note("to", receiver.name, source, len(envelope.data))
+        world.trace.update(f"({world.now}, 'to', {receiver.name!r}, {source}, {len(envelope.data)})".encode())
         if world.log is not None:
             down = "" if receiver.up else " (down)"
             world.log(f"{world.now:>7} {source} -> {receiver.name}{down} {_describe(message)}")
