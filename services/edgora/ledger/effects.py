@@ -1,8 +1,8 @@
 """The inputs and effects of the ledger core (ledger.md 1).
 
-`Replica.step(now_ms, input)` returns `Effects`, which the driver must perform in this order. First it writes `snapshot`
-and appends `persist` to the log. If `sync` is set, it then makes everything up to this step durable. Only then does it
-send, publish and answer.
+`Replica.step(now_ms, input)` returns `Effects`, which the driver must perform in this order. First it appends
+`persist` to the log. If `sync` is set, it then makes everything up to this step durable. Only then does it store
+`snapshot`, send, publish and answer.
 
 The driver may cover many steps with one fsync and keep stepping meanwhile, but it must keep the order: the messages of
 step k leave only when the records of all steps <= k are durable. After a failed or short write or a failed fsync it
@@ -143,7 +143,7 @@ class Answer(NamedTuple):
 
 
 class SnapshotImage(NamedTuple):
-    """The state at a checkpoint. It must be durable before the CHECKPOINT of the same step is sent."""
+    """The state at a stable checkpoint. It must be durable before the log records that it replaces are deleted."""
 
     header: Header
     """The header of the block whose execution produced this state."""

@@ -1,10 +1,13 @@
 """Checkpoints and garbage collection (ledger.md 9; PBFT 4.3).
 
-At each multiple of the checkpoint interval K, a replica writes a snapshot and broadcasts a signed CHECKPOINT. The
+At each multiple of the checkpoint interval K, a replica freezes its state and broadcasts a signed CHECKPOINT. The
 checkpoint is stable once a quorum has signed the same state.
 
-The replica then drops older states, votes and blocks, and compacts its log: it appends all records that are still
-needed once more, so that they and the newest snapshot replace all earlier records.
+The replica then stores that state as a snapshot, drops older states, votes and blocks, and compacts its log: it appends
+all records that are still needed once more, so that they and the snapshot replace all earlier records.
+
+No snapshot is stored before it is stable. A replica that restarted from one could neither prove it to a peer that lags
+nor send the blocks below it, and the missing signature may be that very peer's. Until then the log holds the blocks.
 
 `replica.out` collects the effects that the caller performs after this step. The head is the last block committed and
 executed here. The tip is our certificate with the highest (view, height).
@@ -17,27 +20,31 @@ from edgora.ledger.model.state import ReplicaState
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import CheckpointBody, Phase
 
-__all__ = ["compact", "count_vote", "drop_old_blocks", "make_stable", "on_checkpoint", "take"]
+__all__ = ["compact", "count_vote", "drop_old_blocks", "make_stable", "on_checkpoint", "take", "vote_for"]
 
 _MAX_VOTES_PER_SIGNER = 4
 """How many votes for checkpoints that are not yet stable are kept per signer. The highest ones are kept."""
 
 
 def take(replica: ReplicaState) -> None:
-    """Take a snapshot at the head. If we may vote, sign and broadcast the CHECKPOINT."""
+    """Freeze the state at the head. If we may vote, sign and broadcast the CHECKPOINT."""
     header = replica.chain.head
     frozen = replica.executor.freeze()
     replica.checkpoints.states[header.height] = (header, frozen)
-    replica.out.snapshot = SnapshotImage(header, frozen.root, frozen.merged())
     if not replica.may_sign:
         _stabilize_on_quorum(replica, header.height)
         return
     body = CheckpointBody(replica.config.epoch, header.height, replica.chain.head_hash, frozen.root)
+    count_vote(replica, replica.me, vote_for(replica, body))
+
+
+def vote_for(replica: ReplicaState, body: CheckpointBody) -> pbft.CheckpointVote:
+    """Sign, log and broadcast our CHECKPOINT."""
     vote = pbft.CheckpointVote(replica.config.epoch, body, replica.sign(body))
     replica.checkpoints.own = vote
     replica.persist(pbft.WalCheckpoint(replica.config.epoch, body, vote.signature), sync=True)
     replica.send(ALL, vote)
-    count_vote(replica, replica.me, vote)
+    return vote
 
 
 def on_checkpoint(replica: ReplicaState, peer: int, vote: pbft.CheckpointVote) -> None:
@@ -95,6 +102,7 @@ def make_stable(replica: ReplicaState, certificate: pbft.CheckpointCertificate) 
         replica.halt(f"a quorum certified another state at height {body.height} than ours")
         return
     state.stable = replica.out.stable = certificate
+    replica.out.snapshot = SnapshotImage(header, frozen.root, frozen.merged())
     for height in [h for h in state.states if h < body.height]:
         del state.states[height]
     for height in [h for h in state.votes if h <= body.height]:
@@ -141,8 +149,10 @@ def compact(replica: ReplicaState) -> None:
     logged = [k for k in chain.known.values() if k.logged and k.header.height > stable_height]
     for known in sorted(logged, key=lambda k: (k.header.height, k.hash)):
         replica.persist(pbft.WalBlock(epoch, known.block))
-    # The commit certificates: those above the head, the one that committed the head, and the highest.
-    certificates = {c.vote.height: c for c in (*chain.heard.values(), chain.proof, chain.best) if c is not None}
+    # The commit certificates: those that prove the checkpoint and the later blocks to peers, those above the head, the
+    # one that committed the head, and the highest.
+    certificates = {h: c for h, c in chain.certificates.items() if h >= stable_height and c.vote.epoch == epoch}
+    certificates |= {c.vote.height: c for c in (*chain.heard.values(), chain.proof, chain.best) if c is not None}
     for height in sorted(certificates):
         replica.persist(pbft.WalCommit(epoch, certificates[height]))
     # `chain.headers` holds the headers above the head whose transactions we lack.

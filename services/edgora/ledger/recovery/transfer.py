@@ -32,7 +32,7 @@ def build_snapshot_offer(replica: ReplicaState, epoch: int) -> pbft.SnapshotOffe
     if stable is None:
         return None
     snapshot = replica.checkpoints.states.get(stable.body.height)
-    if snapshot is None:  # we restarted from a newer snapshot that is not stable yet
+    if snapshot is None:  # we restarted from a newer snapshot: earlier releases stored one before it was stable
         return None
     header, frozen = snapshot
     proof = chain.certified_links(replica, header.height)
@@ -183,6 +183,8 @@ def _install(replica: ReplicaState, fetch: SnapshotFetch) -> None:
     replica.out.snapshot = SnapshotImage(header, frozen.root, state, installed=True)
     if replica.chain.best is not None:
         replica.persist(pbft.WalCommit(replica.config.epoch, replica.chain.best))
+    if replica.may_sign and body.epoch == replica.config.epoch:
+        checkpoints.vote_for(replica, body)  # a peer may lack the vote of a signer that has failed since
     checkpoints.compact(replica)
     replica.sync.snapshot = replica.sync.blocks = replica.sync.behind_since = None
     replica.timers.progress_since = replica.now

@@ -212,6 +212,68 @@ def test_replicas_that_restarted_at_their_checkpoint_still_offer_it():
     assert cluster.run(20_000, lambda: node.height == 16)
 
 
+def commit_without_replica_3(cluster, height, votes_lost):
+    """Replicas 0 to 2 commit up to `height` and no further. They lose the CHECKPOINTs for `votes_lost`."""
+    cluster.lose = lambda _src, _dest, message: (
+        (isinstance(message, PrePrepare) and message.header.height > height)
+        or (isinstance(message, CheckpointVote) and message.body.height in votes_lost)
+    )
+    for number in range(height):
+        cluster.submit(1, cluster.tx(0, b"r0=%d" % number))
+    assert cluster.run(20_000, lambda: cluster.heights() == [height] * 3)
+
+
+@pytest.mark.parametrize(
+    ("height", "votes_lost"),
+    [(4, {4}), (10, {8}), (14, {8, 12})],
+    ids=["none is stable", "one is stable", "two are not stable"],
+)
+def test_replicas_that_restart_after_a_checkpoint_that_is_not_stable_strand_nobody(height, votes_lost):
+    cluster = Cluster(4, checkpoint_interval=4, block_txs=1, retained_octets=1)
+    cluster.crash(3)
+    commit_without_replica_3(cluster, height, votes_lost)
+    cluster.crash(0)  # neither a block nor a stable checkpoint follows unless replica 3 catches up
+    cluster.restart(1)
+    cluster.restart(2)
+    cluster.lose = lambda _src, _dest, _message: False
+    assert cluster.heights() == [height, height]
+    node = cluster.start(3)
+    assert cluster.run(10_000, lambda: node.height >= height)
+    cluster.order_all(1, client=1)
+
+
+def test_a_checkpoint_that_became_stable_long_after_its_height_is_offered_after_a_restart(monkeypatch):
+    monkeypatch.setattr("edgora.wire.ledger.pbft.MAX_ANSWER", 2)  # an offer links no more headers to a certificate
+    cluster = Cluster(4, checkpoint_interval=8, block_txs=1, retained_octets=1)
+    cluster.crash(3)
+    commit_without_replica_3(cluster, 15, {8})
+    cluster.lose = lambda _src, _dest, message: isinstance(message, PrePrepare)
+    assert cluster.run(5_000, lambda: all(node.status().checkpoint == 8 for node in cluster.nodes.values()))
+    cluster.crash(0)
+    cluster.restart(1)
+    cluster.restart(2)
+    node = cluster.start(3)
+    assert cluster.run(10_000, lambda: node.height == 15)
+
+
+def test_a_replica_that_fetched_a_checkpoint_makes_it_stable_for_one_that_missed_a_vote():
+    """Without that vote, replica 2 would be too far above its stable checkpoint to accept another block."""
+    cluster = Cluster(4, checkpoint_interval=2, block_txs=1, retained_octets=1)
+    cluster.crash(3)
+
+    def to_replica_2(_src, dest, message):
+        return dest == 2 and isinstance(message, CheckpointVote)
+
+    cluster.lose = to_replica_2
+    for number in range(20):
+        cluster.submit(1, cluster.tx(0, b"r0=%d" % number))
+    assert cluster.run(5_000, lambda: [node.status().checkpoint for node in cluster.nodes.values()] == [16, 16, 0])
+    cluster.crash(0)
+    cluster.lose = lambda _src, _dest, _message: False
+    cluster.start(3)
+    assert cluster.run(20_000, lambda: min(cluster.heights()) > 16)
+
+
 def test_a_lying_snapshot_server_is_found_bucket_by_bucket_and_another_one_is_asked():
     cluster = pruned(sync_octets=3_000)
     lies = []
