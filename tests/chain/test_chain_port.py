@@ -139,7 +139,7 @@ async def test_deployment_is_idempotent_and_known_again(bench: Bench, tmp_path: 
     first = await deploy_settlement(chain, DEPLOYER, *SETTINGS)
     second = await deploy_settlement(chain, DEPLOYER, *SETTINGS)
     assert first.block > 0
-    assert (second.block, second.code_hash, second.address) == (0, first.code_hash, "0x" + chain.market.hex())
+    assert (second.block, second.code_hash, second.address) == (first.block, first.code_hash, "0x" + chain.market.hex())
     path = tmp_path / "deployment.json"
     write_deployment(path, first)
     assert read_deployment(path) == first

@@ -6,8 +6,8 @@ import pytest
 
 from chain.slow_chain import PAYER, Hours, gas_costs, until_sent
 from edgora.adapters.chain.chain_deploy import Deployment, deploy_settlement
-from edgora.adapters.chain.contract_chain import signed_transaction
 from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.chain.transactions import signed_transaction
 from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.errors import Unavailable

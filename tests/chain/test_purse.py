@@ -7,9 +7,9 @@ import pytest
 
 from chain.slow_chain import PAYER, Hours, gas_costs, until_sent
 from chain.slow_chain import PAYER_WEI as MONEY
-from edgora.adapters.chain.contract_chain import signed_transaction
 from edgora.adapters.chain.payments import MinedPayment, Payer
 from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.chain.transactions import signed_transaction
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown
 
 
@@ -94,7 +94,7 @@ async def test_a_transaction_that_never_arrived_is_sent_again_or_replaced(
     anvil: RpcChain, anvil_url: str, tmp_path: Path
 ) -> None:
     before = await deposited(anvil)
-    deaf = _Deaf(anvil_url, anvil.market)
+    deaf = _Deaf(anvil_url, anvil.market, block_timeout_s=0)
     for wei in (300, 400):
         with pytest.raises(Unavailable) as unknown:
             await deposit(Payer(deaf, PAYER, tmp_path), wei)

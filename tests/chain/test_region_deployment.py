@@ -5,7 +5,6 @@ import re
 import shlex
 from pathlib import Path
 
-import msgspec
 import pytest
 from typer.testing import CliRunner
 
@@ -42,7 +41,7 @@ async def test_first_consortium_brings_the_contract_and_others_begin_in_it(chain
     first = await ensure_region(chain, BRINGER, SHARED, parameters("first"))
     again = await ensure_region(chain, BRINGER, SHARED, parameters("first"))
     assert first.block > 0
-    assert again == msgspec.structs.replace(first, block=0)
+    assert again == first
     second = await ensure_region(chain, PAYER, SHARED, parameters("second"))
     assert second.market == region_address(SHARED, parameters("second")) != first.market
     assert second.code_hash != first.code_hash

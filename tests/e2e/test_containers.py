@@ -138,11 +138,7 @@ def test_a_node_mounts_its_own_secrets_only(stack: Stack) -> None:
 @pytest.mark.parametrize(
     ("image", "present", "absent"),
     [
-        (
-            "edgora-node",
-            ["fastapi", "wasmtime", "eth_abi"],
-            ["numpy", "scipy", "highspy", "cvxpy", "eth_tester", "eth", "eth_account"],
-        ),
+        ("edgora-node", ["fastapi", "wasmtime", "web3"], ["numpy", "scipy", "highspy", "cvxpy", "eth_tester", "eth"]),
         (
             "edgora-fleet",
             ["numpy", "wasmtime"],

@@ -9,6 +9,11 @@ is an event of the contract, in the form in which the ledger takes it.
 A method that sends a transaction signs it with `key`, waits until it is mined, and returns `Mined`. It raises
 `wire.errors.RuleRefused` if the contract reverts (`rule` is the Solidity error's name, e.g. SettlementOutOfOrder),
 `wire.errors.Unavailable` if the chain is unreachable, and `wire.errors.Unknown` if the wait for the block times out.
+
+After a failure or a restart, the transaction may still be mined. Most calls can simply be made again, because the
+contract refuses a second one. A deposit and a deployment cannot. For those, take a nonce from `wait_for_pending`, then
+read whether the call is still needed, and send it with that nonce. If the earlier transaction is mined after all, it
+has the same nonce, and the later one fails with `Unavailable`.
 """
 
 from collections.abc import Sequence
@@ -16,6 +21,7 @@ from typing import NamedTuple, Protocol
 
 from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.region import ContractParameters
+from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import ReceiptProof
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.pbft import SignedVote
@@ -28,10 +34,15 @@ __all__ = [
     "EarnedView",
     "FoundFact",
     "HeadView",
+    "HistoryExpired",
     "LockView",
     "Mined",
     "ServerView",
 ]
+
+
+class HistoryExpired(Unavailable):
+    """The Ethereum node has dropped this old block, or its logs (EIP-4444). Asking it again does not help."""
 
 
 class ChainBlock(NamedTuple):
@@ -153,23 +164,27 @@ class Chain(Protocol):
         """
         ...
 
+    async def creation_block(self, address: bytes) -> int:
+        """The block that created the contract at `address`, or another that none of its events is older than."""
+        ...
+
     async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
         """The contract's facts in this inclusive block range, in chain order. Blocks (`Head` facts) are left out."""
         ...
 
     # ---- transactions
 
-    async def deploy(self, key: SigningKey, initcode: bytes) -> Mined: ...
+    async def deploy(self, key: SigningKey, initcode: bytes, nonce: int | None = None) -> Mined: ...
 
     async def create_region(self, key: SigningKey, shared: bytes, parameters: ContractParameters) -> Mined:
         """Create a region in the shared contract at the address `shared`."""
         ...
 
-    async def wait_for_pending(self, sender: bytes) -> None:
-        """Wait until the sender has no pending transaction. Raises Unknown on timeout."""
+    async def wait_for_pending(self, sender: bytes) -> int:
+        """Wait until the sender has no pending transaction, and return its next nonce. Raises Unknown on timeout."""
         ...
 
-    async def deposit_for(self, key: SigningKey, ue: bytes, wei: int) -> Mined: ...
+    async def deposit_for(self, key: SigningKey, ue: bytes, wei: int, nonce: int | None = None) -> Mined: ...
 
     async def open(self, key: SigningKey, offer: bytes, deadline_s: int, wei: int) -> Mined:
         """Lock money for the task whose offer id is `offer`. A client's `open_lock` callback must make this call."""

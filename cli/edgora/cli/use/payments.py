@@ -28,6 +28,9 @@ __all__ = ["ContractSession", "YesFlag", "format_time", "open_contract", "read_k
 
 T = TypeVar("T")
 
+_NO_CAP_GWEI = 10**18
+"""A person is shown each cost, and must be able to take their money back whatever gas costs."""
+
 YesFlag = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before sending.")]
 
 
@@ -99,8 +102,9 @@ class ContractSession:
                 )
         else:
             amount = f"{format_ether(wei)} ({wei} wei) and " if wei else ""
+            data = f" and its data (about {format_ether(bill.rollup_fee)} at most)" if bill.rollup_fee else ""
             _print_progress(
-                f"{what}: {amount}at most {format_ether(bill.max_fee)} for {bill.tx_fields['gas']:,} gas, "
+                f"{what}: {amount}at most {format_ether(bill.max_fee)} for {bill.tx_fields['gas']:,} gas{data}, "
                 f"from the {format_ether(bill.balance_before)} of 0x{self._payer.address.hex()}"
             )
 
@@ -156,16 +160,17 @@ class ContractSession:
 @contextmanager
 def open_contract(rpc: str, genesis: "Genesis", key: SigningKey) -> Iterator[ContractSession]:
     """Yield a session with the consortium's contract. Raises Refused if `rpc` has another chain or no contract."""
+    from edgora.adapters.chain.fees import configured_cap_gwei
     from edgora.adapters.chain.rpc_chain import RpcChain
 
     contract = genesis.market_address
     with asyncio.Runner() as runner:
-        chain = RpcChain(rpc, contract)
+        chain = RpcChain(rpc, contract, max_gas_price_gwei=configured_cap_gwei() or _NO_CAP_GWEI)
         try:
             actual_id = runner.run(chain.chain_id())
             if actual_id != genesis.chain_id or runner.run(chain.code_hash(contract)) is None:
                 raise Refused(
-                    f"the chain at {rpc} (id {actual_id}) has no contract 0x{contract.hex()}; "
+                    f"the chain at {chain.provider.origin} (id {actual_id}) has no contract 0x{contract.hex()}; "
                     f"its chain has id {genesis.chain_id}",
                     field="rpc",
                     fix="give the URL of the chain that the consortium uses: --rpc, or ETH_RPC_URL",

@@ -20,8 +20,8 @@ import msgspec
 from msgspec.structs import replace
 
 from edgora.adapters.chain.contract_abi import interface
-from edgora.adapters.chain.contract_chain import signed_transaction
 from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.adapters.chain.transactions import signed_transaction
 from edgora.adapters.links.memory_links import MemoryNetwork
 from edgora.adapters.links.transport import Identity, LinkLimits, Links
 from edgora.client import AsyncClient

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 
+from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.contracts import ContractParameters, expected_code, initcode
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain
@@ -21,6 +22,7 @@ __all__ = [
     "Deployment",
     "check_deployment",
     "check_evm_version",
+    "deploy_first",
     "deploy_settlement",
     "describe_deployment",
     "read_deployment",
@@ -34,7 +36,7 @@ class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     address: str
     chain_id: int
     block: int
-    """The block that created the contract, so no event is older. 0 if the contract already existed."""
+    """The block that created the contract, so no event is older."""
     code_hash: str
     validators: tuple[str, ...]
     consortium_id: int
@@ -92,23 +94,32 @@ async def deploy_settlement(
     address = market_address(deployer_key.address)
     code_hash = keccak(expected_code(parameters, chain_id, deployer_key.address))
     deployment = describe_deployment(parameters, chain_id, address, code_hash)
+    block = None
     if await chain.code_hash(address) is None:
         await check_evm_version(chain)
-        # An interrupted run may have left a deployment pending; a second one would cost the gas again.
-        await chain.wait_for_pending(deployer_key.address)
-    if await chain.code_hash(address) is None:  # still missing after that wait
-        mined = await chain.deploy(deployer_key, initcode(parameters))
-        if mined.contract == address:
-            deployment = msgspec.structs.replace(deployment, block=mined.block_number)
-        elif await chain.code_hash(address) is None:
-            raise Conflict(
-                f"the deployer {deployer_key.address.hex()} has sent transactions before: the contract was created at "
-                f"{(mined.contract or b'').hex()} instead of {address.hex()}; use a fresh key",
-                field="deployer",
-            )
-        # else: another process deployed it with the same key. The check below tells whether it is ours.
+        block = await deploy_first(chain, deployer_key, initcode(parameters))
     await check_deployment(chain, deployment)
-    return deployment
+    return msgspec.structs.replace(deployment, block=block or await chain.creation_block(address))
+
+
+async def deploy_first(chain: Chain, key: SigningKey, code: bytes) -> int | None:
+    """Deploy `code` as the key's first transaction, and return its block. Return None if another run has done it.
+
+    Raises Conflict, at no cost, if the key's first transaction was something else.
+    """
+    address = market_address(key.address)
+    if await chain.wait_for_pending(key.address) == 0:  # an interrupted run may have left a deployment pending
+        try:
+            return (await chain.deploy(key, code, nonce=0)).block_number
+        except NonceTaken:
+            await chain.wait_for_pending(key.address)
+    if await chain.code_hash(address) is None:
+        raise Conflict(
+            f"the deployer {key.address.hex()} has sent transactions before, so it cannot create the contract at "
+            f"{address.hex()}; use a fresh key",
+            field="deployer",
+        )
+    return None
 
 
 async def check_evm_version(chain: Chain) -> None:

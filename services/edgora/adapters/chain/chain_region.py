@@ -7,7 +7,14 @@ all of its parameters, so the result does not depend on the sender.
 
 import msgspec
 
-from edgora.adapters.chain.chain_deploy import Deployment, check_deployment, check_evm_version, describe_deployment
+from edgora.adapters.chain.chain_deploy import (
+    Deployment,
+    check_deployment,
+    check_evm_version,
+    deploy_first,
+    describe_deployment,
+)
+from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.contracts import regions
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain
@@ -30,19 +37,18 @@ async def ensure_region(chain: Chain, key: SigningKey, shared: bytes, parameters
     # For a region, `Chain.code_hash` covers the proxy's code and then the shared contract's.
     code_hash = keccak(region_code(shared, parameters) + regions().runtime)
     deployment = describe_deployment(parameters, await chain.chain_id(), address, code_hash)
+    block = None
     if await chain.code_hash(address) is None:
         await chain.wait_for_pending(key.address)  # an interrupted run may have left its transaction pending
         await _ensure_shared_contract(chain, key, shared)
         try:
-            mined = await chain.create_region(key, shared, parameters)
-        except RuleRefused:
+            block = (await chain.create_region(key, shared, parameters)).block_number
+        except (RuleRefused, NonceTaken):
             if await chain.code_hash(address) is None:
                 raise
             # Another sender has just created the same region.
-        else:
-            deployment = msgspec.structs.replace(deployment, block=mined.block_number)
     await check_deployment(chain, deployment)
-    return deployment
+    return msgspec.structs.replace(deployment, block=block or await chain.creation_block(address))
 
 
 async def _ensure_shared_contract(chain: Chain, key: SigningKey, shared: bytes) -> None:
@@ -50,7 +56,7 @@ async def _ensure_shared_contract(chain: Chain, key: SigningKey, shared: bytes) 
     code_hash = await chain.code_hash(shared)
     if code_hash is None and shared == market_address(key.address):  # where the key's first transaction deploys
         await check_evm_version(chain)
-        await chain.deploy(key, regions().bytecode)
+        await deploy_first(chain, key, regions().bytecode)
         code_hash = await chain.code_hash(shared)
     if code_hash is None:
         raise NotFound(

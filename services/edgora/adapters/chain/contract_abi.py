@@ -1,24 +1,23 @@
-"""ABI encoding of the contract's calls, errors and events, and conversion of its logs to ledger facts."""
+"""The contract by its ABI, through web3.py, with addresses as bytes; and the conversion of its logs to ledger facts."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import Any, NamedTuple, get_args
-
-from eth_abi.abi import decode as abi_decode
-from eth_abi.abi import encode as abi_encode
-from eth_utils.abi import abi_to_signature, filter_abi_by_type, get_abi_input_types, get_abi_output_types
 
 from edgora.contracts import regions
 from edgora.ports.chain import FoundFact
 from edgora.wire.encoding.codec import to_u96
-from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import RuleRefused
+from edgora.wire.errors import RuleRefused, Unavailable
 from edgora.wire.market.transactions import ChainFact, Fact
 
 __all__ = ["Interface", "Log", "facts_from_logs", "interface"]
 
-_SELECTOR_OCTETS = 4
+_SELECTOR_BYTES = 4
 """Calldata and revert data begin with a selector of this length, which names the function or the error."""
+_NOWHERE: dict[str, object] = dict.fromkeys(
+    ("address", "blockHash", "blockNumber", "logIndex", "transactionHash", "transactionIndex")
+)
+"""The fields of a log that web3 requires, but only copies."""
 
 
 class Log(NamedTuple):
@@ -36,53 +35,61 @@ class Interface:
     """A contract's ABI. It encodes calls and decodes return values, errors and logs."""
 
     def __init__(self, abi: Sequence[Any]) -> None:
-        self._functions = {entry["name"]: entry for entry in filter_abi_by_type("function", abi)}
-        self._errors = {_signature_hash(entry)[:_SELECTOR_OCTETS]: entry for entry in filter_abi_by_type("error", abi)}
-        self._events = {_signature_hash(entry): entry for entry in filter_abi_by_type("event", abi)}
+        from edgora.adapters.chain.libraries import BaseProvider, Web3
+
+        w3 = Web3(BaseProvider(), middleware=[])  # it never calls a chain
+        self._codec = w3.codec
+        contract = w3.eth.contract(abi=abi)
+        self._contract = contract
+        self._outputs = {function.fn_name: function.abi.get("outputs", ()) for function in contract.all_functions()}
+        self._events = {bytes.fromhex(event.topic[2:]): event for event in contract.all_events()}
+        errors = (entry for entry in abi if entry["type"] == "error")
+        self._errors = {
+            bytes(w3.keccak(text=f"{entry['name']}({','.join(_types(entry['inputs']))})")[:_SELECTOR_BYTES]): entry
+            for entry in errors
+        }
 
     def call(self, name: str, *arguments: object) -> bytes:
         """Return the calldata for a call of the function `name`."""
-        entry = self._functions[name]
-        return _signature_hash(entry)[:_SELECTOR_OCTETS] + abi_encode(get_abi_input_types(entry), arguments)
+        return bytes.fromhex(self._contract.encode_abi(name, arguments)[2:])
 
     def result(self, name: str, data: bytes) -> tuple[Any, ...]:
-        """Decode the return values of the function `name`. Addresses become 20 bytes."""
-        outputs = get_abi_output_types(self._functions[name])
-        return tuple(map(_address_to_bytes, outputs, abi_decode(outputs, data)))
+        """Decode the return values of the function `name`. Addresses become 20 bytes. Raises Unavailable."""
+        from edgora.adapters.chain.libraries import DecodingError
+
+        types = _types(self._outputs[name])
+        try:
+            return tuple(map(_address_to_bytes, types, self._codec.decode(types, data)))
+        except DecodingError:
+            raise Unavailable(
+                f"the chain answers {name} with {len(data)} bytes that the contract never returns"
+            ) from None
 
     def refusal(self, data: bytes) -> RuleRefused:
         """Convert revert data to an exception: `rule` is the Solidity error's name, the message has its arguments."""
-        entry = self._errors.get(data[:_SELECTOR_OCTETS])
+        entry = self._errors.get(data[:_SELECTOR_BYTES])
         if entry is None:
             rule = "OutOfGas" if not data else "Reverted"
             return RuleRefused(f"the contract reverted with 0x{data.hex()}", rule=rule)
-        values = abi_decode(get_abi_input_types(entry), data[_SELECTOR_OCTETS:])
+        values = self._codec.decode(_types(entry["inputs"]), data[_SELECTOR_BYTES:])
         arguments = ", ".join(value.hex() if isinstance(value, bytes) else str(value) for value in values)
         return RuleRefused(f"the contract refused: {entry['name']}({arguments})", rule=entry["name"])
 
     def event(self, log: Log) -> tuple[str, tuple[Any, ...]] | None:
         """Return a log's event name and arguments, in declaration order. Return None if the ABI lacks the event."""
-        entry = self._events.get(log.topics[0]) if log.topics else None
-        if entry is None:
+        event = self._events.get(log.topics[0]) if log.topics else None
+        if event is None:
             return None
-        types = get_abi_input_types(entry)
-        indexed = [parameter["indexed"] for parameter in entry["inputs"]]
-        topics = iter(log.topics[1:])
-        data_types = [kind for kind, in_topic in zip(types, indexed, strict=True) if not in_topic]
-        data_values = iter(abi_decode(data_types, log.data))
-        values = [
-            abi_decode([kind], next(topics))[0] if in_topic else next(data_values)
-            for kind, in_topic in zip(types, indexed, strict=True)
-        ]
-        return entry["name"], tuple(map(_address_to_bytes, types, values))
+        entry: Any = _NOWHERE | {"topics": log.topics, "data": log.data}
+        values = event.process_log(entry)["args"]
+        inputs = event.abi["inputs"]
+        return event.event_name, tuple(_address_to_bytes(one["type"], values[one["name"]]) for one in inputs)
 
 
-def _signature_hash(entry: Any) -> bytes:
-    """Return the hash of an ABI entry's signature: an event's topic, or in its first four bytes a selector.
+def _types(parameters: Iterable[Any]) -> list[str]:
+    from eth_utils.abi import collapse_if_tuple
 
-    This uses our own keccak, because that of eth_utils needs a library that node images lack.
-    """
-    return keccak(abi_to_signature(entry).encode())
+    return [collapse_if_tuple(parameter) for parameter in parameters]
 
 
 def _address_to_bytes(kind: str, value: Any) -> Any:

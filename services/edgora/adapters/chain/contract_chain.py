@@ -1,4 +1,4 @@
-"""The part of `ports.chain` that all EVM chains share: a method per contract call, and transaction signing.
+"""The part of `ports.chain` that all EVM chains share: a method per contract call.
 
 The subclasses `RpcChain` and `EvmChain` supply the primitives: run a read-only call, send a transaction, fetch logs.
 """
@@ -6,11 +6,10 @@ The subclasses `RpcChain` and `EvmChain` supply the primitives: run a read-only 
 import asyncio
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
-import rlp
 
 from edgora.adapters.chain.contract_abi import Log, facts_from_logs, interface
 from edgora.crypto.sign import SigningKey
@@ -24,7 +23,7 @@ from edgora.wire.ledger.members import Handover, members_hash
 from edgora.wire.ledger.pbft import SignedVote
 from edgora.wire.units import ZERO_ADDRESS
 
-__all__ = ["PAYOUT_GAS_LIMIT", "ContractChain", "decode_transaction", "signed_transaction"]
+__all__ = ["PAYOUT_GAS_LIMIT", "ContractChain"]
 
 
 PAYOUT_GAS_LIMIT = 100_000
@@ -33,32 +32,6 @@ PAYOUT_GAS_LIMIT = 100_000
 If the address has code, that code runs at the sender's expense. Even a user's own address can have code (EIP-7702).
 Paying a plain address needs 35,000 gas, and paying a contract wallet somewhat more.
 """
-_EIP_1559_TYPE = b"\2"
-"""The first byte of a raw EIP-1559 transaction."""
-
-
-def signed_transaction(key: SigningKey, fields: Mapping[str, Any]) -> bytes:
-    """Return a raw EIP-1559 transaction without an access list. If `to` is missing or None, it creates a contract."""
-    names = "chainId", "nonce", "maxPriorityFeePerGas", "maxFeePerGas", "gas"
-    body = [*(fields[name] for name in names), fields.get("to") or b"", fields["value"], fields["data"], []]
-    signature = key.sign(keccak(_EIP_1559_TYPE + rlp.encode(body)))
-    r, s, v = signature[:32], signature[32:64], signature[64]
-    y_parity = v - 27  # our signatures end in 27 or 28
-    return _EIP_1559_TYPE + bytes(rlp.encode([*body, y_parity, int.from_bytes(r, "big"), int.from_bytes(s, "big")]))
-
-
-def decode_transaction(raw: bytes) -> dict[str, Any]:
-    """Decode the fields of a transaction that `signed_transaction` made."""
-    chain_id, nonce, tip, fee, gas, to, value, data, *_ = rlp.decode(raw[1:])
-    numbers = {
-        "chainId": chain_id,
-        "nonce": nonce,
-        "maxPriorityFeePerGas": tip,
-        "maxFeePerGas": fee,
-        "gas": gas,
-        "value": value,
-    }
-    return {name: int.from_bytes(octets, "big") for name, octets in numbers.items()} | {"to": to or None, "data": data}
 
 
 class ContractChain(ABC):
@@ -82,11 +55,11 @@ class ContractChain(ABC):
 
     @abstractmethod
     async def _submit(
-        self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None
+        self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None, nonce: int | None
     ) -> "asyncio.Future[Mined]":
         """Sign with the next nonce and send. Return a future that resolves when the transaction is mined.
 
-        This call and the future may both raise RuleRefused.
+        This call and the future may both raise RuleRefused. Raises Unavailable if `nonce` is given and not the next one.
         """
 
     @abstractmethod
@@ -127,11 +100,17 @@ class ContractChain(ABC):
     # ---- shared
 
     async def _send(
-        self, key: SigningKey, to: bytes | None, data: bytes, wei: int = 0, most_gas: int | None = None
+        self,
+        key: SigningKey,
+        to: bytes | None,
+        data: bytes,
+        wei: int = 0,
+        most_gas: int | None = None,
+        nonce: int | None = None,
     ) -> Mined:
         # The lock serialises each sender's nonces. It is released before the wait for the block.
         async with self._sender_locks.setdefault(key.address, asyncio.Lock()):
-            mined = await self._submit(key, to, data, wei, most_gas)
+            mined = await self._submit(key, to, data, wei, most_gas, nonce)
         return await mined
 
     async def transact(self, key: SigningKey, function: str, *arguments: object, wei: int = 0) -> Mined:
@@ -153,18 +132,15 @@ class ContractChain(ABC):
 
     # ---- sends
 
-    async def wait_for_pending(self, sender: bytes) -> None:
-        del sender  # no transaction stays pending on a chain that mines at once
-
-    async def deploy(self, key: SigningKey, initcode: bytes) -> Mined:
-        return await self._send(key, None, initcode)
+    async def deploy(self, key: SigningKey, initcode: bytes, nonce: int | None = None) -> Mined:
+        return await self._send(key, None, initcode, nonce=nonce)
 
     async def create_region(self, key: SigningKey, shared: bytes, parameters: ContractParameters) -> Mined:
         validators, *terms = parameters
         return await self._send(key, shared, interface().call("begin", b"".join(validators), *terms))
 
-    async def deposit_for(self, key: SigningKey, ue: bytes, wei: int) -> Mined:
-        return await self.transact(key, "depositFor", ue, wei=wei)
+    async def deposit_for(self, key: SigningKey, ue: bytes, wei: int, nonce: int | None = None) -> Mined:
+        return await self._send(key, self.market, interface().call("depositFor", ue), wei, nonce=nonce)
 
     async def open(self, key: SigningKey, offer: bytes, deadline_s: int, wei: int) -> Mined:
         return await self.transact(key, "open", offer, deadline_s, wei=wei)

@@ -8,6 +8,7 @@ never ahead of it. While no transaction is pending, `latest` mines an empty bloc
 import asyncio
 import itertools
 import time
+from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple, ParamSpec, TypeVar
 
@@ -17,7 +18,9 @@ from eth_tester.backends.pyevm.main import PyEVMBackend
 from eth_utils.exceptions import ValidationError as EvmRefused
 
 from edgora.adapters.chain.contract_abi import Log, interface
-from edgora.adapters.chain.contract_chain import ContractChain, signed_transaction
+from edgora.adapters.chain.contract_chain import ContractChain
+from edgora.adapters.chain.json_rpc import NonceTaken
+from edgora.adapters.chain.transactions import signed_transaction
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, Mined
 from edgora.wire.encoding.hashing import keccak
@@ -99,6 +102,18 @@ class EvmChain(ContractChain):
     async def _code(self, address: bytes) -> bytes:
         return bytes(await self._in_evm_thread(self._backend.get_code, address))
 
+    async def creation_block(self, address: bytes) -> int:
+        def search() -> int:
+            blocks = range(self._newest_block().number)
+            return bisect_left(blocks, True, key=lambda number: bool(self._backend.get_code(address, number)))
+
+        return await self._in_evm_thread(search)
+
+    async def wait_for_pending(self, sender: bytes) -> int:
+        while self._miner is not None and any(tx.sender == sender for tx in self._pending):
+            await asyncio.shield(self._miner)
+        return int(await self._in_evm_thread(self._backend.get_nonce, sender))
+
     # ---- primitives of ContractChain
 
     async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0) -> bytes:
@@ -108,11 +123,14 @@ class EvmChain(ContractChain):
         return await self._in_evm_thread(self._read_logs, from_block, to_block)
 
     async def _submit(
-        self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None
+        self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None, nonce: int | None
     ) -> asyncio.Future[Mined]:
-        nonce = self._next_nonces.get(key.address)
-        if nonce is None:
-            nonce = int(await self._in_evm_thread(self._backend.get_nonce, key.address))
+        next_nonce = self._next_nonces.get(key.address)
+        if next_nonce is None:
+            next_nonce = int(await self._in_evm_thread(self._backend.get_nonce, key.address))
+        if nonce not in {None, next_nonce}:
+            raise NonceTaken(f"another transaction of 0x{key.address.hex()} came first")
+        nonce = next_nonce
         fields = {
             "chainId": self._chain_id,
             "nonce": nonce,

@@ -1,4 +1,4 @@
-"""A JSON-RPC client for an Ethereum node: one POST per call, typed errors, and retries with exponential backoff.
+"""What an error of an Ethereum node means. Only an error that we know is a refusal; any other is `Unknown`.
 
 Ethereum clients share no error codes, so errors are classified by their message. The patterns come from the sources of
 geth (core/txpool/errors.go, internal/ethapi/errors.go, eth/filters), Besu (RpcErrorType.java), Nethermind
@@ -6,24 +6,33 @@ geth (core/txpool/errors.go, internal/ethapi/errors.go, eth/filters), Besu (RpcE
 tests/chain/test_json_rpc.py replays these responses.
 """
 
-import asyncio
 import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from http import HTTPStatus
-from typing import Any, cast
-
-import httpx2
+from typing import Any
 
 from edgora.adapters.chain.contract_abi import interface
-from edgora.adapters.net.dial import url_origin
-from edgora.wire.errors import EdgoraError, Refused, Unavailable
+from edgora.ports.chain import HistoryExpired
+from edgora.wire.errors import EdgoraError, Refused, Unavailable, Unknown
 
-__all__ = ["JsonRpc", "NodeBehind", "NonceTaken", "RateLimited", "Underpriced", "rpc_exception"]
+__all__ = [
+    "DEFAULT_TRIES",
+    "NodeBehind",
+    "NonceLost",
+    "NonceTaken",
+    "RateLimited",
+    "Unclassified",
+    "Underpriced",
+    "is_already_known",
+    "rpc_exception",
+]
 
-_FIRST_BACKOFF_S = 0.5
-_MAX_BACKOFF_S = 30.0
-_DEFAULT_TRIES = 6
-"""The default number of attempts per call, including the first."""
+DEFAULT_TRIES = 6
+"""How often a call is made while the node is rate-limited or behind."""
+_SEND = "eth_sendRawTransaction"
+_BAD_REQUEST_CODES = frozenset((-32600, -32601, -32602))
+"""JSON-RPC's codes for an invalid request, an unknown method and invalid parameters."""
+_HISTORY_EXPIRED_CODE = 4444
 _LIMIT_CODES = frozenset((-32005, -32007))
 """The error codes of a provider's limits. Only the message tells a rate limit from other limits."""
 
@@ -39,7 +48,15 @@ class NodeBehind(Unavailable):
 
 
 class NonceTaken(Unavailable):
-    """Another transaction of the sender has this nonce. It is mined, or pending with a fee that ours does not beat."""
+    """The Ethereum node says that a transaction has this nonce. That may be ours, if the request arrived twice."""
+
+
+class NonceLost(NonceTaken):
+    """Another transaction is mined with our nonce, so ours never can be."""
+
+
+class Unclassified(Unknown):
+    """An error that we do not know, such as geth's -32002 or Infura's -32603. The call may have taken effect."""
 
 
 class Underpriced(Refused):
@@ -73,7 +90,26 @@ _ERROR_PATTERNS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
         Underpriced,
     ),
 )
-_NO_FUNDS = _any_of("insufficient ?funds", "upfront cost", "enough funds")
+_NO_FUNDS = _any_of("insufficient ?funds", "upfront cost", "up-front cost", "enough funds", "OutOfFunds")
+_TOO_MUCH_GAS = _any_of(
+    "gas required exceeds", "out ?of ?gas", "exceeds (the )?block gas limit", "gas (limit )?too high", "gas cap"
+)
+_INVALID = _any_of(
+    "invalid opcode",
+    "invalid instruction",
+    "NotActivated",
+    "OpcodeNotFound",
+    "intrinsic gas",
+    "invalid sender",
+    "chain ?id",
+    "type not supported",
+    "invalid transaction type",
+    "oversized data",
+    "exceeds the configured cap",
+    "not authorized to send",
+    "method .*(not (found|supported|enabled|available)|does not exist)",
+    "unsupported method",
+)
 
 
 def _revert_data(code: object, message: str, data: object) -> bytes | None:
@@ -84,94 +120,41 @@ def _revert_data(code: object, message: str, data: object) -> bytes | None:
     if isinstance(data, Mapping):
         data = data.get("data", data.get("result"))
     match = re.search(r"0x((?:[0-9a-f]{2})*)$", data, re.IGNORECASE) if isinstance(data, str) else None
-    has_data = match and match[1]
-    if code != 3 and "revert" not in message.lower() and not has_data:  # geth reports a revert with code 3
+    if code != 3 and "revert" not in f"{message} {data}".lower():  # geth reports a revert with code 3
         return None
     return bytes.fromhex(match[1]) if match else b""
+
+
+def is_already_known(method: str, error: Mapping[str, Any]) -> bool:
+    """Return whether the error only says that the node has this transaction already."""
+    return method == _SEND and bool(_ALREADY_KNOWN.search(str(error.get("message", ""))))
 
 
 def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraError:
     """Convert the `error` object of a JSON-RPC response to an exception. `status` is the HTTP status."""
     code, message, data = error.get("code"), str(error.get("message", "")), error.get("data")
+    code = code if isinstance(code, int) else None
     if HTTPStatus.TOO_MANY_REQUESTS in {status, code} or (code in _LIMIT_CODES and _RATE_LIMITED.search(message)):
         rate_limited = RateLimited(f"the chain's provider limits requests: {message}")
         rate_limited.requested_wait_s = float(data.get("backoff_seconds", 0)) if isinstance(data, Mapping) else 0.0
         return rate_limited
-    if (revert_data := _revert_data(code, message, data)) is not None:
-        return interface().refusal(revert_data)  # a RuleRefused, decoded with our contract's ABI
+    if code == _HISTORY_EXPIRED_CODE or "pruned history" in message.lower():
+        return HistoryExpired(f"the chain's provider no longer keeps what {method} asks for: {message}")
+    if method in {"eth_call", "eth_estimateGas"}:
+        if (revert_data := _revert_data(code, message, data)) is not None:
+            return interface().refusal(revert_data)  # a RuleRefused, decoded with our contract's ABI
+        if _TOO_MUCH_GAS.search(message):
+            out_of_gas = interface().refusal(b"")
+            out_of_gas.detail = f"the call needs more gas than it may have or its sender can pay: {message}"
+            return out_of_gas
     detail = f"the chain refused {method}: {message}"
     if _NO_FUNDS.search(message):
         return Refused(detail, field="sender", fix="send ether to the account that pays")
     for pattern, kind in _ERROR_PATTERNS:
         if pattern.search(message):
             return kind(detail)
-    return Refused(detail)
-
-
-class JsonRpc:
-    """A client for the Ethereum node at one URL."""
-
-    def __init__(
-        self, url: str, *, timeout_s: float = 10, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
-    ) -> None:
-        self.url = url
-        self._sleep = sleep
-        self.origin = url_origin(url)
-        """The URL's scheme, host and port, for error messages.
-
-        Those messages are public in /v1/status, and the rest of the URL may contain the user's API key.
-        """
-        self._http = httpx2.AsyncClient(timeout=timeout_s, trust_env=False)
-        self._backoff_lock = asyncio.Lock()
-        """Held by a call that backs off from a rate limit, so that all other calls wait too."""
-
-    async def close(self) -> None:
-        await self._http.aclose()
-
-    async def call(self, method: str, *params: object, tries: int = _DEFAULT_TRIES) -> Any:
-        """Call a method and return its result. Retry with backoff while the node is rate-limited or behind.
-
-        Raises Unavailable, RuleRefused for a revert, or Refused with the node's message.
-        """
-        if not self.origin:
-            raise Refused("the chain's URL is not an HTTP URL", field="rpc", fix="give it as http://127.0.0.1:8545")
-        backoff_s = _FIRST_BACKOFF_S
-        while True:
-            async with self._backoff_lock:  # wait while another call backs off from a rate limit
-                pass
-            try:
-                return await self._post(method, params)
-            except (RateLimited, NodeBehind) as error:
-                tries -= 1
-                requested_s = error.requested_wait_s if isinstance(error, RateLimited) else 0.0
-                if tries <= 0 or requested_s > _MAX_BACKOFF_S:
-                    raise
-                if isinstance(error, RateLimited):
-                    async with self._backoff_lock:
-                        await self._sleep(max(backoff_s, requested_s))
-                else:
-                    await self._sleep(backoff_s)
-                backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S)
-
-    async def _post(self, method: str, params: tuple[object, ...]) -> Any:
-        call = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
-        try:
-            reply = await self._http.post(self.url, json=call)
-        except httpx2.HTTPError as error:
-            raise Unavailable(f"the chain at {self.origin} does not answer {method}: {error!r}") from error
-        try:
-            body = reply.json()
-        except ValueError:
-            body = None
-        if not isinstance(body, Mapping) or ("result" not in body and body.get("error") is None):
-            if reply.status_code in {HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.TOO_MANY_REQUESTS}:
-                raise rpc_exception(method, {"message": reply.reason_phrase}, reply.status_code)
-            raise Unavailable(
-                f"the chain at {self.origin} answers {method} with HTTP {reply.status_code} and no JSON-RPC"
-            )
-        rpc_error = cast("Mapping[str, Any] | None", body.get("error"))
-        if rpc_error is None:
-            return body["result"]
-        if method == "eth_sendRawTransaction" and _ALREADY_KNOWN.search(str(rpc_error.get("message", ""))):
-            return None  # the node already has this transaction
-        raise rpc_exception(method, rpc_error, reply.status_code)
+    is_bad_request = code in _BAD_REQUEST_CODES or status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+    # Gateways use these codes for their own failures too, so for a send only the words count.
+    if (is_bad_request and method != _SEND) or _INVALID.search(message) or _TOO_MUCH_GAS.search(message):
+        return Refused(detail)
+    return Unclassified(f"the chain answers {method} with error {code}: {message}")

@@ -1,34 +1,41 @@
 """Sends a person's transactions to the contract, so that an interrupted payment is never made twice.
 
 Each transaction is priced before it is signed, and saved to a file before it is sent. Repeating an interrupted request
-resumes the saved transaction. If that transaction never reached the chain, the next one reuses its nonce, so only one
-of the two can be mined. A stuck transaction is replaced by one with a higher fee (see `tx_sender`), but never above
+resumes the saved transaction. No error deletes the file, only proof: the transaction's receipt, or another transaction
+that is mined with its nonce. A stuck transaction is replaced by one with a higher fee (see `tx_sender`), but never above
 the fee that the person agreed to.
+
+If another request comes between, a saved transaction that carries money is set aside under the name of its call.
 """
 
 import fcntl
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 import msgspec
 
 from edgora.adapters.chain.contract_abi import Log, interface
-from edgora.adapters.chain.contract_chain import decode_transaction
-from edgora.adapters.chain.json_rpc import NonceTaken, Underpriced
+from edgora.adapters.chain.fees import max_rollup_fee, paid_fee
+from edgora.adapters.chain.json_rpc import NonceLost, NonceTaken, Underpriced
 from edgora.adapters.chain.rpc_chain import RpcChain
-from edgora.adapters.chain.tx_sender import MAX_NODE_LAG_S, TxFields, TxSender, eth_call_params
+from edgora.adapters.chain.transactions import TxFields, decode_transaction, max_gas_price, signed_transaction
+from edgora.adapters.chain.tx_sender import MAX_NODE_LAG_S, TxSender, eth_call_params
 from edgora.adapters.disk.durable import write_file
 from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import Conflict, EdgoraError, Refused, Unavailable
+from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown
 
 __all__ = ["Bill", "MinedPayment", "Payer"]
 
 _PAYMENT_EVENTS = frozenset(("EarningsWithdrawn", "Exited", "OfferRefunded", "StakeReturned"))
 """The contract's events whose last two arguments are a recipient and the wei paid to it."""
+_DEVELOPMENT_CHAIN_ID = 31337
+"""Chains with this id are started afresh, and then know nothing of what was sent before."""
+_NOBODY = SigningKey(b"\1" * 32)
+"""Signs a transaction that is only measured. One that the payer signed could be broadcast before the payer agrees."""
 
 
 class _SavedTx(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -38,13 +45,15 @@ class _SavedTx(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     data: bytes
     wei: str
     fee: str
-    """The maximum gas fee that the payer agreed to."""
+    """The maximum fee that the payer agreed to."""
     before: str
     """The payer's balance before the transaction."""
     nonce: int
     raw: bytes
     earlier: tuple[bytes, ...] = ()
     """The hashes of the transactions that this one replaced."""
+    rollup_fee: str = "0"
+    """The part of `fee` that is not for gas."""
 
     @property
     def hash(self) -> bytes:
@@ -58,11 +67,13 @@ class Bill(NamedTuple):
     wei: int
     """The amount that the call sends to the contract."""
     max_fee: int
-    """The maximum gas fee, which also covers a replacement at a higher gas price."""
+    """The maximum fee, which also covers a replacement at a higher gas price."""
     balance_before: int
     tx_fields: TxFields
     saved_tx: _SavedTx | None = None
     """Set if an interrupted run has already signed the transaction."""
+    rollup_fee: int = 0
+    """The part of `max_fee` that a rollup charges beside gas, mostly for the transaction's data."""
 
     @property
     def needs_higher_fee(self) -> bool:
@@ -101,42 +112,75 @@ class Payer:
         transaction is another call and still pending.
         """
         data = interface().call(function, *arguments)
-        path = await self._saved_tx_path()
-        saved = _read_saved(path)
+        saved = await self._take_up(data, wei)
         if saved is not None:
+            return await self._resume_bill(saved)
+        balance = await self.chain.balance(self.address)
+        self._check_balance(balance, wei, fee=0)  # before the gas estimate, which needs the money to be there
+        fields = await self.chain.build_tx(self.address, self.chain.market, data, wei)
+        gas, gas_price = fields["gas"], max_gas_price(fields)
+        rollup_fee = await max_rollup_fee(self.chain.provider, signed_transaction(_NOBODY, fields), gas)
+        self._check_balance(balance, wei, fee=gas * gas_price + rollup_fee)
+        max_fee = self._max_fee(gas, gas_price, balance - wei - rollup_fee) + rollup_fee
+        return Bill(data, wei, max_fee, balance, fields, rollup_fee=rollup_fee)
+
+    async def _take_up(self, data: bytes, wei: int) -> _SavedTx | None:
+        """Return the saved transaction of this call, unless it can never be mined. Move that of another call away."""
+        path = await self._saved_tx_path()
+        call = self.chain.market, data, wei
+        saved = _read_saved(path)
+        if saved is not None and (saved.contract, saved.data, int(saved.wei)) != call:
             tx = await self._find_tx(saved)
-            same_call = (saved.contract, saved.data, int(saved.wei)) == (self.chain.market, data, wei)
-            if same_call and tx is None:
-                tx = await self._poll_for_tx(saved)
-            # Resume if the chain knows the transaction, or if its nonce is still unused.
-            if same_call and (tx is not None or await self._next_nonce() == saved.nonce):
-                return await self._resume_bill(saved, tx)
-            if tx is not None and tx["blockNumber"] is None:
+            if tx is not None and tx.get("blockNumber") is None:
                 raise Conflict(
                     f"transaction 0x{saved.hash.hex()} of this key is not mined yet",
                     field="key",
                     fix="wait for it, or rerun the command that sent it",
                 )
-            # The saved transaction is mined, or the next one reuses its nonce, so only one of the two can be mined.
+            with self._locked(path):
+                if _read_saved(path) != saved:
+                    raise Conflict("another command has just sent a transaction of this key", field="key")
+                if int(saved.wei):
+                    path.replace(_aside_path(path, saved.contract, saved.data, int(saved.wei)))
+                else:  # the contract refuses a second one, or it does no harm
+                    path.unlink()
+            if tx is not None:
+                self._notify(f"transaction {tx.get('hash')} of an earlier command is mined")
+            saved = None
+        if saved is None and (aside := _aside_path(path, *call)).exists():
+            with self._locked(path):
+                if not path.exists():
+                    aside.replace(path)
+            return await self._take_up(data, wei)
+        if saved is not None and await self._is_void(saved):
             path.unlink(missing_ok=True)
-        balance = await self.chain.balance(self.address)
-        self._check_balance(balance, wei, fee=0)  # before the gas estimate, which needs the money to be there
-        fields = await self.chain.build_tx(self.address, self.chain.market, data, wei)
-        gas, gas_price = fields["gas"], fields["maxFeePerGas"]
-        self._check_balance(balance, wei, fee=gas * gas_price)
-        return Bill(data, wei, self._max_fee(gas, gas_price, balance - wei), balance, fields)
+            return None
+        return saved
 
-    async def _resume_bill(self, saved: _SavedTx, tx: Mapping[str, Any] | None) -> Bill:
+    async def _is_void(self, saved: _SavedTx) -> bool:
+        """Return whether it is proven that the saved transaction is not mined and never will be."""
+        if await self._find_tx(saved) is not None:
+            return False
+        winner = await self.chain.mined_with_nonce(self.address, saved.nonce)
+        if winner is not None:
+            return winner not in {saved.hash, *saved.earlier}
+        if await self.chain.chain_id() != _DEVELOPMENT_CHAIN_ID or await self._next_nonce() >= saved.nonce:
+            return False
+        await self.chain.sleep(MAX_NODE_LAG_S)
+        return await self._next_nonce() < saved.nonce
+
+    async def _resume_bill(self, saved: _SavedTx) -> Bill:
         """Return the bill of a saved transaction. Its fee is raised if it is unmined and no longer covers the gas."""
         fields = decode_transaction(saved.raw)
-        fee = int(saved.fee)
-        if tx is None or tx["blockNumber"] is None:
+        fee, rollup_fee = int(saved.fee), int(saved.rollup_fee)
+        tx = await self._find_tx(saved)
+        if tx is None or tx.get("blockNumber") is None:
             with suppress(Unavailable):  # the gas price is above `max_gas_price_wei`: keep waiting at the old fee
-                gas_price = (await self.chain.fee_fields())["maxFeePerGas"]
-                if fields["gas"] * gas_price > fee:
-                    spendable = await self.chain.balance(self.address) - int(saved.wei)
-                    fee = max(fee, self._max_fee(fields["gas"], gas_price, spendable))
-        return Bill(saved.data, int(saved.wei), fee, int(saved.before), fields, saved)
+                gas_price = max_gas_price(await self.chain.fee_fields())
+                if fields["gas"] * gas_price > fee - rollup_fee:
+                    spendable = await self.chain.balance(self.address) - int(saved.wei) - rollup_fee
+                    fee = max(fee, self._max_fee(fields["gas"], gas_price, spendable) + rollup_fee)
+        return Bill(saved.data, int(saved.wei), fee, int(saved.before), fields, saved, rollup_fee)
 
     def _max_fee(self, gas: int, gas_price: int, spendable: int) -> int:
         """Return the maximum gas fee: enough for twice `gas_price`, within `max_gas_price_wei` and `spendable`."""
@@ -156,42 +200,56 @@ class Payer:
                 receipt = await self._send_and_wait(bill, path)
                 call = eth_call_params(self.address, self.chain.market, bill.calldata, bill.wei)
                 mined = await self.chain.check_receipt(receipt, call)
-            except Unavailable as error:
-                error.fix = error.fix or "run the same command again: it goes on with this transaction"
-                raise
-            except EdgoraError:
+            except (NonceLost, RuleRefused):  # proof: another is mined in its place, or its receipt says it reverted
                 path.unlink(missing_ok=True)
                 raise
-            fee = mined.gas_used * int(receipt["effectiveGasPrice"], 16)
+            except Unavailable as error:
+                error.fix = error.fix or (
+                    "run the same command again: it goes on with this transaction. "
+                    f"Delete {path} only if a block explorer shows another transaction with its nonce"
+                )
+                raise
+            self._drop_beaten(path, mined.tx_hash)
+            fee = await paid_fee(self.chain.provider, receipt, bill.tx_fields)
+            received = self._wei_received(receipt)
             after = await self.chain.balance(self.address)
             if not keep_saved:
                 path.unlink(missing_ok=True)
-        return MinedPayment(
-            mined.tx_hash, mined.block_number, bill.wei, fee, self._wei_received(receipt), bill.balance_before, after
-        )
+        return MinedPayment(mined.tx_hash, mined.block_number, bill.wei, fee, received, bill.balance_before, after)
 
     async def delete_saved(self, paid: MinedPayment) -> None:
         """Delete the transaction that `pay(keep_saved=True)` kept. Repeating the request then makes a new payment."""
         path = await self._saved_tx_path()
-        saved = _read_saved(path)
-        if saved is not None and paid.tx_hash in {saved.hash, *saved.earlier}:
-            path.unlink(missing_ok=True)
+        for file in (path, *_aside_paths(path)):
+            saved = _read_saved(file)
+            if saved is not None and paid.tx_hash in {saved.hash, *saved.earlier}:
+                file.unlink(missing_ok=True)
+
+    def _drop_beaten(self, path: Path, tx_hash: bytes) -> None:
+        """Delete what was set aside with the nonce that the saved transaction has now been mined with."""
+        mined = _read_saved(path)
+        for file in _aside_paths(path):
+            saved = _read_saved(file)
+            if mined and saved and saved.nonce == mined.nonce and tx_hash not in {saved.hash, *saved.earlier}:
+                file.unlink()
 
     async def _send_and_wait(self, bill: Bill, path: Path, retries: int = 4) -> Mapping[str, Any]:
         """Send or resume the bill's transaction. Return its receipt, or the receipt of its replacement.
 
-        If another program has taken the nonce, try the next one, up to `retries` times.
+        If another program was first with the nonce, try the next one, up to `retries` times.
         """
         saved = bill.saved_tx
-        max_price_wei = bill.max_fee // bill.tx_fields["gas"]
+        max_price_wei = (bill.max_fee - bill.rollup_fee) // bill.tx_fields["gas"]
 
         def save(raw: bytes, fields: TxFields) -> None:
             amounts = (str(bill.wei), str(bill.max_fee), str(bill.balance_before))
             earlier = tuple(sender.hashes)  # `sender`, made below, calls `save` before each send
-            signed = _SavedTx(self.chain.market, bill.calldata, *amounts, fields["nonce"], raw, earlier)
+            signed = _SavedTx(
+                self.chain.market, bill.calldata, *amounts, fields["nonce"], raw, earlier, str(bill.rollup_fee)
+            )
             write_file(path, msgspec.json.encode(signed))
             if earlier:
-                price = f"up to {fields['maxFeePerGas'] / 1e9:.3g} gwei for a unit of gas"
+                price = f"up to {max_gas_price(fields) / 1e9:.3g} gwei for a unit of gas"
                 self._notify(f"the transaction was not mined: 0x{keccak(raw).hex()} replaces it, and offers {price}")
 
         hashes = () if saved is None else (*saved.earlier, saved.hash)
@@ -205,12 +263,19 @@ class Payer:
                     await self.chain.broadcast(saved.raw)
                 except Underpriced:
                     underpriced = True
+                except (Unavailable, Refused) as error:  # it may be mined all the same
+                    self._notify(error.detail)
             return await sender.wait_until_mined(is_stuck=underpriced)
         try:
             await sender.send()
+        except Unknown as error:
+            self._notify(f"{error.detail}; waiting for it")
         except NonceTaken:  # a running node may use the same key
-            if retries == 0:
-                raise
+            try:
+                return await sender.wait_until_mined()
+            except NonceLost:
+                if retries == 0:
+                    raise
             retry_bill = bill._replace(tx_fields={**bill.tx_fields, "nonce": await self._next_nonce()})
             return await self._send_and_wait(retry_bill, path, retries - 1)
         return await sender.wait_until_mined()
@@ -239,7 +304,7 @@ class Payer:
             address = f"0x{self.address.hex()}"
             missing = wei + fee - balance
             raise Refused(
-                f"{address} has {format_ether(balance)}; {format_ether(wei)} and at most {format_ether(fee)} for gas are needed",
+                f"{address} has {format_ether(balance)}; {format_ether(wei)} and at most {format_ether(fee)} in fees are needed",
                 field="balance",
                 fix=f"send it {format_ether(missing)} or more from another wallet",
             )
@@ -267,26 +332,23 @@ class Payer:
         pending = None
         for tx_hash in (saved.hash, *saved.earlier):
             tx = await self.chain.rpc("eth_getTransactionByHash", "0x" + tx_hash.hex())
-            if tx is not None and tx["blockNumber"] is not None:
-                return cast("Mapping[str, Any]", tx)
+            if not isinstance(tx, Mapping):
+                continue
+            if tx.get("blockNumber") is not None:
+                return tx
             pending = pending or tx
         return pending
 
-    async def _poll_for_tx(self, saved: _SavedTx) -> Mapping[str, Any] | None:
-        """If the saved transaction's nonce is used, poll for the transaction for a while. Return it, or None.
-
-        A lagging Ethereum node may not know the transaction yet, and paying again too early would pay twice.
-        """
-        for _ in range(MAX_NODE_LAG_S):  # one poll per second
-            if await self._next_nonce() == saved.nonce:
-                return None
-            await self.chain.sleep(1)
-            if tx := await self._find_tx(saved):
-                return tx
-        return None
-
     async def _next_nonce(self) -> int:
         return await self.chain.next_nonce(self.address, "pending")
+
+
+def _aside_path(path: Path, contract: bytes, data: bytes, wei: int) -> Path:
+    return path.with_suffix(f".{keccak(contract + wei.to_bytes(32) + data)[:8].hex()}.json")
+
+
+def _aside_paths(path: Path) -> list[Path]:
+    return list(path.parent.glob(f"{path.stem}.*.json"))
 
 
 def _read_saved(path: Path) -> _SavedTx | None:
@@ -295,4 +357,8 @@ def _read_saved(path: Path) -> _SavedTx | None:
     except FileNotFoundError:
         return None
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Refused(f"{path}: {error}", field="key", fix="remove the file") from None
+        raise Refused(
+            f"{path}: {error}",
+            field="key",
+            fix="see in a block explorer whether the key's last payment was made, then remove the file",
+        ) from None

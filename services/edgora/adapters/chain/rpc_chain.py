@@ -1,35 +1,37 @@
-"""An EVM chain behind JSON-RPC, such as anvil, geth, Besu or a hosted provider.
+"""An EVM chain behind JSON-RPC, such as anvil, geth, Besu or a hosted provider, reached through web3.py.
 
 Transactions are signed locally, so the Ethereum node holds no key. `adapters.chain.tx_sender` gets them into a block.
 """
 
 import asyncio
 import math
+import operator
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from statistics import median_low
+from contextlib import suppress
 from typing import Any
 
 from edgora.adapters.background import BackgroundTasks
+from edgora.adapters.chain import fees, history
 from edgora.adapters.chain.contract_abi import Log, interface
 from edgora.adapters.chain.contract_chain import ContractChain
-from edgora.adapters.chain.json_rpc import JsonRpc, NodeBehind, NonceTaken
-from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, TxFields, TxSender, eth_call_params
+from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NodeBehind, NonceLost, NonceTaken, Unclassified
+from edgora.adapters.chain.transactions import TxFields
+from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
-from edgora.ports.chain import ChainBlock, Mined
+from edgora.ports.chain import ChainBlock, HistoryExpired, Mined
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import Refused, Unavailable, Unknown
+from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
 from edgora.wire.units import ZERO_ADDRESS
 
 __all__ = ["MAX_GAS_PRICE_GWEI", "RpcChain"]
 
 MAX_GAS_PRICE_GWEI = 200
-"""The default cap on the gas price, in gwei."""
-_MIN_TIP_WEI = 10**6
-"""The smallest tip that is offered. By default, geth's block producers accept no less."""
-_FIRST_NONCE_BACKOFF_S = 0.02
-_MAX_NONCE_BACKOFF_S = 1.0
-"""The longest backoff after another program has used the same nonce."""
+"""The default cap on the gas price, in gwei, where no person sees the cost first."""
+_MAX_TX_GAS = 2**24
+"""The most gas that a transaction may ask for (EIP-7825)."""
+_MAX_LOST_NONCES = 16
+"""How often a transaction is signed anew because another program with the same key was faster."""
 _MAX_LOG_WINDOW = 10_000
 """The largest number of blocks in one eth_getLogs request."""
 _MEMORY_PROBE = "0x600160005260206000f3"
@@ -42,16 +44,15 @@ def _hex(data: bytes) -> str:
     return "0x" + data.hex()
 
 
-def _bytes(text: str) -> bytes:
-    return bytes.fromhex(text.removeprefix("0x"))
-
-
 def _int(text: str) -> int:
     return int(text, 16)
 
 
 class RpcChain(ContractChain):
-    """`ports.chain.Chain` over HTTP. `market` is the contract's address; `block_timeout_s` is the wait for mining."""
+    """`ports.chain.Chain` over HTTP. `market` is the contract's address; `block_timeout_s` is the wait for mining.
+
+    `max_gas_price_gwei` defaults to EDGORA_CHAIN_MOST_FEE_GWEI, and without that to `MAX_GAS_PRICE_GWEI`.
+    """
 
     def __init__(
         self,
@@ -60,13 +61,19 @@ class RpcChain(ContractChain):
         *,
         call_timeout_s: float = 10,
         block_timeout_s: float = MINING_TIMEOUT_S,
-        max_gas_price_gwei: int = MAX_GAS_PRICE_GWEI,
+        max_gas_price_gwei: int | None = None,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
+        from edgora.adapters.chain.provider import Provider
+
         super().__init__(market)
-        self._client = JsonRpc(url, timeout_s=call_timeout_s, sleep=sleep)
-        self.rpc = self._client.call
+        if max_gas_price_gwei is None:
+            max_gas_price_gwei = fees.configured_cap_gwei() or MAX_GAS_PRICE_GWEI
         self.max_gas_price_wei = max_gas_price_gwei * 10**9
+        self.provider = Provider(url, timeout_s=call_timeout_s, sleep=sleep)
+        self.rpc = self.provider.call
+        self._ask = self.provider.ask
+        self._eth: Any = self.provider.w3.eth  # its annotations want checksummed text where it takes bytes too
         self.sleep = sleep
         self.block_timeout_s = block_timeout_s
         self._chain_id: int | None = None
@@ -78,19 +85,33 @@ class RpcChain(ContractChain):
 
     async def close(self) -> None:
         await self._background.stop()
-        await self._client.close()
+        await self.provider.close()
 
     # ---- the chain itself
 
+    async def _number(self, question: Callable[[], Awaitable[Any]]) -> int:
+        """Ask for a quantity. web3 passes on what is no text, such as null, so that is checked here."""
+
+        async def read() -> int:
+            return operator.index(await question())
+
+        return await self._ask(read)
+
+    async def _data(self, question: Callable[[], Awaitable[Any]]) -> bytes:
+        async def read() -> bytes:
+            return bytes(memoryview(await question()))
+
+        return await self._ask(read)
+
     async def chain_id(self) -> int:
         if self._chain_id is None:
-            self._chain_id = _int(await self.rpc("eth_chainId"))
+            self._chain_id = await self._number(lambda: self._eth.chain_id)
         return self._chain_id
 
     async def latest(self) -> ChainBlock:
         block = await self._block("latest")
         if block is None:
-            raise Unavailable(f"the chain at {self._client.origin} has no block yet")
+            raise Unavailable(f"the chain at {self.provider.origin} has no block yet")
         return self._record_interval(block)
 
     async def block(self, number: int) -> ChainBlock | None:
@@ -103,77 +124,106 @@ class RpcChain(ContractChain):
             return None
         return block.number if block and block.number > 0 else None
 
-    async def _block(self, tag: str, **options: int) -> ChainBlock | None:
-        block = await self.rpc("eth_getBlockByNumber", tag, False, **options)  # False: without transaction bodies
-        if block is None:
-            return None
-        number = _int(block["number"])
-        time_s = _int(block["timestamp"])
-        return ChainBlock(number, _bytes(block["hash"]), time_s, _bytes(block["parentHash"]))
+    async def _block(self, tag: str, tries: int = DEFAULT_TRIES) -> ChainBlock | None:
+        async def read() -> ChainBlock | None:
+            # A node polls this all day. `get_block` would convert every field, and each of hundreds of hashes.
+            block = await self.rpc("eth_getBlockByNumber", tag, False, tries=1)
+            if block is None:
+                return None
+            block_hash, parent = (bytes.fromhex(block[name][2:]) for name in ("hash", "parentHash"))
+            return ChainBlock(_int(block["number"]), block_hash, _int(block["timestamp"]), parent)
+
+        return await self._ask(read, tries=tries)
 
     async def balance(self, address: bytes) -> int:
-        return _int(await self.rpc("eth_getBalance", _hex(address), "latest"))
+        return await self._number(lambda: self._eth.get_balance(address, "latest"))
 
     async def has_transient_storage(self) -> bool:
         async def can_run(code: str) -> bool:
             try:
-                return _int(await self.rpc("eth_call", {"data": code}, "latest")) == 1
+                return (await self._data(lambda: self._eth.call({"data": code}, "latest"))).endswith(b"\1")
             except Refused:
                 return False
 
-        # If neither probe runs, the Ethereum node refuses such calls altogether, and support is assumed.
-        return await can_run(_TRANSIENT_PROBE) or not await can_run(_MEMORY_PROBE)
+        with suppress(Unclassified):  # some providers refuse a call without `to`, each in its own words
+            # If neither probe runs, the Ethereum node refuses such calls altogether, and support is assumed.
+            return await can_run(_TRANSIENT_PROBE) or not await can_run(_MEMORY_PROBE)
+        return True
 
     async def next_nonce(self, address: bytes, tag: str) -> int:
         """Return the next nonce. `tag` is "latest" to count mined transactions, "pending" to count unmined too."""
-        return _int(await self.rpc("eth_getTransactionCount", _hex(address), tag))
+        return await self._number(lambda: self._eth.get_transaction_count(address, tag))
+
+    async def mined_with_nonce(self, sender: bytes, nonce: int) -> bytes | None:
+        """Return the hash of the sender's mined transaction with this nonce. None if it cannot be found."""
+        return await history.mined_with_nonce(self.provider, sender, nonce)
+
+    async def creation_block(self, address: bytes) -> int:
+        head = (await self.latest()).number
+        if (block := await history.creation_block(self.provider, address, head)) is not None:
+            return block
+        try:  # the state of that time is gone. Reading all logs once here saves every node from doing so.
+            for first in range(0, head + 1, _MAX_LOG_WINDOW):
+                if logs := await self._logs_of(address, first, min(first + _MAX_LOG_WINDOW - 1, head)):
+                    return logs[0].block_number
+        except HistoryExpired:
+            return 0
+        return head
 
     # ---- primitives of ContractChain
 
     async def _code(self, address: bytes) -> bytes:
-        return _bytes(await self.rpc("eth_getCode", _hex(address), "latest"))
+        return await self._data(lambda: self._eth.get_code(address, "latest"))
 
     async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0) -> bytes:
-        return _bytes(await self.rpc("eth_call", eth_call_params(sender, self.market, data, wei), "latest"))
+        call = {"from": sender, "to": self.market, "data": data, "value": wei}
+        return await self._data(lambda: self._eth.call(call, "latest"))
 
     async def _logs(self, from_block: int, to_block: int) -> Sequence[Log]:
-        """Fetch the logs, one window of blocks at a time.
+        return await self._logs_of(self.market, from_block, to_block)
 
-        Providers differ in their limit on the window and in their error message for it. Any refusal therefore halves
-        the window, and each success widens it again.
+    async def _logs_of(self, address: bytes, from_block: int, to_block: int) -> Sequence[Log]:
+        """Fetch a contract's logs, one window of blocks at a time.
+
+        Providers differ in their limit on the window and in their error message for it. Any error of theirs therefore
+        halves the window, and each success widens it again.
         """
+
+        async def read() -> list[Log]:
+            window = {"address": [address], "fromBlock": from_block, "toBlock": window_end}
+            return [
+                Log(
+                    log["blockNumber"],
+                    bytes(log["blockHash"]),
+                    log["transactionIndex"],
+                    log["logIndex"],
+                    tuple(map(bytes, log["topics"])),
+                    bytes(log["data"]),
+                )
+                for log in await self._eth.get_logs(window)
+            ]
+
         logs: list[Log] = []
         while from_block <= to_block:
             window_end = min(from_block + self._log_window - 1, to_block)
-            window = {"address": _hex(self.market), "fromBlock": hex(from_block), "toBlock": hex(window_end)}
             try:
-                entries = await self.rpc("eth_getLogs", window)
-            except Refused:
+                logs += await self._ask(read)
+            except (Refused, Unclassified):
                 if window_end == from_block:
                     raise
                 self._log_window = (window_end - from_block + 1) // 2
                 continue
-            logs += [
-                Log(
-                    _int(log["blockNumber"]),
-                    _bytes(log["blockHash"]),
-                    _int(log["transactionIndex"]),
-                    _int(log["logIndex"]),
-                    tuple(map(_bytes, log["topics"])),
-                    _bytes(log["data"]),
-                )
-                for log in entries
-            ]
             from_block = window_end + 1
             self._log_window = min(self._log_window + self._log_window // 8 + 1, _MAX_LOG_WINDOW)
         return sorted(logs, key=lambda log: (log.block_number, log.log_index))
 
     # ---- transactions
 
-    async def wait_for_pending(self, sender: bytes) -> None:
+    async def wait_for_pending(self, sender: bytes) -> int:
         for _ in range(math.ceil(self.block_timeout_s)):
-            if await self.next_nonce(sender, "pending") <= await self.next_nonce(sender, "latest"):
-                return
+            pending = await self.next_nonce(sender, "pending")
+            if pending <= (mined := await self.next_nonce(sender, "latest")):
+                return mined
             await self.sleep(1)
         raise Unknown(
             f"a transaction of {_hex(sender)} is not mined after {self.block_timeout_s:g} s", fix="run this again later"
@@ -184,80 +234,85 @@ class RpcChain(ContractChain):
     ) -> TxFields:
         """Build the fields of the sender's next transaction, for `signed_transaction`. Nothing is sent.
 
-        The transaction's fee is at most gas x maxFeePerGas. Raises RuleRefused if it would revert, which includes
-        needing more than `max_gas`.
+        The transaction's fee for gas is at most gas x `max_gas_price`. Raises RuleRefused if it would revert, which
+        includes needing more than `max_gas`.
         """
-        call = eth_call_params(sender, to, data, wei) | ({} if max_gas is None else {"gas": hex(max_gas)})
+        # The nonce comes first. If an earlier copy of this call is mined before, the estimate sees it and reverts. If
+        # it is mined after, it has the same nonce.
+        nonce = await self.next_nonce(sender, "pending")
+        call = {"from": sender, "data": data, "value": wei} | ({} if to is None else {"to": to})
+        call |= {} if max_gas is None else {"gas": max_gas}
         # Estimate on the pending block: this transaction may depend on one that is not mined yet.
-        estimate, nonce, fees, chain_id = await asyncio.gather(
-            self.rpc("eth_estimateGas", call, "pending"),
-            self.next_nonce(sender, "pending"),
-            self.fee_fields(),
-            self.chain_id(),
-        )
+        estimate = await self._number(lambda: self._eth.estimate_gas(call, "pending"))
+        terms = await fees.current_terms(self.provider)
         # Add an eighth to the estimate: each nested call withholds 1/64 of the gas, and the state may change before the
         # block is made. Add a small random amount too: otherwise two programs that send the same call with one key
         # would sign identical bytes, and each would take the one mined transaction for its own.
-        gas = _int(estimate) * 9 // 8 + secrets.randbelow(1_000)
-        gas = gas if max_gas is None else min(gas, max_gas)
-        return {"chainId": chain_id, "nonce": nonce, "to": to, "value": wei, "data": data, "gas": gas, **fees}
+        gas = estimate * 9 // 8 + secrets.randbelow(1_000)
+        # What fits must not fail for its margin. From Amsterdam on, gas for new state does not count towards the cap.
+        for cap in (_MAX_TX_GAS, terms.block_gas_limit, max_gas):
+            if cap is not None and estimate <= cap:
+                gas = min(gas, cap)
+        fields = {"chainId": await self.chain_id(), "nonce": nonce, "to": to, "value": wei, "data": data, "gas": gas}
+        return fields | terms.fee_fields(self.max_gas_price_wei)
 
     async def gas_price(self) -> int:
-        return sum(await self._base_fee_and_tip())
-
-    async def _base_fee_and_tip(self) -> tuple[int, int]:
-        """Return the next block's base fee and the median tip of the last 20 blocks, in wei."""
-        history = await self.rpc("eth_feeHistory", hex(20), "latest", [50])  # 50: each block's median tip
-        base = _int(history["baseFeePerGas"][-1])  # of the next block
-        tips = [_int(reward[0]) for reward in history.get("reward") or () if _int(reward[0])]
-        return base, max(median_low(tips) if tips else 0, _MIN_TIP_WEI)
+        return (await fees.current_terms(self.provider)).price
 
     async def fee_fields(self) -> dict[str, int]:
-        """Return fee fields with the median tip and headroom for the base fee to double.
-
-        Raises Unavailable if the current gas price is above `max_gas_price_wei`.
-        """
-        base, tip = await self._base_fee_and_tip()
-        if base + tip > self.max_gas_price_wei:
-            price_gwei = (base + tip) / 1e9
-            max_gwei = self.max_gas_price_wei // 10**9
-            fix = "wait until gas is cheaper; a node's limit is EDGORA_CHAIN_MOST_FEE_GWEI"
-            raise Unavailable(f"gas costs {price_gwei:.1f} gwei now, and we pay {max_gwei} at most", fix=fix)
-        return {"maxFeePerGas": min(2 * base + tip, self.max_gas_price_wei), "maxPriorityFeePerGas": tip}
+        """Return the fee fields of a transaction. Raises Unavailable if gas costs more than `max_gas_price_wei`."""
+        return (await fees.current_terms(self.provider)).fee_fields(self.max_gas_price_wei)
 
     async def broadcast(self, raw: bytes) -> bytes:
         """Send a signed transaction and return its hash. Raises Unknown if its arrival is not confirmed."""
         tx_hash = keccak(raw)
         try:
             await self.rpc("eth_sendRawTransaction", _hex(raw))
-        except NonceTaken:  # a kind of Unavailable, but here the outcome is known
+        except NonceTaken:
             raise
         except Unavailable as error:
-            raise Unknown(f"transaction {tx_hash.hex()} was sent, but its arrival was not confirmed") from error
+            raise Unknown(f"transaction 0x{tx_hash.hex()} was sent, but not confirmed: {error.detail}") from error
         return tx_hash
 
     async def _submit(
-        self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None
+        self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None, nonce: int | None
     ) -> asyncio.Future[Mined]:
-        backoff_s = _FIRST_NONCE_BACKOFF_S
-        while True:
-            tx_sender = TxSender(self, key, await self.build_tx(key.address, to, data, wei, most_gas))
+        call = eth_call_params(key.address, to, data, wei)
+        for _ in range(_MAX_LOST_NONCES):
+            await self._wait_for_strangers(key.address)
+            fields = await self.build_tx(key.address, to, data, wei, most_gas)
+            if nonce not in {None, fields["nonce"]}:
+                break
+            sender = TxSender(self, key, fields)
             try:
-                await tx_sender.send()
-            except NonceTaken:  # another program used this key, and the node's nonce count lags behind
-                if backoff_s > _MAX_NONCE_BACKOFF_S:
-                    raise
-                await self.sleep(backoff_s)
-                backoff_s *= 4
-                continue
+                await sender.send()
+            except NonceTaken:  # by another program, or by this very transaction. Later ones wait until that is clear.
+                try:
+                    await sender.wait_until_mined()
+                except NonceLost:
+                    continue
             except Unknown:
-                pass  # if the transaction did not arrive, `wait_until_mined` sends a replacement
-            return self._background.start(
-                self._wait_for_outcome(tx_sender, eth_call_params(key.address, to, data, wei))
-            )
+                pass  # `wait_until_mined` sends it again
+            self.awaited_txs.add((key.address, fields["nonce"]))  # now, because the next send may precede the task
+            return self._background.start(self._wait_for_outcome(sender, call))
+        raise NonceTaken(f"another transaction of {_hex(key.address)} came first: nothing was paid", fix="try again")
 
-    async def _wait_for_outcome(self, tx_sender: TxSender, call: Mapping[str, str]) -> Mined:
-        return await self.check_receipt(await tx_sender.wait_until_mined(), call)
+    async def _wait_for_strangers(self, sender: bytes) -> None:
+        """Wait a while for pending transactions that this process does not await.
+
+        One may be this same call from before a restart. Not every provider's estimate sees it, and the copy would
+        revert at the sender's cost.
+        """
+        for _ in range(STUCK_AFTER_S):
+            awaited = set(self.awaited_txs)
+            pending = await self.next_nonce(sender, "pending")
+            unmined = range(await self.next_nonce(sender, "latest"), pending)
+            if all((sender, nonce) in awaited for nonce in unmined):
+                return
+            await self.sleep(1)
+
+    async def _wait_for_outcome(self, sender: TxSender, call: Mapping[str, str]) -> Mined:
+        return await self.check_receipt(await sender.wait_until_mined(), call)
 
     async def check_receipt(self, receipt: Mapping[str, Any], call: Mapping[str, str]) -> Mined:
         """Convert a receipt to `Mined`. Raises RuleRefused if the transaction reverted.
@@ -265,15 +320,17 @@ class RpcChain(ContractChain):
         `call` is the transaction in the form of `eth_call_params`. It is replayed to find the reason for a revert.
         """
         if _int(receipt["status"]) != 1:  # it reverted
-            # A receipt has no revert reason. Replaying the call on that block's state raises an error with the reason.
-            await self.rpc("eth_call", call, receipt["blockNumber"])
+            try:  # a receipt has no revert reason, but replaying the call on that block's state raises it
+                await self.rpc("eth_call", call, receipt["blockNumber"])
+            except RuleRefused:
+                raise
+            except EdgoraError as error:
+                detail = f"transaction {receipt['transactionHash']} reverted; the reason is unknown: {error.detail}"
+                raise RuleRefused(detail, rule="Reverted") from None
             raise interface().refusal(b"")  # the replay succeeded, so there is no revert data
-        new_contract = receipt.get("contractAddress")
-        return Mined(
-            _bytes(receipt["transactionHash"]),
-            _int(receipt["blockNumber"]),
-            _bytes(receipt["blockHash"]),
-            _int(receipt["transactionIndex"]),
-            _int(receipt["gasUsed"]),
-            _bytes(new_contract) if new_contract else None,
+        tx_hash, block_hash, new_contract = (
+            bytes.fromhex((receipt.get(name) or "0x")[2:])
+            for name in ("transactionHash", "blockHash", "contractAddress")
         )
+        block, index, gas = (_int(receipt[name]) for name in ("blockNumber", "transactionIndex", "gasUsed"))
+        return Mined(tx_hash, block, block_hash, index, gas, new_contract or None)

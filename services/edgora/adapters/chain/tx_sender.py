@@ -1,38 +1,38 @@
 """Sends a transaction and waits until it is mined.
 
+Once it is broadcast, only proof ends the wait: its receipt, or another transaction that is mined with its nonce. No
+error does, and neither does a count of nonces beside a missing receipt, for the two may come from different nodes.
+
 A transaction that stays pending too long is replaced by one with a higher fee. Both have the same nonce, so at most one
-of them is mined. Fees follow EIP-1559: `maxFeePerGas` caps the gas price, and `maxPriorityFeePerGas` is the tip in it.
+of them is mined.
 """
 
-import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Protocol, cast
 
-from edgora.adapters.chain.contract_chain import signed_transaction
-from edgora.adapters.chain.json_rpc import NonceTaken, Underpriced
+from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Underpriced
+from edgora.adapters.chain.transactions import FEE_FIELDS, TxFields, max_gas_price, signed_transaction
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused, Unavailable, Unknown
 
-__all__ = ["MAX_NODE_LAG_S", "MINING_TIMEOUT_S", "TxFields", "TxSender", "eth_call_params"]
+__all__ = ["MAX_NODE_LAG_S", "MINING_TIMEOUT_S", "STUCK_AFTER_S", "TxFields", "TxSender", "eth_call_params"]
 
 _EXTRA_TIP_WEI = 10**9
 """Added to the tip when the Ethereum node rejects the first attempt as underpriced."""
-_TRANSFER_GAS = 21_000
-"""The gas of a transaction without data."""
 _FIRST_POLL_S = 0.02
 _MAX_POLL_S = 1.0
 """The interval between polls for a receipt doubles up to this limit."""
+_RESEND_S = 4
+"""The interval at which the same bytes are sent again, in case they were lost or dropped from the pool."""
 MINING_TIMEOUT_S = 120
 """How long to wait for a transaction to be mined: the default of `RpcChain.block_timeout_s`."""
-_STUCK_AFTER_S = 40
+STUCK_AFTER_S = 40
 """A transaction that is pending for this long is replaced by one with a higher fee."""
 MAX_NODE_LAG_S = 10
-"""How far the Ethereum nodes behind one URL may lag in learning that a transaction is mined."""
-
-TxFields = dict[str, Any]
-"""An unsigned transaction, under the field names of JSON-RPC: chainId, nonce, to, value, data, gas and the two fees."""
+"""How far the Ethereum nodes behind one URL usually lag in learning that a transaction is mined."""
+_RECEIPT_NUMBERS = ("status", "blockNumber", "blockHash", "transactionIndex", "gasUsed")
 
 
 def eth_call_params(sender: bytes, to: bytes | None, data: bytes, wei: int) -> dict[str, str]:
@@ -49,7 +49,8 @@ class _Chain(Protocol):
     awaited_txs: set[tuple[bytes, int]]
     sleep: Callable[[float], Awaitable[None]]
 
-    async def rpc(self, method: str, *params: object, tries: int = 6) -> Any: ...
+    async def rpc(self, method: str, *params: object, tries: int = DEFAULT_TRIES) -> Any: ...
+    async def mined_with_nonce(self, sender: bytes, nonce: int) -> bytes | None: ...
     async def next_nonce(self, address: bytes, tag: str) -> int: ...
     async def fee_fields(self) -> dict[str, int]: ...
     async def broadcast(self, raw: bytes) -> bytes: ...
@@ -82,103 +83,133 @@ class TxSender:
         self._is_personal_key = save_tx is not None
         self._max_gas_price_wei = chain.max_gas_price_wei if max_gas_price_wei is None else max_gas_price_wei
         self._sender_and_nonce = key.address, fields["nonce"]
+        self._has_arrived = False
+        self._is_contested = False
+        """Whether the Ethereum node has said that our nonce is taken, before it accepted any of `hashes`."""
 
     async def send(self) -> None:
-        """Sign and send the first transaction. Raises NonceTaken, or Unknown if its arrival is not confirmed."""
+        """Sign and send the first transaction. After NonceTaken or Unknown, `wait_until_mined` tells its fate."""
         try:
             await self._sign_and_send(self.fields)
-        except Underpriced:  # we offered the chain's median tip, and this Ethereum node demands more
-            names = ("maxPriorityFeePerGas", "maxFeePerGas")
-            higher_fees = {name: self.fields[name] + _EXTRA_TIP_WEI for name in names}
-            if higher_fees["maxFeePerGas"] > self._max_gas_price_wei:
+        except Underpriced:  # we offered the chain's usual tip, and this Ethereum node demands more
+            dearer = self.fields | {name: self.fields[name] + _EXTRA_TIP_WEI for name in self._fee_names()}
+            if max_gas_price(dearer) > self._max_gas_price_wei:
                 raise
-            await self._sign_and_send({**self.fields, **higher_fees})
+            await self._sign_and_send(dearer)
+
+    def _fee_names(self) -> list[str]:
+        return [name for name in FEE_FIELDS if name in self.fields]
 
     async def _sign_and_send(self, fields: TxFields) -> None:
         raw = signed_transaction(self._key, fields)
-        if self._save is not None:
-            self._save(raw, fields)
+        if keccak(raw) not in self.hashes:
+            if self._save is not None:
+                self._save(raw, fields)
+            self.hashes.append(keccak(raw))
         self.fields = fields
-        self.hashes.append(keccak(raw))
-        await self._chain.broadcast(raw)
+        try:
+            await self._chain.broadcast(raw)
+        except NonceTaken:
+            self._is_contested = not self._has_arrived
+            raise
+        self._has_arrived, self._is_contested = True, False
 
     async def wait_until_mined(self, *, is_stuck: bool = False) -> Mapping[str, Any]:
         """Wait until the transaction is mined, replacing it whenever it is stuck. Return the receipt.
 
-        With `is_stuck`, the first replacement is sent without waiting. Raises Unknown on timeout, and Unavailable if
-        another transaction has used the nonce.
+        With `is_stuck`, the first replacement is sent without waiting. Raises NonceLost if another transaction is mined
+        in its place, and Unknown on timeout.
         """
         self._chain.awaited_txs.add(self._sender_and_nonce)
-        nonce_taken = False  # a mined transaction has our nonce: ours, if its receipt is only late, or another
-        blocked = False  # an older transaction that we may not cancel is stuck before ours
-        limit_s = self._chain.block_timeout_s
+        address, nonce = self._sender_and_nonce
+        waited_s, interval_s = 0.0, _FIRST_POLL_S
+        resend_at_s = float(_RESEND_S if self._has_arrived and not is_stuck else 0)
+        replace_at_s = float(0 if is_stuck else STUCK_AFTER_S)
+        first_unmined, trouble = nonce, ""
         try:
-            for attempt in range(math.ceil(limit_s / _STUCK_AFTER_S)):
-                timeout_s = 0 if is_stuck and attempt == 0 else min(_STUCK_AFTER_S, limit_s - attempt * _STUCK_AFTER_S)
-                if receipt := await self._poll_receipt(timeout_s):
-                    return receipt
-                with suppress(Unavailable, Refused):  # an earlier attempt may still be mined
-                    first_unmined = await self._chain.next_nonce(self._key.address, "latest")
-                    nonce_taken = first_unmined > self.fields["nonce"]
-                    if nonce_taken:
-                        break
-                    # An older transaction that nobody in this process awaits would block ours for ever.
-                    is_awaited = (self._key.address, first_unmined) in self._chain.awaited_txs
-                    is_abandoned = first_unmined < self.fields["nonce"] and not is_awaited
-                    blocked = is_abandoned and self._is_personal_key
-                    if blocked:
-                        continue
-                    if is_abandoned:
-                        await self._cancel_older(first_unmined)
-                    await self._sign_and_send(await self._with_higher_fees(self.fields))
-            if receipt := await self._poll_receipt(MAX_NODE_LAG_S):  # the receipt may only be late
-                return receipt
+            while (receipt := await self._receipt()) is None:
+                if waited_s >= self._chain.block_timeout_s:
+                    raise self._timeout(first_unmined, trouble)
+                if waited_s >= resend_at_s:
+                    resend_at_s = waited_s + _RESEND_S
+                    try:
+                        first_unmined = await self._chain.next_nonce(address, "latest")
+                        if first_unmined > nonce:
+                            await self.check_nonce()
+                        elif waited_s >= replace_at_s:
+                            replace_at_s = waited_s + STUCK_AFTER_S
+                            await self._replace(first_unmined)
+                        else:
+                            await self._sign_and_send(self.fields)
+                    except NonceLost:
+                        raise
+                    except (Unavailable, Refused) as error:  # an earlier attempt may still be mined
+                        trouble = error.detail
+                await self._chain.sleep(interval_s)
+                waited_s += interval_s
+                interval_s = min(2 * interval_s, _MAX_POLL_S)
         finally:
             self._chain.awaited_txs.discard(self._sender_and_nonce)
-        address = f"0x{self._key.address.hex()}"
-        if nonce_taken:
-            fix = "try again, and give each program a key of its own"
-            raise Unavailable(
-                f"another program that sends with the key of {address} used the same nonce: nothing was paid", fix=fix
+        return receipt
+
+    async def check_nonce(self) -> None:
+        """Raise NonceLost if a block shows another transaction with our nonce."""
+        winner = await self._chain.mined_with_nonce(*self._sender_and_nonce)
+        if winner is not None and winner not in self.hashes:
+            raise NonceLost(
+                f"transaction 0x{winner.hex()} of 0x{self._key.address.hex()} used the same nonce: nothing was paid",
+                fix="try again, and give each program a key of its own",
             )
-        detail = f"transaction {self.hashes[-1].hex()} is not mined after {limit_s:g} s"
-        if blocked:
+
+    def _timeout(self, first_unmined: int, trouble: str) -> Unknown:
+        name, limit_s = f"transaction 0x{self.hashes[-1].hex()}", self._chain.block_timeout_s
+        if first_unmined > self.fields["nonce"]:
+            return Unknown(f"the nonce of {name} is used, but after {limit_s:g} s the chain has not shown by which")
+        detail = f"{name} is not mined after {limit_s:g} s"
+        if self._is_personal_key and first_unmined < self.fields["nonce"]:
             fix = "speed that one up in the wallet that sent it, and run the same command again"
-            raise Unknown(f"{detail}: an older one of {address} is stuck before it", fix=fix)
-        raise Unknown(detail)
+            return Unknown(f"{detail}: an older one of 0x{self._key.address.hex()} is stuck before it", fix=fix)
+        return Unknown(f"{detail}; {trouble}" if trouble else detail)
+
+    async def _replace(self, first_unmined: int) -> None:
+        # An older transaction that nobody in this process awaits would block ours for ever.
+        is_awaited = (self._key.address, first_unmined) in self._chain.awaited_txs
+        is_abandoned = first_unmined < self.fields["nonce"] and not is_awaited
+        if self._is_personal_key and (is_abandoned or self._is_contested):
+            return  # what is in the way may come from the person's wallet
+        if is_abandoned:
+            await self._cancel_older(first_unmined)
+        await self._sign_and_send(await self._with_higher_fees(self.fields))
 
     async def _with_higher_fees(self, fields: TxFields) -> TxFields:
-        """Return `fields` with both fees raised by an eighth or more: nodes require 10 % more of a replacement.
+        """Return `fields` with its fees raised by an eighth or more: nodes require 10 % more of a replacement.
 
-        Raises Unavailable if that exceeds the cap on the gas price.
+        A fee of 0 stays while gas is free, for there a sender may own no coins. Raises Unavailable above the cap.
         """
         fees = await self._chain.fee_fields()
-        higher_fees = {name: max(min(fees[name], self._max_gas_price_wei), fields[name] * 9 // 8 + 1) for name in fees}
-        if higher_fees["maxFeePerGas"] > self._max_gas_price_wei:
+        dearer = dict(fields)
+        for name in self._fee_names():
+            usual = fees.get(name, max_gas_price(fees))  # the chain may have got a base fee, or lost it
+            dearer[name] = max(min(usual, self._max_gas_price_wei), -(-fields[name] * 9 // 8))
+        if max_gas_price(dearer) > self._max_gas_price_wei:
             raise Unavailable(
                 f"a replacement would cost more than {self._max_gas_price_wei / 1e9:.1f} gwei for a unit of gas"
             )
-        return {**fields, **higher_fees}
+        return dearer
 
     async def _cancel_older(self, nonce: int) -> None:
         """Cancel an older transaction that was abandoned, as in a restart, by replacing it with an empty one."""
-        empty = {**self.fields, "nonce": nonce, "to": self._key.address, "value": 0, "data": b"", "gas": _TRANSFER_GAS}
+        empty = {**self.fields, "nonce": nonce, "to": self._key.address, "value": 0, "data": b""}  # our gas suffices
         with suppress(NonceTaken):
             await self._chain.broadcast(signed_transaction(self._key, await self._with_higher_fees(empty)))
 
-    async def _poll_receipt(self, timeout_s: float) -> Mapping[str, Any] | None:
-        """Poll for the receipt of any of `hashes`. Return None if none is mined within `timeout_s`."""
-        interval_s, waited_s = _FIRST_POLL_S, 0.0
-        while True:
-            for tx_hash in self.hashes:
-                try:
-                    receipt = await self._chain.rpc("eth_getTransactionReceipt", "0x" + tx_hash.hex(), tries=1)
-                except Unavailable:  # a brief outage of the node does not undo the send
-                    continue
-                if receipt is not None:
+    async def _receipt(self) -> Mapping[str, Any] | None:
+        """Return the receipt of any of `hashes`. An error, or an answer that is not that receipt, counts as none."""
+        for tx_hash in self.hashes:
+            with suppress(Unavailable, Refused, LookupError, TypeError, ValueError):
+                receipt = await self._chain.rpc("eth_getTransactionReceipt", "0x" + tx_hash.hex(), tries=1)
+                numbers = [int(receipt[name], 16) for name in _RECEIPT_NUMBERS]
+                is_ours = bytes.fromhex(receipt["transactionHash"][2:]) == tx_hash
+                if is_ours and numbers[0] in {0, 1} and isinstance(receipt["logs"], list):
                     return cast("Mapping[str, Any]", receipt)
-            if waited_s >= timeout_s:
-                return None
-            await self._chain.sleep(interval_s)
-            waited_s += interval_s
-            interval_s = min(2 * interval_s, _MAX_POLL_S)
+        return None

@@ -1,16 +1,25 @@
-import os
 import subprocess
 import sys
 
-CALL = """
 from edgora.adapters.chain.contract_abi import Interface
-inputs = [{"name": "to", "type": "address"}, {"name": "value", "type": "uint256"}]
-print(Interface([{"type": "function", "name": "transfer", "inputs": inputs}]).call("transfer", bytes(20), 7).hex())
+
+LOADING = """
+import sys
+import edgora.cli.use.wallet, edgora.client.sync, edgora.deploy.setup.chain, edgora.node.app, edgora.node.consensus_app
+print([name for name in ("web3", "eth_account", "eth_abi") if name in sys.modules])
+limit = sys.getrecursionlimit()
+edgora.node.app.RpcChain("http://127.0.0.1:1", bytes(20))
+print("web3" in sys.modules, "eth" in sys.modules, sys.getrecursionlimit() - limit)
 """
 
 
-def test_calls_are_encoded_without_a_library_for_hashes():
-    """Node images have none of those that eth_utils could use. The selector is the one of every ERC-20 token."""
-    environment = {**os.environ, "ETH_HASH_BACKEND": "none"}
-    done = subprocess.run([sys.executable, "-c", CALL], env=environment, capture_output=True, text=True, check=False)
-    assert done.stdout.strip() == "a9059cbb" + f"{0:064x}{7:064x}", done.stderr
+def test_a_call_is_encoded_like_that_of_every_erc_20_token():
+    inputs = [{"name": "to", "type": "address"}, {"name": "value", "type": "uint256"}]
+    token = Interface([{"type": "function", "name": "transfer", "inputs": inputs}])
+    assert token.call("transfer", bytes(20), 7).hex() == "a9059cbb" + f"{0:064x}{7:064x}"
+
+
+def test_only_a_chain_loads_web3_which_brings_no_evm_and_no_deeper_recursion():
+    """With the limit that py_ecc sets, deeply nested JSON overflows the C stack."""
+    done = subprocess.run([sys.executable, "-c", LOADING], capture_output=True, text=True, check=False)
+    assert done.stdout.splitlines() == ["[]", "True False 0"], done.stderr

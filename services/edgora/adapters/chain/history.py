@@ -1,0 +1,66 @@
+"""Finds the block in which something happened, by bisecting the chain's past states.
+
+Most Ethereum nodes keep the state of the last 128 blocks only, so the search starts at the newest block.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any
+
+from edgora.adapters.chain.json_rpc import NodeBehind, Unclassified
+from edgora.ports.chain import HistoryExpired
+from edgora.wire.errors import Refused
+
+if TYPE_CHECKING:
+    from edgora.adapters.chain.provider import Provider
+
+__all__ = ["creation_block", "mined_with_nonce"]
+
+_MAX_SCANNED_BLOCKS = 64
+"""How many whole blocks are read in search of a transaction, where past states cannot be."""
+
+
+async def _first_block(provider: "Provider", head: int, holds: Callable[[int], Awaitable[bool]]) -> int | None:
+    """Return the first block from which `holds` is true, given that it is at `head`. None if that state is gone."""
+    before, at, step = -1, head, 1  # it holds at `at`, and not at `before`
+    while at - before > 1:
+        probe = max(0, at - step) if before < 0 else (before + at) // 2
+        try:
+            is_true = await provider.ask(lambda: holds(probe), tries=1)  # noqa: B023 - it is called at once
+        except (NodeBehind, HistoryExpired, Refused, Unclassified):  # each client says it in its own words
+            return None
+        before, at = (before, probe) if is_true else (probe, at)
+        step *= 2
+    return at
+
+
+async def creation_block(provider: "Provider", address: bytes, head: int) -> int | None:
+    """Return the block that created a contract which exists at `head`. None if the state of that time is gone."""
+    eth: Any = provider.w3.eth
+
+    async def exists(block: int) -> bool:
+        return len(await eth.get_code(address, block)) > 0
+
+    return await _first_block(provider, head, exists)
+
+
+async def mined_with_nonce(provider: "Provider", sender: bytes, nonce: int) -> bytes | None:
+    """Return the hash of the sender's transaction with this nonce, as a block shows it. None if none is found."""
+    eth: Any = provider.w3.eth
+
+    async def is_used(block: int) -> bool:
+        return bool(await eth.get_transaction_count(sender, block) > nonce)
+
+    async def search() -> bytes | None:
+        head = await eth.block_number
+        if not await is_used(head):
+            return None
+        found = await _first_block(provider, head, is_used)
+        for number in range(head, max(-1, head - _MAX_SCANNED_BLOCKS), -1) if found is None else (found,):
+            # Not `get_block`: it would convert every field of hundreds of strangers' transactions.
+            block = await provider.call("eth_getBlockByNumber", hex(number), True, tries=1)
+            for tx in block["transactions"] if block else ():
+                if int(tx["from"], 16) == int.from_bytes(sender) and int(tx["nonce"], 16) == nonce:
+                    return bytes.fromhex(tx["hash"][2:])
+        return None
+
+    return await provider.ask(search)
