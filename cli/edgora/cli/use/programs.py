@@ -28,6 +28,7 @@ __all__ = [
     "plan_table",
     "print_streams",
     "save_result",
+    "takers",
     "write_stdout",
 ]
 
@@ -127,11 +128,15 @@ def plan_table(program: Program, plan: Plan) -> Table:
         rows.append(("expected cost", f"{format_money(plan.expected_cost)}, going by its last run"))
     expected = "not known before its first run" if plan.expected_ms is None else format_ms(plan.expected_ms)
     rows += [
-        ("expected time", f"{expected}; {plan.servers} servers take it"),
+        ("expected time", f"{expected}; {takers(plan.servers)}"),
         ("input goes to", f"server {quote.source} at {quote.source_url}"),
         *(("not", refusal) for refusal in quote.refusals),
     ]
     return build_table("quote for your module", "what | value", rows)
+
+
+def takers(servers: int) -> str:
+    return "1 server takes it" if servers == 1 else f"{servers} servers take it"
 
 
 class Saved(NamedTuple):

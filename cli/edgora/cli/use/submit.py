@@ -28,6 +28,7 @@ from edgora.cli.use.programs import (
     plan_table,
     print_streams,
     save_result,
+    takers,
     write_stdout,
 )
 from edgora.cli.use.ue_client import end_progress, open_client
@@ -158,7 +159,7 @@ def _quote_table(job: Job, orders: Orders, total: Quote) -> Table:
     if total.settling:  # the highest fee for settling on the chain; 0 where gas is free
         rows.append(("of that for gas", f"{format_money(total.settling)}; less if settled with other tasks"))
     rows += [
-        ("expected time", f"{total.expected_ms / 1000:.1f} s at most, usually less; {total.servers} servers take it"),
+        ("expected time", f"{total.expected_ms / 1000:.1f} s at most, usually less; {takers(total.servers)}"),
         ("input goes to", f"server {total.source} at {total.source_url}"),
         *(("not", refusal) for refusal in total.refusals),
     ]
@@ -458,12 +459,14 @@ def print_result(document: Mapping[str, Any], *, as_json: bool, to: Console = co
         cost += f" for {document['attempts']} attempts"
     took = f" after {format_ms(round(1000 * document['seconds']))}" if document.get("seconds") else ""
     confirmed = "".join(f"confirmed by server {server}, " for server in document.get("confirmed_by", ()))
+    # The ledger's code for an exit status is TRAP too, but to many programs a status is an answer.
+    exited = document["reason"] == f"exit status {document['exit_status']}"
     to.print(
-        f"{document['code']}{took}: server {document['executor']} used {document['fuel_used']:,} fuel, "
+        f"{document['reason' if exited else 'code']}{took}: server {document['executor']} used {document['fuel_used']:,} fuel, "
         f"cost {cost}, {confirmed}certified by a quorum at height {document['certified_height']}",
         soft_wrap=True,
     )
-    print_log(document["reason"], document["stderr"], to)
+    print_log(None if exited else document["reason"], document["stderr"], to)
     lines = [f"fix: {document['fix']}"] if document.get("fix") else []
     lines += [f"{what} in {document[key]}" for what, key in (("result", "out"), ("proof", "proof")) if document[key]]
     for line in (*lines, *document.get("notes", ())):
