@@ -20,6 +20,8 @@ __all__ = [
 MAX_WEI = 2**96 - 1
 """The largest amount that the contract can store."""
 GWEI = 10**9
+# Each block looks at the flags of many tasks, and `&` takes fifty times as long with an IntFlag.
+_AUDITABLE, _BY_LOCK = int(OfferFlag.AUDITABLE), int(OfferFlag.BY_LOCK)
 
 
 def max_fuel_cost(offer: Offer) -> Wei:
@@ -50,12 +52,12 @@ def penalty_shares(pay: int, agreeing: int) -> tuple[int, int]:
 
 
 def auditable(offer: Offer) -> bool:
-    return bool(offer.flags & OfferFlag.AUDITABLE)
+    return bool(offer.flags & _AUDITABLE)
 
 
 def is_paid_by_lock(offer: Offer) -> bool:
     """Whether the task is paid from money locked for it alone. Otherwise a voucher on the UE's deposit pays it."""
-    return bool(offer.flags & OfferFlag.BY_LOCK)
+    return bool(offer.flags & _BY_LOCK)
 
 
 def gwei_down(wei: int) -> int:
