@@ -14,7 +14,7 @@ from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
-from edgora.cli.use.pins import Pins
+from edgora.client.keys.home import Pins
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain import deploy, fund
 from edgora.deploy.setup.run_folder import Endpoint, Setup, generate_setup

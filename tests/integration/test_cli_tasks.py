@@ -357,7 +357,7 @@ def test_pins_bind_strangers_and_can_be_forgotten(
     (home / "consortia.json").write_bytes(msgspec.json.encode({first: other}))
     quote = ("quote", "--kernel", "spin", "--json")
     with monkeypatch.context() as far:
-        far.setattr("edgora.cli.use.ue_client.is_loopback_url", lambda _: False)
+        far.setattr("edgora.client.keys.home.is_loopback_url", lambda _: False)
         refused = document(edgora(*quote), 2)["error"]
         assert (refused["field"], refused["fix"].endswith(f"`edgora pins forget {first}`")) == ("genesis_id", True)
     assert edgora(*quote).exit_code == 0, "a platform of this machine may be made anew"

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from edgora.wire.errors import Refused
+from edgora.wire.urls import LOCAL_NODES
 
 __all__ = [
     "LOCAL_NODES",
@@ -32,9 +33,6 @@ __all__ = [
     "parse_pairs",
     "parse_range",
 ]
-
-LOCAL_NODES = tuple(f"http://127.0.0.1:{port}" for port in (8100, 8110, 8120, 8130))
-"""The node URLs of `edgora up`, `edgora demo --serve` and Docker Compose."""
 
 Json = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
 NodeUrls = Annotated[

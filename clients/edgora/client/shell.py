@@ -7,6 +7,7 @@ import asyncio
 import inspect
 import os
 import ssl
+import sys
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -17,8 +18,10 @@ from typing import Any, Generic, TypeVar, get_args
 import httpx2
 
 from edgora.client.account.session import Session
+from edgora.client.keys.claims import Claims, claims_of
 from edgora.client.keys.file_memory import FileMemory
-from edgora.client.keys.trust import unhex
+from edgora.client.keys.home import Pins, journal_path, open_key
+from edgora.client.keys.trust import hex0x, unhex
 from edgora.client.keys.wallet import Wallet
 from edgora.client.network.steps import (
     Done,
@@ -34,6 +37,7 @@ from edgora.client.network.steps import (
 )
 from edgora.client.tasks.journal import Journal, MemoryJournal
 from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.urls import LOCAL_NODES
 
 __all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "request_arguments"]
 
@@ -64,11 +68,14 @@ def _tls_context() -> ssl.SSLContext:
 class Shell(Generic[HttpClient, Mutex, LockResult]):
     """A client of an Edgora platform. It submits tasks, pays for them, and verifies their results.
 
-    nodes: One base URL or several, for failover. List the nearest node first, because inputs are uploaded to it.
-    wallet: Your keys. With None, the client generates new keys and does not save them.
+    nodes: One base URL or several, for failover. List the nearest node first, because inputs are uploaded to it. With
+    None, the client works like the command line: with the nodes in EDGORA_NODE or else the local ones, and with the key,
+    the journal and the pinned consortium in `~/.edgora`.
+    wallet: Your keys. With None and `nodes`, the client generates new keys and does not save them.
     genesis_id: The id of the only consortium to accept, in 0x-hex. With None, the client trusts the first node that
     answers, and reports that to `on_progress`.
-    journal: Pass `Journal(path)` to be able to `resume` after a crash. With None, the journal is kept in memory.
+    journal: Pass `Journal(path)` to be able to `resume` after a crash. With None and `nodes` or a `wallet`, the
+    journal is kept in memory.
     on_progress: A callback that receives each progress message as a `Tell`.
     open_lock: A callback that calls the contract's `open` and waits until it is mined. Orders with `lock=True` need it.
     http: Your own httpx2 client, for example with proxies or certificates. You have to close it yourself.
@@ -81,7 +88,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
 
     def __init__(
         self,
-        nodes: str | Sequence[str],
+        nodes: str | Sequence[str] | None = None,
         wallet: Wallet | None = None,
         *,
         genesis_id: str | None = None,
@@ -92,6 +99,15 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
         inside: bool = False,
         on_done: Callable[[Done], None] | None = None,
     ) -> None:
+        self._pins: Pins | None = None
+        """Where the consortium is still to be pinned."""
+        if nodes is None:
+            nodes = node_urls(os.environ.get("EDGORA_NODE", "").split() or LOCAL_NODES)
+            self._pins, self._pinned_node = Pins(), nodes[0]
+            genesis_id = genesis_id or self._pins.binding(nodes[0])
+            if wallet is None:
+                wallet, key = open_key(None, lambda sentence: sys.stderr.write(f"edgora: {sentence}\n"))
+                journal = journal or Journal(journal_path(key))
         pinned = None if genesis_id is None else unhex(genesis_id)
         self.session = Session(
             node_urls(nodes),
@@ -100,6 +116,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
             inside=inside,
             reports_progress=on_progress is not None,
             files=FileMemory(Path(f"{journal.path}.files") if isinstance(journal, Journal) else None),
+            open_runs=claims_of(journal.path.resolve()) if isinstance(journal, Journal) else Claims(),
         )
         self.journal = journal or MemoryJournal()
         self._on_progress = on_progress
@@ -116,6 +133,10 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
 
     def _perform_common(self, step: Step) -> Any:
         """Perform a step that is the same in both clients, and return its answer."""
+        if self._pins is not None and (trust := self.session.trust) is not None:
+            pins, self._pins = self._pins, None
+            pins.pin(self._pinned_node, hex0x(trust.id))
+            pins.save_genesis(trust.genesis)
         match step:
             case Now():
                 return now_ms()

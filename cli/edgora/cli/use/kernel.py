@@ -12,12 +12,12 @@ import typer
 from edgora.cli.options import Json
 from edgora.cli.output import cli_command, console, print_json, print_table, progress
 from edgora.cli.use.jobs import Env, Files, Job, Memory, OutDir
-from edgora.cli.use.pins import edgora_home
 from edgora.cli.use.programs import build_program, check_out_dir
 from edgora.cli.use.submit import check_writable, print_log
 from edgora.client import Program
 from edgora.client.amounts import format_bytes
 from edgora.client.files import LocalFile, save_files
+from edgora.client.keys.home import edgora_home
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.files import CHUNK_BYTES

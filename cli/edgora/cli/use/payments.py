@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from edgora.cli.output import CommandResult, build_table, progress
-from edgora.cli.use.pins import edgora_home
+from edgora.client.keys.home import edgora_home
 from edgora.client.keys.keystore import load_signing_key
 from edgora.client.keys.wallet import read_secret_file
 from edgora.crypto.sign import SigningKey

@@ -13,9 +13,8 @@ from rich.segment import ControlType
 from edgora.cli.options import nodes_or_local
 from edgora.cli.output import progress
 from edgora.cli.use.payments import open_contract, read_passphrase
-from edgora.cli.use.pins import Pins, edgora_home, is_loopback_url
 from edgora.client import Client, Journal, Tell, Untrusted, Wallet
-from edgora.client.keys.keystore import import_wallet, is_keystore
+from edgora.client.keys.home import Pins, journal_path, open_key
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import OpenLock
 from edgora.telemetry.tracing import client_span, from_environment, open_tracing
@@ -28,16 +27,7 @@ _LOGGED_EVERY_S = 2
 
 def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
     """Open the user's key file, creating it if it is missing. Return the wallet and the file's path."""
-    path = key or edgora_home() / "ue.key"
-    if is_keystore(path):
-        # A foreign keystore, made by another program, lacks the key that opens results.
-        return import_wallet(path, read_passphrase, allow_foreign=False), path
-    wallet, created = Wallet.open(path)
-    if created:
-        progress.print(
-            f"made a key for 0x{wallet.address.hex()} in {path}: whoever has this file can spend your deposit"
-        )
-    return wallet, path
+    return open_key(key, progress.print, read_passphrase)
 
 
 @contextlib.contextmanager
@@ -67,8 +57,8 @@ def open_client(
         Client(
             nodes,
             wallet,
-            genesis_id=genesis_id or (None if is_loopback_url(nodes[0]) else pinned),
-            journal=Journal(path.with_suffix(".journal")),
+            genesis_id=genesis_id or pins.binding(nodes[0]),
+            journal=Journal(journal_path(path)),
             on_progress=partial(_timeline.add, pinned),
             on_done=partial(client_span, spans),
             open_lock=open_lock if lock_rpc else None,

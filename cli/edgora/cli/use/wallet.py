@@ -15,10 +15,10 @@ from edgora.cli.observe.top_model import format_duration
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, KeyFile, NodeUrls, RpcUrl, nodes_or_local
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.use.payments import ContractSession, YesFlag, format_time, open_contract, read_passphrase
-from edgora.cli.use.pins import Pins, edgora_home
 from edgora.cli.use.ue_client import open_client, open_wallet
 from edgora.client import Client
 from edgora.client.account.exits import other_region_address
+from edgora.client.keys.home import Pins, edgora_home
 from edgora.client.keys.keystore import export_wallet, import_wallet
 from edgora.client.keys.trust import unhex
 from edgora.wire import rest

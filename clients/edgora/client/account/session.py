@@ -11,6 +11,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
+from edgora.client.keys.claims import Claims
 from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.keys.wallet import Wallet
@@ -116,8 +117,8 @@ class Session(Nodes):
 
     repeatable: dict[str, Vigil] = field(default_factory=dict)
     """The awaited tasks that the client would rather start again than wait for a dead server, by id."""
-    open_runs: set[str] = field(default_factory=set)
-    """The runs of programs that this client is busy with, so that an equal one does not take them for interrupted."""
+    open_runs: Claims = field(default_factory=Claims)
+    """The runs that this client or another of its journal is busy with, so that an equal one does not take them for interrupted."""
 
     def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale."""

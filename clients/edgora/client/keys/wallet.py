@@ -2,6 +2,7 @@
 
 import os
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 from typing import Self
 
 import msgspec
@@ -32,15 +33,28 @@ def write_secret_file(path: Path, data: bytes) -> None:
     """Write a new file of mode 0600. Raises Refused if the file exists, because a lost key is a lost deposit."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        with NamedTemporaryFile(dir=path.parent) as draft:  # has mode 0600
+            draft.write(data)
+            draft.flush()
+            os.fsync(draft.fileno())
+            _publish(Path(draft.name), path)
     except OSError as error:
         exists = isinstance(error, FileExistsError) and path.exists()
         reason = "exists; it is not overwritten" if exists else f"cannot be made: {error.strerror}"
         raise Refused(f"key file {path} {reason}", field="key") from None
-    with os.fdopen(fd, "wb") as out:
-        out.write(data)
-        out.flush()
-        os.fsync(out.fileno())
+
+
+def _publish(draft: Path, path: Path) -> None:
+    """Give a finished file its name, so that a process that starts at the same time never reads half a key."""
+    try:
+        os.link(draft, path)  # unlike a rename, it never replaces
+    except FileExistsError:
+        raise
+    except OSError:  # a memory stick has no links
+        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as out:
+            out.write(draft.read_bytes())
+            out.flush()
+            os.fsync(out.fileno())
 
 
 class _KeyFile(msgspec.Struct, forbid_unknown_fields=True):

@@ -9,8 +9,12 @@ The journal holds no input and no key to an input, but it does hold the secrets 
 is therefore 0600.
 """
 
+import fcntl
 import os
-from collections.abc import Mapping
+import threading
+import weakref
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
@@ -44,38 +48,75 @@ class MemoryJournal:
 
 
 class Journal(MemoryJournal):
-    """A journal in a file.
+    """A journal in a file, which several processes may use at once. Each sees what the others note.
 
-    Opening it removes a last line that a crash left incomplete. Any other damage raises Refused.
+    A last line that a crash left incomplete is removed. Any other damage raises Refused.
     """
 
     def __init__(self, path: Path) -> None:
         super().__init__()
-        self.path = path
+        self.path = path = Path(path)
         try:
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
         except OSError as error:
             raise Refused(f"journal {path}: {error.strerror}", field="journal") from None
-        data = path.read_bytes()
-        intact_octets = data.rfind(b"\n") + 1  # up to the end of the last complete line
-        for number, line in enumerate(data[:intact_octets].splitlines(), 1):
-            try:
-                entry = msgspec.json.decode(line, type=dict[str, Any])
-                task = bytes.fromhex(entry.pop("task")[2:])  # after "0x"
-                super().note(task, entry.pop("stage"), entry)
-            except (msgspec.DecodeError, KeyError, ValueError, TypeError) as error:
-                raise Refused(
-                    f"journal {path}, line {number}: {error}; move the file away to start anew", field="journal"
-                ) from None
-        if intact_octets < len(data):
-            os.ftruncate(self._fd, intact_octets)
+        self._close = weakref.finalize(self, os.close, self._fd)
+        self._close.atexit = False  # an exit handler may still cancel a task
+        self._read_bytes = self._read_lines = 0
+        self._mutex = threading.Lock()
+        with self._up_to_date():
+            pass
 
     def note(self, task: bytes, stage: str, fields: Mapping[str, Any]) -> None:
-        self._append(msgspec.json.encode({"task": "0x" + task.hex(), "stage": stage, **fields}) + b"\n")
+        line = msgspec.json.encode({"task": "0x" + task.hex(), "stage": stage, **fields}) + b"\n"
+        with self._up_to_date():
+            self._append(line)
+            self._read_bytes += len(line)
+            self._read_lines += 1
+            super().note(task, stage, fields)
         if stage == "signed":  # later stages need no fsync: the nodes can report them again
             os.fsync(self._fd)
-        super().note(task, stage, fields)
+
+    def task(self, task: bytes) -> dict[str, Any] | None:
+        with self._up_to_date() if self._close.alive else nullcontext():
+            return super().task(task)
+
+    def tasks(self) -> dict[bytes, dict[str, Any]]:
+        with self._up_to_date() if self._close.alive else nullcontext():
+            return super().tasks()
+
+    @contextmanager
+    def _up_to_date(self) -> Iterator[None]:
+        """Lock the file, and read what others have added. Under the lock, a part of a line can only be a crash's."""
+        with self._mutex:
+            try:
+                with suppress(OSError):  # a network drive may have no locks
+                    fcntl.flock(self._fd, fcntl.LOCK_EX)
+                if os.fstat(self._fd).st_size != self._read_bytes:
+                    self._read_on()
+                yield
+            finally:
+                with suppress(OSError):
+                    fcntl.flock(self._fd, fcntl.LOCK_UN)
+
+    def _read_on(self) -> None:
+        self._read_bytes = min(self._read_bytes, os.fstat(self._fd).st_size)  # its owner may have emptied it
+        with open(self._fd, "rb", closefd=False) as file:
+            file.seek(self._read_bytes)
+            for line in file:
+                if not line.endswith(b"\n"):
+                    os.ftruncate(self._fd, self._read_bytes)
+                    return
+                try:
+                    entry = msgspec.json.decode(line, type=dict[str, Any])
+                    task = bytes.fromhex(entry.pop("task")[2:])  # after "0x"
+                    MemoryJournal.note(self, task, entry.pop("stage"), entry)
+                except (msgspec.DecodeError, KeyError, ValueError, TypeError) as error:
+                    detail = f"journal {self.path}, line {self._read_lines + 1}: {error}"
+                    raise Refused(f"{detail}; move the file away to start anew", field="journal") from None
+                self._read_bytes += len(line)
+                self._read_lines += 1
 
     def _append(self, line: bytes) -> None:
         """Write the whole line or nothing, because a partial line would corrupt the next. Raises Refused on failure."""
@@ -91,4 +132,4 @@ class Journal(MemoryJournal):
         raise Refused(f"the journal cannot be written: {reason}", field="journal", fix="make room on its disk")
 
     def close(self) -> None:
-        os.close(self._fd)
+        self._close()

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from edgora.cli.use.pins import Pins
+from edgora.client.keys.home import Pins
 
 NODE = "http://node0.test"
 

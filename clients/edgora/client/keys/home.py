@@ -1,0 +1,109 @@
+"""The user's folder, `~/.edgora`, which the command line and a `Client()` without nodes share: key, journal and pins.
+
+A pin records the consortium that a node belonged to when the user first contacted it.
+"""
+
+import os
+from collections.abc import Callable
+from getpass import getpass
+from ipaddress import ip_address
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import msgspec
+
+from edgora.client.keys.keystore import import_wallet, is_keystore
+from edgora.client.keys.wallet import Wallet, read_secret_file
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import Refused
+
+__all__ = ["Pins", "edgora_home", "is_loopback_url", "journal_path", "open_key"]
+
+
+def edgora_home() -> Path:
+    """Return the folder where the command line keeps keys, journals and pins."""
+    return Path(os.environ.get("EDGORA_HOME", "~/.edgora")).expanduser()
+
+
+def is_loopback_url(node: str) -> bool:
+    """Return whether a node's URL points to localhost or a loopback address."""
+    host = urlsplit(node).hostname or ""
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def open_key(
+    path: Path | None, tell: Callable[[str], object], passphrase: Callable[[], str] | None = None
+) -> tuple[Wallet, Path]:
+    """Open a key file, or with None the user's own. If it is missing, make it and `tell` so. Also return its path."""
+    path = path or edgora_home() / "ue.key"
+    if is_keystore(path):
+        # A foreign keystore, made by another program, lacks the key that opens results.
+        return import_wallet(path, passphrase or _passphrase, allow_foreign=False), path
+    wallet, is_new = Wallet.open(path)
+    if is_new:
+        tell(f"made a key for 0x{wallet.address.hex()} in {path}: whoever has this file can spend your deposit")
+    return wallet, path
+
+
+def _passphrase() -> str:
+    if path := os.environ.get("EDGORA_PASSWORD_FILE"):
+        return read_secret_file(Path(path)).decode().partition("\n")[0]
+    return getpass("passphrase of the key file: ")
+
+
+def journal_path(key: Path) -> Path:
+    return key.with_suffix(".journal")
+
+
+class Pins:
+    """The pin file, which maps each node URL to the genesis id of its consortium."""
+
+    def __init__(self) -> None:
+        self._path = edgora_home() / "consortia.json"
+        try:
+            self.genesis_ids = msgspec.json.decode(self._path.read_bytes(), type=dict[str, str])
+        except FileNotFoundError:
+            self.genesis_ids = {}
+        except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise Refused(
+                f"{self._path}: {error}", field="genesis-id", fix="remove the file to trust on first use again"
+            ) from None
+
+    def get(self, node: str) -> str | None:
+        return self.genesis_ids.get(node.rstrip("/"))
+
+    def binding(self, node: str) -> str | None:
+        """Return the pin that is enforced. One for this machine is not, so that a local platform can be made anew."""
+        return None if is_loopback_url(node) else self.get(node)
+
+    def pin(self, node: str, genesis_id: str) -> None:
+        if self.get(node) != genesis_id:
+            self.genesis_ids[node.rstrip("/")] = genesis_id
+            self.write()
+
+    def save_genesis(self, genesis: Genesis) -> None:
+        """Save a genesis document. It names the contract, so users can reclaim deposits even if no node answers."""
+        path = self._genesis_path(f"0x{genesis.id.hex()}")
+        if not path.exists():
+            path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            path.write_bytes(encode(genesis))
+
+    def genesis_of(self, node: str) -> Genesis | None:
+        """Return the saved genesis document of the node's pinned consortium, or None."""
+        pin = self.get(node)
+        path = None if pin is None else self._genesis_path(pin)
+        return Genesis.from_bytes(path.read_bytes()) if path is not None and path.exists() else None
+
+    def _genesis_path(self, pin: str) -> Path:
+        return self._path.parent / "consortia" / pin
+
+    def write(self) -> None:
+        """Replace the file atomically, so that a concurrent reader or a crashed process never sees it half written."""
+        self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        temporary = self._path.with_suffix(f".{os.getpid()}")
+        temporary.write_bytes(msgspec.json.format(msgspec.json.encode(self.genesis_ids)))
+        temporary.replace(self._path)
