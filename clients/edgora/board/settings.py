@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from edgora.wire.errors import Refused
+from edgora.wire.urls import shown_url
 
 __all__ = ["CLIENT_HEADER", "BoardSettings", "board_origins", "origin_of"]
 
@@ -22,7 +23,11 @@ def origin_of(url: str) -> str:
     """
     match = _ORIGIN.fullmatch(url)
     if match is None:
-        raise Refused(f"{url!r} is not a base URL of a node", field="node", fix="give it as http://127.0.0.1:8100")
+        raise Refused(
+            f"{shown_url(url)!r} is not a base URL of a node",
+            field="node",
+            fix="give it as http://127.0.0.1:8100, without a password or path",
+        )
     return match[1]
 
 

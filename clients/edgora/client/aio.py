@@ -14,6 +14,7 @@ import msgspec
 from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
+from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
     AcquireMutex,
@@ -36,6 +37,7 @@ from edgora.client.programs.results import Result
 from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
+from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 
 __all__ = ["AsyncClient", "node_urls"]
@@ -43,7 +45,7 @@ __all__ = ["AsyncClient", "node_urls"]
 P = ParamSpec("P")
 T = TypeVar("T")
 _EVENT_TIMEOUT = httpx2.Timeout(10.0, read=60.0)
-_MAX_QUEUED_EVENTS = 1024
+_MAX_QUEUED_EVENTS = 128
 
 
 def _client_method(
@@ -59,7 +61,7 @@ def _client_method(
 
 class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     __doc__ = Shell.__doc__
-    _http_class = httpx2.AsyncClient
+    _new_http = staticmethod(async_http_client)
     _mutex_class = asyncio.Lock
 
     connect = _client_method(session.connect)
@@ -155,7 +157,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                         if events is not None and events.url != url:
                             await events.close()
                             events = None
-                        events = events or _EventStream(self._http, url, after)
+                        events = events or _EventStream(self._http, url, self._event_arguments(url, after))
                         answer = await events.next(wait_ms)
                         if isinstance(answer, Unreachable):
                             events = None
@@ -210,20 +212,23 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         return schedule.answers()
 
     async def _send(self, step: Http) -> Reply | Unreachable:
+        body = ReplyBody()
         try:
-            response = await self._http.request(**request_arguments(step))
-            return Reply(response.status_code, response.content)
-        except (httpx2.HTTPError, httpx2.StreamError) as error:
-            return Unreachable(f"{type(error).__name__}: {error}")
+            async with self._http.stream(**request_arguments(step), **self._logins.arguments(step.url)) as response:
+                async for part in response.aiter_bytes():
+                    body.add(part)
+        except FAILURES as error:
+            return unreachable(error)
+        return body.reply(response.status_code)
 
 
 class _EventStream:
     """A node's event stream. A background task reads it into a queue, so a timeout in `next` loses no event."""
 
-    def __init__(self, http: httpx2.AsyncClient, url: str, after: int) -> None:
+    def __init__(self, http: httpx2.AsyncClient, url: str, arguments: Mapping[str, Any]) -> None:
         self.url = url
         self._queue: asyncio.Queue[rest.Event | Unreachable] = asyncio.Queue(_MAX_QUEUED_EVENTS)
-        self._task = asyncio.create_task(self._read(http, url, after))
+        self._task = asyncio.create_task(self._read(http, url, arguments))
 
     async def next(self, wait_ms: int) -> rest.Event | Unreachable | None:
         """Return the next event, or None after `wait_ms` without one. Unreachable is the last item of the stream."""
@@ -236,16 +241,16 @@ class _EventStream:
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)
 
-    async def _read(self, http: httpx2.AsyncClient, url: str, after: int) -> None:
+    async def _read(self, http: httpx2.AsyncClient, url: str, arguments: Mapping[str, Any]) -> None:
         reason = "the event stream has ended"
         try:
-            async with http.sse(url, headers={"Last-Event-ID": str(after)}, timeout=_EVENT_TIMEOUT) as source:
+            async with http.sse(url, timeout=_EVENT_TIMEOUT, **arguments) as source:
                 if source.response.status_code != 200:
                     reason = f"HTTP {source.response.status_code}"
                 else:
                     async for message in source:
                         if message.data:
                             await self._queue.put(msgspec.json.decode(message.data, type=rest.Event))
-        except (httpx2.HTTPError, httpx2.StreamError, msgspec.DecodeError, UnicodeDecodeError) as error:
-            reason = f"{type(error).__name__}: {error}"
+        except (*FAILURES, msgspec.DecodeError) as error:
+            reason = unreachable(error).reason
         await self._queue.put(Unreachable(reason))

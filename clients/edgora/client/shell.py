@@ -6,12 +6,10 @@ A flow is a generator that holds the protocol's logic. It yields steps, such as 
 import asyncio
 import inspect
 import os
-import ssl
 import sys
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
-from functools import cache
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Generic, TypeVar, get_args
 
@@ -23,6 +21,7 @@ from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.home import Pins, journal_path, open_key
 from edgora.client.keys.trust import hex0x, unhex
 from edgora.client.keys.wallet import Wallet
+from edgora.client.network.exchange import Logins
 from edgora.client.network.steps import (
     Done,
     Entropy,
@@ -36,8 +35,9 @@ from edgora.client.network.steps import (
     WriteJournal,
 )
 from edgora.client.tasks.journal import Journal, MemoryJournal
+from edgora.outbound.clients import ENDLESS
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.urls import LOCAL_NODES
+from edgora.wire.urls import ESCAPE_FIX, HIDDEN, LOCAL_NODES, shown_url, without_userinfo
 
 __all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "request_arguments"]
 
@@ -53,16 +53,8 @@ KEEPALIVE_S = 4.0
 _LIMITS = httpx2.Limits(
     max_connections=MAX_CONNECTIONS, max_keepalive_connections=MAX_IDLE, keepalive_expiry=KEEPALIVE_S
 )
-
-
-_NO_PROXY: Mapping[str, None] = dict.fromkeys(("all://localhost", "all://127.0.0.1", "all://[::1]"))
-"""Requests to this machine bypass any proxy that the environment sets."""
-
-
-@cache
-def _tls_context() -> ssl.SSLContext:
-    """Return a shared TLS context. Loading the CA certificates takes 30 ms, too slow for 1,000 clients to repeat."""
-    return httpx2.create_ssl_context()
+_MAX_EVENT_BYTES = 256 * 1024
+"""The limit of one event from a node. Those of a task have a few hundred bytes."""
 
 
 class Shell(Generic[HttpClient, Mutex, LockResult]):
@@ -78,12 +70,12 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
     journal is kept in memory.
     on_progress: A callback that receives each progress message as a `Tell`.
     open_lock: A callback that calls the contract's `open` and waits until it is mined. Orders with `lock=True` need it.
-    http: Your own httpx2 client, for example with proxies or certificates. You have to close it yourself.
+    http: Your own httpx2 client, for example with a client certificate. You have to close it yourself.
     inside: Set this if the client runs inside the deployment's network, to use the servers' internal addresses.
     on_done: A callback that receives a `Done`, with the start and end time, after each submission and delivery.
     """
 
-    _http_class: type[HttpClient]
+    _new_http: Callable[..., HttpClient]
     _mutex_class: type[Mutex]
 
     def __init__(
@@ -109,8 +101,10 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
                 wallet, key = open_key(None, lambda sentence: sys.stderr.write(f"edgora: {sentence}\n"))
                 journal = journal or Journal(journal_path(key))
         pinned = None if genesis_id is None else unhex(genesis_id)
+        urls = node_urls(nodes)
+        self._logins = Logins(urls)
         self.session = Session(
-            node_urls(nodes),
+            [without_userinfo(url) for url in urls],
             wallet or Wallet.generate(),
             pinned=pinned,
             inside=inside,
@@ -122,7 +116,8 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
         self._on_progress = on_progress
         self._on_done = on_done
         self._lock_opener = open_lock
-        self._http: HttpClient = http or self._http_class(limits=_LIMITS, verify=_tls_context(), mounts=_NO_PROXY)
+        # `ReplyBody` limits each reply, so that the limit holds with a user's own HTTP client too.
+        self._http: HttpClient = http or self._new_http(limits=_LIMITS, max_reply_bytes=None)
         self._owns_http = http is None
         self._signing_mutex: Mutex = self._mutex_class()  # see `steps.AcquireMutex`
 
@@ -130,6 +125,11 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
         if self._lock_opener is None:
             raise Unavailable("this client was given no way to call the contract", field="lock", fix="pass open_lock=")
         return self._lock_opener(step)
+
+    def _event_arguments(self, url: str, after: int) -> dict[str, Any]:
+        """Return the keyword arguments for httpx2's `sse`, to read the events after the id `after`."""
+        limits = {"max_event_size": _MAX_EVENT_BYTES, "extensions": ENDLESS}
+        return {"headers": {"Last-Event-ID": str(after)}, **limits, **self._logins.arguments(url)}
 
     def _perform_common(self, step: Step) -> Any:
         """Perform a step that is the same in both clients, and return its answer."""
@@ -165,7 +165,9 @@ def node_urls(nodes: str | Sequence[str]) -> list[str]:
     urls = [u.rstrip("/") for u in ([nodes] if isinstance(nodes, str) else nodes)]
     for url in urls or [""]:  # an empty list is refused like an empty URL
         if not url.startswith(("http://", "https://")):
-            raise Refused(f"node {url!r} is not a URL", field="node", fix="give it as http://127.0.0.1:8100")
+            raise Refused(f"node {shown_url(url)!r} is not a URL", field="node", fix="give it as http://127.0.0.1:8100")
+        if "@" in url and without_userinfo(url).endswith(f"//{HIDDEN}"):
+            raise Refused("a node's URL is malformed", field="node", fix=ESCAPE_FIX)
     return urls
 
 

@@ -19,6 +19,7 @@ import msgspec
 from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
+from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
     AcquireMutex,
@@ -41,6 +42,7 @@ from edgora.client.programs.results import Result
 from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
+from edgora.outbound.clients import http_client
 from edgora.wire import rest
 
 __all__ = ["Client"]
@@ -61,7 +63,7 @@ def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callabl
 # `Shell` holds what this client shares with the asyncio one. None is the result type of the `open_lock` callback.
 class Client(Shell[httpx2.Client, threading.Lock, None]):
     __doc__ = Shell.__doc__
-    _http_class = httpx2.Client
+    _new_http = staticmethod(http_client)
     _mutex_class = threading.Lock
 
     connect = _client_method(session.connect)
@@ -154,7 +156,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                     case Race():
                         answer = self._race(step)
                     case NextEvent():
-                        events = events or _read_events(self._http, step)
+                        events = events or _read_events(self._http, step, self._event_arguments(step.url, step.after))
                         answer = next(events)
                         if not isinstance(answer, rest.Event):
                             events = None
@@ -229,19 +231,23 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         return schedule.answers()
 
     def _send(self, step: Http, race_over: threading.Event) -> Reply | Unreachable:
+        body = ReplyBody()
         try:
-            with self._http.stream(**request_arguments(step)) as response:
-                body = b"".join(takewhile(lambda _: not race_over.is_set(), response.iter_bytes()))
-            return Reply(response.status_code, body)
-        except (httpx2.HTTPError, httpx2.StreamError) as error:
-            return Unreachable(f"{type(error).__name__}: {error}")
+            with self._http.stream(**request_arguments(step), **self._logins.arguments(step.url)) as response:
+                for part in takewhile(lambda _: not race_over.is_set(), response.iter_bytes()):
+                    body.add(part)
+        except FAILURES as error:
+            return unreachable(error)
+        return body.reply(response.status_code)
 
 
-def _read_events(http: httpx2.Client, step: NextEvent) -> Generator[rest.Event | Unreachable | None, None, None]:
+def _read_events(
+    http: httpx2.Client, step: NextEvent, arguments: Mapping[str, Any]
+) -> Generator[rest.Event | Unreachable | None, None, None]:
     """Yield a node's events from one open stream. The last item is None after a timeout, or else Unreachable."""
     timeout = httpx2.Timeout(10.0, read=step.wait_ms / 1000)
     try:
-        with http.sse(step.url, headers={"Last-Event-ID": str(step.after)}, timeout=timeout) as source:
+        with http.sse(step.url, timeout=timeout, **arguments) as source:
             if source.response.status_code != 200:
                 yield Unreachable(f"HTTP {source.response.status_code}")
                 return
@@ -251,5 +257,5 @@ def _read_events(http: httpx2.Client, step: NextEvent) -> Generator[rest.Event |
         yield Unreachable("the event stream has ended")
     except httpx2.ReadTimeout:
         yield None
-    except (httpx2.HTTPError, httpx2.StreamError, msgspec.DecodeError, UnicodeDecodeError) as error:
-        yield Unreachable(f"{type(error).__name__}: {error}")
+    except (*FAILURES, msgspec.DecodeError) as error:
+        yield unreachable(error)

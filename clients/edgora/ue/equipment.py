@@ -25,6 +25,7 @@ import httpx2
 from edgora.allocator.fleet.plan_messages import UeShare
 from edgora.client import AsyncClient, Done, Order, Tell, Ticket, Wallet
 from edgora.client.keys.trust import hex0x, unhex
+from edgora.outbound.clients import AsyncTransport, async_http_client
 from edgora.ue.miner import PUZZLE_KERNEL, Puzzle, SolvedPuzzle
 from edgora.ue.offloading import SplitTask, follow, record_measured_times
 from edgora.ue.plan import Arrival, Fleet
@@ -112,8 +113,8 @@ class Equipment:
         """The server ids, nearest first."""
         self._task_cache = works
         self.device = device
-        self.radio = RadioTransport(httpx2.AsyncHTTPTransport(retries=0), rate_bits_s, aired=self._on_transmission)
-        self._http = httpx2.AsyncClient(transport=self.radio)
+        self.radio = RadioTransport(AsyncTransport(), rate_bits_s, aired=self._on_transmission)
+        self._http = async_http_client(transport=self.radio)
         self.client = AsyncClient(
             list(servers.values()),
             wallet,

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 import httpx2
 import msgspec
 
+from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 
 __all__ = ["REPORT_INTERVAL_S", "tell_positions"]
@@ -37,7 +38,7 @@ async def tell_positions(
     positions = [rest.Position(ue=ue, x_m=x, y_m=y) for ue, (x, y) in zip(addresses, places_m, strict=True)]
     chunks = [positions[i : i + _POSITIONS_PER_REPORT] for i in range(0, len(positions), _POSITIONS_PER_REPORT)]
     targets = sorted(set(urls.values()))
-    async with httpx2.AsyncClient(transport=transport, timeout=_TIMEOUT_S) as http:
+    async with async_http_client(transport=transport, timeout=_TIMEOUT_S) as http:
         while True:
             summaries = parts()
             reports = [msgspec.json.encode(rest.PositionReport(items=chunk, parts=summaries)) for chunk in chunks]

@@ -31,6 +31,7 @@ from edgora.allocator.fleet.plan_messages import (
 )
 from edgora.allocator.fleet.radio_plan import fallback_plan
 from edgora.client.split import splittable
+from edgora.outbound.clients import async_http_client, describe
 from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.workload import DrawnTask, air_bits, draw_task
 from edgora.wire import rest
@@ -66,7 +67,7 @@ class PlanService:
 
     async def plan(self, request: PlanRequest) -> RadioPlan:
         try:
-            async with httpx2.AsyncClient(
+            async with async_http_client(
                 transport=self._transport, timeout=request.budget_s + _TIMEOUT_MARGIN_S
             ) as http:
                 reply = await http.post(self._url, content=msgspec.json.encode(request))
@@ -74,7 +75,7 @@ class PlanService:
                 return msgspec.json.decode(reply.content, type=RadioPlan)
             problem = msgspec.json.decode(reply.content, type=dict[str, object])
         except (httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise Unavailable(f"the allocator at {self._url} gave no plan: {type(error).__name__}: {error}") from None
+            raise Unavailable(f"the allocator at {self._url} gave no plan: {describe(error, self._url)}") from None
         detail = str(problem.get("detail", reply.status_code))
         bad_field = str(problem.get("field"))
         if reply.status_code in {429, 503}:  # busy or down

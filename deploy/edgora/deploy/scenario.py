@@ -23,6 +23,7 @@ from edgora.wire.market.transactions import MarketParams
 from edgora.wire.market.work import WorkParams
 from edgora.wire.text import parse_toml
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div, fine_price, whole_price
+from edgora.wire.urls import shown_url
 
 __all__ = [
     "MAX_STAKE_GWEI",
@@ -85,6 +86,10 @@ class Chain(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     unbond_delay_s: Annotated[int, msgspec.Meta(ge=1, le=2**32 - 1)] = 14_400
     regions: str = ""
     """Address of a contract that several consortia share. "new" deploys one; empty uses an unshared contract."""
+
+    def public(self) -> "Chain":
+        """Return the settings as they may be stored or shown: `rpc_url` may hold a password or key."""
+        return msgspec.structs.replace(self, rpc_url=shown_url(self.rpc_url))
 
 
 class Ports(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
@@ -216,6 +221,10 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     consensus: dict[str, int | str] = {}
     work: dict[str, int | str] | None = None
     """Parameters of work rounds (market.md 11) that differ from their defaults. No table means no work rounds."""
+
+    def public(self) -> "Scenario":
+        """Return the scenario as it may be stored or shown."""
+        return msgspec.structs.replace(self, chain=self.chain.public())
 
     def server(self, index: int) -> Server:
         """Return the server of a node. One without a table of its own is paced if the others are."""

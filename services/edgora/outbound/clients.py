@@ -13,7 +13,7 @@ import httpx2
 
 from edgora.outbound.environment import Proxy, proxy_for, tls_context
 from edgora.wire.errors import Refused
-from edgora.wire.urls import redact
+from edgora.wire.urls import ESCAPE_FIX, redact
 
 __all__ = [
     "ENDLESS",
@@ -23,8 +23,8 @@ __all__ = [
     "Transport",
     "async_http_client",
     "describe",
+    "failure_name",
     "http_client",
-    "is_explained",
 ]
 
 Pool = TypeVar("Pool", httpx2.HTTPTransport, httpx2.AsyncHTTPTransport)
@@ -32,7 +32,7 @@ Pool = TypeVar("Pool", httpx2.HTTPTransport, httpx2.AsyncHTTPTransport)
 MAX_REPLY_BYTES: Final = 32 * 2**20
 """The default limit of a reply, after decompression. The largest that a node sends is a sealed result in base64."""
 ENDLESS: Final = {"max_reply_bytes": None}
-"""The `extensions` of a request for an event stream, whose reader limits each event instead."""
+"""The `extensions` of a request whose reply is not kept whole: a download to a file, or a stream of limited events."""
 _DEFAULT_LIMITS: Final = httpx2.Limits(max_connections=100, max_keepalive_connections=20)
 _MAX_ORIGINS: Final = 1024
 """How many origins a transport remembers the way to. Servers choose their own URLs, so there may be any number."""
@@ -49,6 +49,10 @@ class ReplyTooLarge(httpx2.TransportError):
 
 class UntrustedCertificate(httpx2.ConnectError):
     """A server's certificate cannot be verified, or the authorities to verify it with cannot be loaded."""
+
+
+_EXPLAINED: Final = (httpx2.ProxyError, ReplyTooLarge, UntrustedCertificate)
+"""The errors whose text is written here, with cause and cure."""
 
 
 def http_client(
@@ -79,17 +83,17 @@ def async_http_client(
     return httpx2.AsyncClient(transport=transport, trust_env=False, **options)
 
 
-def is_explained(error: BaseException) -> bool:
-    """Return whether the error's text is the rule's own: it has the cause and the cure, and nothing a server wrote."""
-    return isinstance(error, httpx2.ProxyError | ReplyTooLarge | UntrustedCertificate)
+def failure_name(error: BaseException) -> str:
+    """Like `describe`, but without anything that the server wrote: for servers whose URL a stranger chose."""
+    return str(error) if isinstance(error, _EXPLAINED) else type(error).__name__
 
 
 def describe(error: BaseException, *urls: str) -> str:
     """Say why a request failed, without any password or key of `urls`."""
     if isinstance(error, httpx2.InvalidURL):  # its text quotes the part that it stumbled over, often a password
-        return "the URL is malformed; in a password, write / as %2F, ? as %3F and # as %23"
+        return f"the URL is malformed; {ESCAPE_FIX}"
     text = redact(str(error), *urls)
-    return text if is_explained(error) else f"{type(error).__name__}: {text}".removesuffix(": ")
+    return text if isinstance(error, _EXPLAINED) else f"{type(error).__name__}: {text}".removesuffix(": ")
 
 
 class _Router(Generic[Pool]):
@@ -97,7 +101,14 @@ class _Router(Generic[Pool]):
 
     _pool_class: type[Pool]
 
-    def __init__(self, max_reply_bytes: int | None = MAX_REPLY_BYTES, limits: httpx2.Limits = _DEFAULT_LIMITS) -> None:
+    def __init__(
+        self,
+        max_reply_bytes: int | None = MAX_REPLY_BYTES,
+        limits: httpx2.Limits = _DEFAULT_LIMITS,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        """`tls` replaces the authorities of the environment, for a destination that has settings of its own."""
+        self._tls = tls
         self._max_reply_bytes = max_reply_bytes
         self._limits = limits
         self._pools: dict[tuple[Proxy | None, bool], Pool] = {}
@@ -119,7 +130,7 @@ class _Router(Generic[Pool]):
 
     def _build_pool(self, proxy: Proxy | None, secure: bool) -> Pool:
         try:
-            context = tls_context() if secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context = (self._tls or tls_context()) if secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             if proxy is None:
                 return self._pool_class(verify=context, limits=self._limits)
             via = httpx2.Proxy(proxy.url, ssl_context=tls_context() if proxy.url.startswith("https:") else None)

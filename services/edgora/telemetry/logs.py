@@ -1,7 +1,8 @@
 """Structured logs: one JSON object per line on stderr.
 
 A record's `extra` fields become JSON fields. Never log plaintexts, content keys, ciphertexts, signatures or request
-bodies. Values are truncated to 200 characters, which limits an accidental leak.
+bodies. Values are truncated to 200 characters, which limits an accidental leak. URLs lose their passwords and
+keys, also in the records of libraries.
 """
 
 import json
@@ -10,6 +11,7 @@ import sys
 import time
 
 from edgora.wire.errors import Refused
+from edgora.wire.urls import redact
 
 __all__ = ["JsonFormatter", "configure"]
 
@@ -21,9 +23,10 @@ def _truncate(value: object) -> object:
     """Return the value as a JSON scalar. Bytes become hex, other objects their `str`, and long strings are cut."""
     if isinstance(value, (bytes, bytearray)):
         value = "0x" + bytes(value).hex()
-    if isinstance(value, str) and len(value) > _MAX_VALUE_CHARS:
-        return value[:_MAX_VALUE_CHARS] + "..."
-    return value if isinstance(value, (str, int, float, bool, type(None))) else _truncate(str(value))
+    if isinstance(value, str):
+        text = redact(value)  # first, because a URL that is cut before its `@` shows its password as the host
+        return text if len(text) <= _MAX_VALUE_CHARS else text[:_MAX_VALUE_CHARS] + "..."
+    return value if isinstance(value, (int, float, bool, type(None))) else _truncate(str(value))
 
 
 class JsonFormatter(logging.Formatter):
@@ -43,7 +46,7 @@ class JsonFormatter(logging.Formatter):
             _, error, _ = record.exc_info
             if error is not None:
                 fields["error"] = _truncate(f"{type(error).__name__}: {error}")
-                fields["trace"] = self.formatException(record.exc_info)
+                fields["trace"] = redact(self.formatException(record.exc_info))
         return json.dumps(fields, ensure_ascii=True)
 
 

@@ -26,6 +26,7 @@ from edgora.wire.encoding.codec import from_u128
 from edgora.wire.errors import Refused
 from edgora.wire.market import events as market_events
 from edgora.wire.market.transactions import TaskState
+from edgora.wire.urls import shown_url
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor
@@ -99,13 +100,16 @@ def _processor(settings: TraceSettings) -> "SpanProcessor":
     if settings.kind == "otlp":
         from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
 
+        from edgora.outbound.requests_session import requests_session
+
         if not settings.endpoint.startswith(("http://", "https://")):
             raise Refused(
-                f"trace endpoint {settings.endpoint!r} is not a URL",
+                f"trace endpoint {shown_url(settings.endpoint)!r} is not a URL",
                 field="trace_endpoint",
                 fix=f"give it as {DEFAULT_ENDPOINT}",
             )
-        return BatchSpanProcessor(OTLPSpanExporter(endpoint=f"{settings.endpoint.rstrip('/')}/v1/traces", timeout=2))
+        endpoint = f"{settings.endpoint.rstrip('/')}/v1/traces"
+        return BatchSpanProcessor(OTLPSpanExporter(endpoint=endpoint, timeout=2, session=requests_session()))
     if settings.file is None:
         raise Refused("trace file needs a path", field="trace_file", fix="set EDGORA_TRACE_FILE")
     try:

@@ -8,11 +8,12 @@ import re
 from typing import Final
 from urllib.parse import unquote
 
-__all__ = ["HIDDEN", "LOCAL_NODES", "redact", "shown_url", "without_userinfo"]
+__all__ = ["ESCAPE_FIX", "HIDDEN", "LOCAL_NODES", "redact", "shown_url", "without_userinfo"]
 
 LOCAL_NODES: Final = tuple(f"http://127.0.0.1:{port}" for port in (8100, 8110, 8120, 8130))
 """The node URLs of `edgora up`, `edgora demo --serve` and Docker Compose."""
 HIDDEN: Final = "***"
+ESCAPE_FIX: Final = "in a password, write / as %2F, ? as %3F and # as %23"
 _PARTS: Final = r"(?s)([A-Za-z][A-Za-z0-9+.-]*://)?([^/?#]*)(.*)"
 _URL_IN_TEXT: Final = r"""(?<=[A-Za-z0-9]://)(?:[^\s/"]*@)?[^\s"'<>`]*[^\s"'<>`.,:;)]"""
 """What follows the scheme, without the punctuation of the sentence around it."""

@@ -39,7 +39,9 @@ def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
         prog="python -m edgora.allocator.allocd",
         description="Run an allocation policy for one node, accept long-running jobs, or both.",
     )
-    parser.add_argument("--redis", metavar="URL", help="Redis server of the node's bus, as redis://host:port/0")
+    parser.add_argument(
+        "--redis", metavar="URL", help="Redis server of the node's bus, as redis://host:port/0; or EDGORA_REDIS_URL"
+    )
     parser.add_argument("--prefix", default="edgora", help="prefix of the Redis stream names")
     parser.add_argument("--node", type=int, help="server id of the node")
     parser.add_argument("--policy", help="policy to run, named as in a scenario: SOLVER, PAPER:SOLVER or module:object")
@@ -67,6 +69,8 @@ def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--jobs-memory-mb", type=int, default=limits.memory_mb, metavar="N", help="memory limit of each job, in MiB"
     )
     settings = parser.parse_args(arguments)
+    if settings.redis is None and settings.node is not None:  # any user of a machine can read a process's arguments
+        settings.redis = os.environ.get("EDGORA_REDIS_URL")
     node_options = [settings.redis is not None, settings.node is not None, settings.policy is not None]
     jobs_only = settings.jobs is not None and not any(node_options)
     if not (all(node_options) or jobs_only):

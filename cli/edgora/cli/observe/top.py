@@ -12,7 +12,6 @@ import sys
 from collections.abc import AsyncIterator, Iterator
 from typing import Annotated
 
-import httpx2
 import typer
 from rich.live import Live
 
@@ -22,6 +21,7 @@ from edgora.cli.observe.top_source import NodePoller, query_nodes
 from edgora.cli.options import TIMEOUT_S, Json, Timeout, nodes_or_local
 from edgora.cli.output import CommandResult, cli_command, console, print_json, progress
 from edgora.client.keys.trust import unhex
+from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
@@ -63,7 +63,7 @@ def top(
 
     async def run() -> None:
         visible = _parse_panels(panels)
-        async with httpx2.AsyncClient() as http:
+        async with async_http_client() as http:
             poller = NodePoller(http, nodes_or_local(node), timeout)
             if as_json:
                 print_json(json_document(await poller.poll()))

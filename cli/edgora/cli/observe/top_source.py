@@ -16,9 +16,11 @@ import msgspec
 from edgora.cli.observe.top_model import UNDER_WAY, Picture, StatusProbe
 from edgora.cli.options import TIMEOUT_S, nodes_or_local
 from edgora.client.aio import node_urls
+from edgora.outbound.clients import async_http_client, failure_name
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.problems import error_from_response
+from edgora.wire.urls import redact
 
 __all__ = ["NodePoller", "query_nodes"]
 
@@ -81,11 +83,11 @@ class NodePoller:
             try:
                 answer = await request(url)
             except Unavailable as error:
-                failures.append(f"{url} {error.detail}")
+                failures.append(f"{redact(url)} {error.detail}")
                 continue
             if url != self._current:
                 if failures:
-                    self.says.append(f"{'; '.join(failures)}: asking {url} now")
+                    self.says.append(f"{'; '.join(failures)}: asking {redact(url)} now")
                 self._current = url
             return answer
         raise Unavailable(
@@ -97,13 +99,14 @@ class NodePoller:
     async def _fetch(self, url: str, path: str, kind: type[T]) -> T:
         try:
             reply = await self._http.get(url + path, timeout=self._timeout_s)
-        except (httpx2.HTTPError, httpx2.StreamError, OSError) as error:
-            raise Unavailable(f"does not answer ({type(error).__name__})") from None
+        except (httpx2.HTTPError, httpx2.StreamError, httpx2.InvalidURL, OSError) as error:
+            raise Unavailable(f"does not answer ({failure_name(error)})") from None
         if reply.status_code != 200:
             refusal = error_from_response(reply.status_code, reply.content, path)
             if reply.status_code in {400, 404, 422}:  # final; any other status causes a failover
                 raise refusal
-            raise Unavailable(f"answers HTTP {reply.status_code}: {refusal.detail}")
+            cure = f"; {refusal.fix}" if refusal.field == "proxy" else ""
+            raise Unavailable(f"answers HTTP {reply.status_code}: {refusal.detail}{cure}")
         try:
             return msgspec.json.decode(reply.content, type=kind)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -131,7 +134,7 @@ class NodePoller:
         under_way = {task.id: task for page in pages for task in page.items}
         self._server_ids[url] = info.server
         return Picture(
-            node=url,
+            node=redact(url),
             info=info,
             servers=servers,
             lately=recent.items,
@@ -148,7 +151,9 @@ class NodePoller:
         Without `servers`, fetch the list of servers from the first node that answers.
         """
         probes = await asyncio.gather(*map(self._probe_node, self._nodes))
-        answering = next((probe.url for probe in probes if probe.status is not None), None)
+        answering = next(
+            (url for url, probe in zip(self._nodes, probes, strict=False) if probe.status is not None), None
+        )
         if servers is None and answering is not None:
             with suppress(Unavailable):
                 servers = await self._fetch(answering, "/v1/servers", rest.ServerList)
@@ -180,16 +185,16 @@ class NodePoller:
         try:
             status = await self._fetch(url, "/v1/status", rest.Status)
         except EdgoraError as error:
-            return StatusProbe(url=url, server=self._server_ids.get(url), status=None, problem=error.detail)
+            return StatusProbe(url=redact(url), server=self._server_ids.get(url), status=None, problem=error.detail)
         self._server_ids[url] = status.server
-        return StatusProbe(url=url, server=status.server, status=status, problem=None)
+        return StatusProbe(url=redact(url), server=status.server, status=status, problem=None)
 
 
 def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[NodePoller], Awaitable[T]]) -> T:
     """Run `fetch` against the given nodes, or else the local ones, and block until it has returned."""
 
     async def run() -> T:
-        async with httpx2.AsyncClient() as http:
+        async with async_http_client() as http:
             return await fetch(NodePoller(http, nodes_or_local(nodes), timeout_s))
 
     return asyncio.run(run())

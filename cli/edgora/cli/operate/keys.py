@@ -35,9 +35,11 @@ def keys_new(
     Give member.json to the other members: it holds the node's public keys and addresses. The secret keys stay in
     --home.
     """
+    from edgora.deploy.setup.addresses import check_publishable
     from edgora.deploy.setup.founding import generate_member
     from edgora.deploy.setup.run_folder import Endpoint
 
+    check_publishable(url, public_url)
     member = generate_member(home, Endpoint(url, public_url or url), links)
     document = {"signer": "0x" + member.signer.hex(), "document": str(home / "member.json")}
     return CommandResult(document, f"keys of 0x{member.signer.hex()} in {home}; hand out {home / 'member.json'}")

@@ -52,7 +52,10 @@ def node_run(
     listen: Annotated[str | None, typer.Option(help=f"host:port to serve the REST API on. {_BIND_HELP}")] = None,
     rpc: RpcUrl = LOCAL_RPC_URL,
     redis: Annotated[
-        str, typer.Option(help="URL of the Redis server that the allocators use. Default: no allocator.")
+        str,
+        typer.Option(
+            envvar="EDGORA_REDIS_URL", help="URL of the Redis server that the allocators use. Default: no allocator."
+        ),
     ] = "",
     faucet_key: Annotated[
         Path | None, typer.Option(help="Development only: hand out free deposits, paid from this key's coins.")

@@ -177,7 +177,7 @@ def allocators(
     scenario: ScenarioFile = None,
     settings: ScenarioOverrides = None,
     redis: Annotated[
-        str, typer.Option(help="URL of the Redis server that the nodes use.")
+        str, typer.Option(envvar="EDGORA_REDIS_URL", help="URL of the Redis server that the nodes use.")
     ] = "redis://127.0.0.1:6379/0",
     first_port: Annotated[
         int, typer.Option(help="HTTP port of the first allocator; the others use the following ports.")

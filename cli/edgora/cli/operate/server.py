@@ -46,16 +46,15 @@ class _RegisteredServer(NamedTuple):
 
 
 def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
-    import httpx2
-
     from edgora.deploy.operate.approvals import TIMEOUT_S, request_json
     from edgora.deploy.setup.run_folder import read_endpoint, read_genesis
+    from edgora.outbound.clients import http_client
     from edgora.wire import rest
     from edgora.wire.consortium.genesis import Genesis
 
     if folder is not None:
         return read_genesis(folder)
-    with httpx2.Client(timeout=TIMEOUT_S) as http:
+    with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{read_endpoint(home).network_url}/v1/info", rest.Info)
     return Genesis.from_bytes(bytes.fromhex(info.genesis[2:]))  # without "0x"
 

@@ -21,6 +21,7 @@ from edgora.cli.research.learning import LearnableProblem, seed_range
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.problems import error_from_response
 from edgora.wire.text import decode_text
+from edgora.wire.urls import redact
 
 if TYPE_CHECKING:
     import httpx2
@@ -30,6 +31,8 @@ __all__ = ["app_commands"]
 Document = dict[str, Any]
 """A JSON object of the REST API: a request, a job or an event."""
 
+_ERROR_BYTES = 64 * 1024
+"""How much of an error response is read."""
 _TIMEOUT_S = 180.0
 """The request timeout. It is long because a submit loads the job's libraries and a cancel waits for a checkpoint."""
 _STREAM_TIMEOUT_S = 60.0
@@ -169,7 +172,9 @@ def listing(
         )
         for job in page["items"]
     ]
-    return CommandResult(page, build_table(f"jobs at {allocator}", "id | kind | problem | state | done | why", rows))
+    return CommandResult(
+        page, build_table(f"jobs at {redact(allocator)}", "id | kind | problem | state | done | why", rows)
+    )
 
 
 @jobs_app.command("show")
@@ -261,24 +266,27 @@ def serve(
 
 @contextmanager
 def _stream_request(
-    allocator: str, method: str, path: str, *, timeout_s: float = _TIMEOUT_S, **options: Any
+    allocator: str, method: str, path: str, *, timeout_s: float = _TIMEOUT_S, endless: bool = False, **options: Any
 ) -> Iterator["httpx2.Response"]:
     """Send a request and yield the streaming response.
 
+    `endless` lifts the limit of the reply, for callers that do not keep it in memory.
     Raises Unavailable if the allocator does not answer, and the allocator's own error if it rejects the request.
     """
     import httpx2
 
+    from edgora.outbound.clients import ENDLESS, describe, http_client
+
     try:
         with (
-            httpx2.Client(base_url=allocator.rstrip("/"), timeout=timeout_s) as http,
-            http.stream(method, path, **options) as reply,
+            http_client(base_url=allocator.rstrip("/"), timeout=timeout_s) as http,
+            http.stream(method, path, extensions=ENDLESS if endless else None, **options) as reply,
         ):
-            if reply.status_code >= 400:
-                raise _response_error(allocator, reply.status_code, reply.read())
+            if reply.status_code >= 300:
+                raise _response_error(allocator, reply.status_code, next(reply.iter_bytes(_ERROR_BYTES), b""))
             yield reply
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError, UnicodeDecodeError) as error:
-        detail = f"the allocator at {allocator} does not answer: {type(error).__name__}: {error}"
+        detail = f"the allocator at {allocator} does not answer: {describe(error)}"
         fix = "start one that takes jobs: edgora jobs serve --folder DIR, or edgora allocators --jobs DIR"
         raise Unavailable(detail, field="--allocator", fix=fix) from None
 
@@ -303,7 +311,10 @@ def _download(allocator: str, job: str, name: str, out: Path) -> Path:
     path = out / Path(name).name
     temporary = path.with_name(f".{path.name}.part")
     try:
-        with _stream_request(allocator, "GET", f"/jobs/{job}/files/{name}") as reply, temporary.open("wb") as file:
+        with (
+            _stream_request(allocator, "GET", f"/jobs/{job}/files/{name}", endless=True) as reply,
+            temporary.open("wb") as file,
+        ):
             for chunk in reply.iter_bytes():
                 file.write(chunk)
         temporary.replace(path)
@@ -346,12 +357,14 @@ def _watch(allocator: str, job: str) -> CommandResult:
 
 
 def _stream_events(allocator: str, job: str, last_event_id: int) -> Iterator[Document]:
+    import httpx2
+
     headers = {"Accept": "text/event-stream", "Last-Event-ID": str(last_event_id)}
     path = f"/jobs/{job}/events"
-    with _stream_request(allocator, "GET", path, timeout_s=_STREAM_TIMEOUT_S, headers=headers) as reply:
-        for line in reply.iter_lines():
-            if line.startswith("data:"):
-                yield msgspec.json.decode(line.removeprefix("data:"), type=Document)
+    with _stream_request(allocator, "GET", path, timeout_s=_STREAM_TIMEOUT_S, endless=True, headers=headers) as reply:
+        for message in httpx2.EventSource(reply):  # it limits each event
+            if message.data:
+                yield msgspec.json.decode(message.data, type=Document)
 
 
 def _format_event(event: Document) -> str:

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from edgora.cli.output import CommandResult, build_table, cli_command
-from edgora.client.keys.home import Pins, is_loopback_url
+from edgora.client.keys.home import Pins, is_loopback_url, pin_name
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["app_commands"]
@@ -41,7 +41,7 @@ def pins_forget(
     pins = Pins()
     if everything == bool(node):  # both or neither
         raise Refused("name a node or give --all", field="node", fix="`edgora pins list` shows them")
-    forgotten = [url.rstrip("/") for url in node or pins.genesis_ids]
+    forgotten = [pin_name(url) for url in node or pins.genesis_ids]
     for url in forgotten:
         if pins.genesis_ids.pop(url, None) is None:
             raise NotFound(f"{url} has no pin", field="node", fix="`edgora pins list` shows them")

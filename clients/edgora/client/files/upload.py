@@ -22,6 +22,7 @@ from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooMany, Unavaila
 from edgora.wire.problems import error_from_response
 from edgora.wire.rest.files import StoredFile
 from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest, chunk_count, chunk_path, file_path
+from edgora.wire.urls import redact
 
 __all__ = ["Uploaded", "find_source", "upload_files"]
 
@@ -170,7 +171,7 @@ def _upload(session: Session, file: LocalFile, manifest: Manifest, cipher: FileC
             continue
         sent_bytes = sum(map(manifest.plain_length, sent))
         if sent:
-            yield Tell("uploaded", f"{url} keeps {file.label}; {shown_bytes(sent_bytes)} sent")
+            yield Tell("uploaded", f"{redact(url)} keeps {file.label}; {shown_bytes(sent_bytes)} sent")
         return sent_bytes
     raise Unavailable(f"{url} keeps losing {file.label}", field="node", fix="use another node")
 

@@ -3,8 +3,10 @@
 A pin records the consortium that a node belonged to when the user first contacted it.
 """
 
+import hashlib
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from getpass import getpass
 from ipaddress import ip_address
 from pathlib import Path
@@ -17,8 +19,9 @@ from edgora.client.keys.wallet import Wallet, read_secret_file
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
+from edgora.wire.urls import HIDDEN, redact, without_userinfo
 
-__all__ = ["Pins", "edgora_home", "is_loopback_url", "journal_path", "open_key"]
+__all__ = ["Pins", "edgora_home", "is_loopback_url", "journal_path", "open_key", "pin_name"]
 
 
 def edgora_home() -> Path:
@@ -59,22 +62,33 @@ def journal_path(key: Path) -> Path:
     return key.with_suffix(".journal")
 
 
+def pin_name(node: str) -> str:
+    """Return what a node is called in the pin file: its URL without any password, and a digest in place of a key."""
+    url = without_userinfo(node).rstrip("/")
+    shown = redact(url)
+    return url if shown == url or HIDDEN in url else f"{shown}~{hashlib.sha256(url.encode()).hexdigest()[:8]}"
+
+
 class Pins:
     """The pin file, which maps each node URL to the genesis id of its consortium."""
 
     def __init__(self) -> None:
         self._path = edgora_home() / "consortia.json"
         try:
-            self.genesis_ids = msgspec.json.decode(self._path.read_bytes(), type=dict[str, str])
+            stored = msgspec.json.decode(self._path.read_bytes(), type=dict[str, str])
         except FileNotFoundError:
-            self.genesis_ids = {}
+            stored = {}
         except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Refused(
                 f"{self._path}: {error}", field="genesis-id", fix="remove the file to trust on first use again"
             ) from None
+        self.genesis_ids = {pin_name(node): pin for node, pin in stored.items()}
+        if self.genesis_ids != stored:  # earlier releases stored URLs whole
+            with suppress(OSError):
+                self.write()
 
     def get(self, node: str) -> str | None:
-        return self.genesis_ids.get(node.rstrip("/"))
+        return self.genesis_ids.get(pin_name(node))
 
     def binding(self, node: str) -> str | None:
         """Return the pin that is enforced. One for this machine is not, so that a local platform can be made anew."""
@@ -82,7 +96,7 @@ class Pins:
 
     def pin(self, node: str, genesis_id: str) -> None:
         if self.get(node) != genesis_id:
-            self.genesis_ids[node.rstrip("/")] = genesis_id
+            self.genesis_ids[pin_name(node)] = genesis_id
             self.write()
 
     def save_genesis(self, genesis: Genesis) -> None:

@@ -6,6 +6,7 @@ import httpx2
 
 from edgora.client.network.steps import Http, Reply, Unreachable
 from edgora.client.shell import KEEPALIVE_S, MAX_CONNECTIONS, MAX_IDLE, request_arguments
+from edgora.outbound.clients import async_http_client, describe
 
 __all__ = ["KEEPALIVE_S", "MAX_CONNECTIONS", "MAX_IDLE", "ConnectionPool"]
 
@@ -19,7 +20,7 @@ class ConnectionPool:
         limits = httpx2.Limits(
             max_connections=max_connections, max_keepalive_connections=max_idle, keepalive_expiry=keepalive_s
         )
-        self._http = httpx2.AsyncClient(limits=limits, trust_env=False)
+        self._http = async_http_client(limits=limits)
         self._no_proxy = not getproxies()
 
     def can_send(self, step: Http) -> bool:
@@ -30,7 +31,7 @@ class ConnectionPool:
         try:
             response = await self._http.request(**request_arguments(step) | {"timeout": None})
         except httpx2.HTTPError as error:
-            return Unreachable(f"{type(error).__name__}: {error}")
+            return Unreachable(describe(error))
         return Reply(response.status_code, response.content)
 
     async def aclose(self) -> None:

@@ -9,6 +9,8 @@ import docker
 import httpx2
 import requests
 
+from edgora.outbound.clients import async_http_client
+
 __all__ = ["EngineOverTransport"]
 
 
@@ -17,7 +19,7 @@ class EngineOverTransport(docker.APIClient):
 
     def __init__(self, transport: httpx2.AsyncBaseTransport, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__("http://engine:80", version="1.44")
-        self._http, self._loop = httpx2.AsyncClient(transport=transport), loop
+        self._http, self._loop = async_http_client(transport=transport), loop
 
     def send(self, request: requests.PreparedRequest, **_options: Any) -> requests.Response:
         url = re.sub(r"/v[0-9.]+/", "/", request.url or "", count=1)  # the release named no version

@@ -22,6 +22,7 @@ from edgora.adapters.net.loopback import free_port
 from edgora.deploy.benchmarks.load_generator import ExpectedReply, encode_post
 from edgora.deploy.benchmarks.nodes import process_cpu_ms
 from edgora.deploy.benchmarks.rates import WriteLoad
+from edgora.outbound.clients import async_http_client
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["EtcdCluster", "EtcdPuts", "etcd_cluster"]
@@ -74,7 +75,7 @@ class EtcdCluster:
 
     async def leader(self) -> int:
         """Return the number of the leader. Raises Unavailable if there is no leader."""
-        async with httpx2.AsyncClient(timeout=5, trust_env=False) as http:
+        async with async_http_client(timeout=5) as http:
             for member, url in enumerate(self.urls):
                 status = (await http.post(f"{url}/v3/maintenance/status", json={})).json()
                 if status["leader"] == status["header"]["member_id"]:
@@ -90,7 +91,7 @@ class EtcdCluster:
 
     async def wait_healthy(self) -> None:
         """Wait until every member answers that it is healthy."""
-        async with httpx2.AsyncClient(timeout=2, trust_env=False) as http:
+        async with async_http_client(timeout=2) as http:
 
             async def is_healthy(url: str) -> bool:
                 try:

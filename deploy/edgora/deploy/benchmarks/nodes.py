@@ -25,6 +25,7 @@ from edgora.deploy.launch.processes import Services, ensure_local_setup, start_s
 from edgora.deploy.launch.supervise import start_children, stop_children
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.run_folder import Setup
+from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 
@@ -60,7 +61,7 @@ class NodeProcesses:
         """The running processes by name, such as "node0.api"."""
         self._logs = logs
         self._log_writers = BackgroundTasks()
-        self._http = httpx2.AsyncClient(timeout=5, trust_env=False)
+        self._http = async_http_client(timeout=5)
 
     async def start(self, *parts: str) -> None:
         """Start nodes and allocators by their keys in `Services.child_factories`, such as "node 0" or "allocator 1"."""

@@ -15,7 +15,6 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-import httpx2
 import msgspec
 import numpy as np
 from prometheus_client.parser import text_string_to_metric_families
@@ -30,6 +29,7 @@ from edgora.deploy.demo import wait_live
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.run import Latency, latencies, percentile, read_events
 from edgora.deploy.scenario import Scenario, load
+from edgora.outbound.clients import async_http_client
 from edgora.ports.store import BlockReader
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals
@@ -177,7 +177,7 @@ async def _executor_stages(urls: Sequence[str]) -> list[Latency]:
     """Return p50 and p99 of the executors' stages, from the merged histograms of all nodes."""
     # By stage and by a bucket's upper edge: the number of tasks up to that edge. The largest count is the total.
     cumulative: dict[str, dict[float, float]] = defaultdict(lambda: defaultdict(float))
-    async with httpx2.AsyncClient(timeout=10.0) as http:
+    async with async_http_client(timeout=10.0) as http:
         for url in urls:
             for metric in text_string_to_metric_families((await http.get(f"{url}/metrics")).text):
                 for sample in metric.samples:

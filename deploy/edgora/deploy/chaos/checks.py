@@ -18,6 +18,7 @@ from edgora.client.kernels import order_for_kernel
 from edgora.deploy.benchmarks.nodes import NodeProcesses
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
 from edgora.deploy.reports.money import Money, reconcile_money
+from edgora.outbound.clients import async_http_client
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
@@ -179,7 +180,7 @@ def find_forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
 async def find_evidence(urls: Mapping[int, str]) -> Iterable[str]:
     """Return a loss for each proof of a validator's misconduct, and for each node that cannot be asked."""
     losses = set()
-    async with httpx2.AsyncClient(timeout=10, trust_env=False) as http:
+    async with async_http_client(timeout=10) as http:
         for node, url in urls.items():
             try:
                 reply = (await http.get(f"{url}/v1/evidence")).raise_for_status()

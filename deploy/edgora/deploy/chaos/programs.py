@@ -22,6 +22,7 @@ from edgora.client import AsyncClient, Wallet
 from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
 from edgora.compute.engine import assemble
+from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
@@ -144,7 +145,7 @@ class ProgramLoad:
 
     async def until_running(self, nodes: Collection[int]) -> int:
         """Return the first of `nodes` that says that it is computing a program."""
-        async with httpx2.AsyncClient(timeout=1, trust_env=False) as http:
+        async with async_http_client(timeout=1) as http:
             while True:
                 for task, node in [(task, node) for task in self._newest_task.values() for node in nodes]:
                     with suppress(httpx2.HTTPError):

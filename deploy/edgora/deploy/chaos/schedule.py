@@ -147,7 +147,7 @@ def describe_fault(fault: PlannedFault) -> str:
 
 def replay_toml(scenario: Scenario) -> str:
     """Return the scenario as TOML text, without the values that equal their defaults."""
-    return "# Repeats this run: edgora chaos --scenario FILE\n" + tomlkit.dumps(_without_defaults(scenario))
+    return "# Repeats this run: edgora chaos --scenario FILE\n" + tomlkit.dumps(_without_defaults(scenario.public()))
 
 
 def _without_defaults(value: object) -> Any:

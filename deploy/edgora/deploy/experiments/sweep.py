@@ -37,7 +37,7 @@ class ScenarioWork:
 
     def checked_inputs(self, settings: Settings) -> object:
         """Return the complete scenario that `settings` result in, with a fixed seed."""
-        return msgspec.to_builtins(self._scenario(settings, seed=0))
+        return msgspec.to_builtins(self._scenario(settings, seed=0).public())
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
         scenario = self._scenario(settings, seed)

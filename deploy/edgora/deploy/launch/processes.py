@@ -47,6 +47,7 @@ from edgora.deploy.launch.web_server import bind_socket
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
+from edgora.outbound.clients import async_http_client
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import quorum
 
@@ -340,7 +341,7 @@ def run_platform(
 
 async def _announce_when_ready(nodes: Sequence[str], announce: Callable[[], None]) -> None:
     """Call `announce` once a quorum of nodes is ready, so that users can submit tasks as soon as they see the URLs."""
-    async with httpx2.AsyncClient(timeout=5, trust_env=False) as http:
+    async with async_http_client(timeout=5) as http:
 
         async def is_ready(url: str) -> bool:
             try:

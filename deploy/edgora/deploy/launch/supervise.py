@@ -163,7 +163,6 @@ def allocator_children(
             f"allocator{i}",
             "edgora.allocator.allocd",
             (
-                f"--redis={redis_url}",
                 f"--node={i}",
                 f"--policy={scenario.server(i).policy}",
                 f"--solve-ms={params.solve_ms}",
@@ -174,6 +173,7 @@ def allocator_children(
                 f"--allocation={scenario.fleet.allocation}",
                 *((f"--jobs={jobs}",) if jobs is not None and i == 0 else ()),
             ),
+            {"EDGORA_REDIS_URL": redis_url},
         )
         for i in range(scenario.consortium.nodes)
     ]

@@ -14,6 +14,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.setup.run_folder import read_deployer_key, read_endpoint
 from edgora.node.host.process import read_signing_key
 from edgora.node.view.outbox import VALID_BLOCKS, lane_of
+from edgora.outbound.clients import describe, http_client
 from edgora.wire import rest
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.consortium.genesis import Genesis
@@ -39,7 +40,7 @@ def request_json(http: httpx2.Client, url: str, response_type: type[R], tx: byte
     try:
         response = http.get(url) if tx is None else http.post(url, content=tx, headers=_MSGPACK_HEADERS)
     except (httpx2.HTTPError, httpx2.InvalidURL) as error:
-        raise Unavailable(f"{url}: {error}", field="node") from None
+        raise Unavailable(f"{url}: {describe(error)}", field="node") from None
     if response.status_code >= 300:
         raise error_from_response(response.status_code, response.content, url)
     return msgspec.json.decode(response.content, type=response_type)
@@ -57,7 +58,7 @@ def fund_reward_pool(homes: Path, url: str, cap_wei: int) -> None:
 
     The deployer's key is read from `homes`/deployer. Raises RuleRefused if the ledger rejects the voucher.
     """
-    with httpx2.Client(timeout=TIMEOUT_S) as http:
+    with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
     genesis = Genesis.from_bytes(bytes.fromhex(info.genesis[2:]))
     key = read_deployer_key(homes, genesis)
@@ -68,7 +69,7 @@ def fund_reward_pool(homes: Path, url: str, cap_wei: int) -> None:
 
 def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> None:
     """Sign a transaction with `key` and submit it to the node at `url`. Raises RuleRefused if it is rejected."""
-    with httpx2.Client(timeout=TIMEOUT_S) as http:
+    with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
         account = request_json(http, f"{url}/v1/accounts/0x{key.address.hex()}", rest.Account)
         lane = lane_of(kind)  # a sender numbers its transactions separately in each lane

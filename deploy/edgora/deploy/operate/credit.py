@@ -6,11 +6,11 @@ Credit is the fuel that a server without history may hold at once, so it bounds 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-import httpx2
 import msgspec
 
 from edgora.deploy.operate.approvals import TIMEOUT_S, request_json, submit_approval
 from edgora.deploy.setup.run_folder import read_endpoint
+from edgora.outbound.clients import http_client
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.market.terms import DEFAULT_CREDIT, RaiseCredit
@@ -33,7 +33,7 @@ class CreditStatus(msgspec.Struct, frozen=True):
 
 def fetch_credit(url: str) -> CreditStatus:
     """Ask the node at `url`. Raises Refused if the consortium's rules know no raise."""
-    with httpx2.Client(timeout=TIMEOUT_S) as http:
+    with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
         servers = request_json(http, f"{url}/v1/servers", rest.ServerList)
     if info.max_credit is None:

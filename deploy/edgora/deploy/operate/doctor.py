@@ -20,9 +20,12 @@ from edgora.adapters.net.loopback import describe_listener, is_port_free
 from edgora.compute.engine import ENGINE
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.node.host.machine import this_machine
+from edgora.outbound.clients import async_http_client, describe
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.errors import EdgoraError
+from edgora.wire.problems import error_from_response
+from edgora.wire.urls import redact, shown_url
 
 __all__ = ["Finding", "examine"]
 
@@ -45,6 +48,9 @@ class Finding(msgspec.Struct):
     sentence: str
     fix: str | None = None
     numbers: Mapping[str, int | float | str] = {}
+
+    def __post_init__(self) -> None:
+        self.name, self.sentence = redact(self.name), redact(self.sentence)  # they name the URLs that were checked
 
 
 def _check_port(port: int) -> Finding:
@@ -130,7 +136,7 @@ async def _check_chain(url: str) -> Finding:
         verdict = "warn"
         fix = "look whether the chain makes blocks and has the right time: tasks wait while it is not seen"
     numbers = {"block": head.number, "behind_s": age_s}
-    return Finding("chain", verdict, f"{url}: block {head.number}, {age_s} s old", fix, numbers)
+    return Finding("chain", verdict, f"{shown_url(url)}: block {head.number}, {age_s} s old", fix, numbers)
 
 
 async def _check_link(address: str) -> Finding:
@@ -148,10 +154,13 @@ async def _check_node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
         sent = time.time()
         reply = await http.get(f"{url}/v1/info")
         received = time.time()
+        if not reply.is_success:
+            refusal = error_from_response(reply.status_code, reply.content, "GET /v1/info")
+            return [Finding(f"node {url}", "bad", refusal.detail, refusal.fix or "check the URL, or look into its log")]
         info = msgspec.json.decode(reply.content, type=rest.Info)
         status = msgspec.json.decode((await http.get(f"{url}/v1/status")).content, type=rest.Status)
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError) as error:
-        reason = str(error) or type(error).__name__
+        reason = describe(error)
         return [Finding(f"node {url}", "bad", f"does not answer: {reason}", "start it, or look into its log")]
     midpoint_ms = 1000 * (sent + received) / 2
     skew_ms = info.time_ms - midpoint_ms
@@ -189,7 +198,7 @@ async def examine(
     elif not links:  # no consortium is given, so this machine would start its own chain
         findings.append(_check_anvil())
     findings += await asyncio.gather(*map(_check_link, links))
-    async with httpx2.AsyncClient(timeout=3.0) as http:
+    async with async_http_client(timeout=3.0) as http:
         for node_findings in await asyncio.gather(*(_check_node(http, url.rstrip("/")) for url in nodes)):
             findings += node_findings
     if slots:

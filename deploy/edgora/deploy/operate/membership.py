@@ -8,12 +8,12 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-import httpx2
 import msgspec
 
 from edgora.deploy.operate.approvals import TIMEOUT_S, request_json, submit_approval
 from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.node.host.process import read_signing_key
+from edgora.outbound.clients import http_client
 from edgora.wire import rest
 from edgora.wire.consortium.member_document import MemberDocument
 from edgora.wire.errors import Refused
@@ -42,7 +42,7 @@ class ValidatorStatus(msgspec.Struct, frozen=True):
 
 def fetch_validators(url: str) -> ValidatorStatus:
     """Fetch the validators from the node at `url`. Raises Refused if its release is too old to report them."""
-    with httpx2.Client(timeout=TIMEOUT_S) as http:
+    with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
     membership = info.membership
     if membership is None:
@@ -79,7 +79,7 @@ def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int
 def _wait_for_server_ids(url: str, joining: Sequence[MemberDocument]) -> Mapping[str, int]:
     """Return the ledger's server ids by signer address. Waits up to `_JOIN_TIMEOUT_S` for `joining` to appear."""
     deadline = time.monotonic() + _JOIN_TIMEOUT_S
-    with httpx2.Client(timeout=TIMEOUT_S) as http:
+    with http_client(timeout=TIMEOUT_S) as http:
         while True:
             servers = request_json(http, f"{url}/v1/servers", rest.ServerList).items
             server_ids = {server.signer: server.id for server in servers}

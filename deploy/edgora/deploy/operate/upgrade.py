@@ -7,11 +7,11 @@ all versions up to some newest one.
 from collections.abc import Sequence
 from pathlib import Path
 
-import httpx2
 import msgspec
 
 from edgora.deploy.operate.approvals import TIMEOUT_S, request_json, submit_approval
 from edgora.deploy.setup.run_folder import read_endpoint
+from edgora.outbound.clients import http_client
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Upgrade
@@ -50,7 +50,7 @@ class RulesStatus(msgspec.Struct, frozen=True):
 
 def fetch_rules_status(url: str) -> RulesStatus:
     """Fetch the rules in force from the node at `url`, and ask every other node which version it supports."""
-    with httpx2.Client(timeout=TIMEOUT_S) as http:
+    with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
         servers = request_json(http, f"{url}/v1/servers", rest.ServerList)
         urls = {server.id: server.keys.network_url for server in servers.items if server.keys is not None}

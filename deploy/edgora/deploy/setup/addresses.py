@@ -13,11 +13,13 @@ from urllib.parse import urlsplit
 from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.consortium.member_document import MemberDocument
 from edgora.wire.errors import Refused
+from edgora.wire.urls import shown_url
 
 __all__ = [
     "LOOPBACK_LISTEN",
     "ListenAddresses",
     "check_link_address",
+    "check_publishable",
     "check_reachable",
     "default_link_address",
     "default_listen_addresses",
@@ -43,6 +45,14 @@ def default_link_address(url: str) -> str:
     return f"[{host}]:{LINKS_PORT}" if ":" in host else f"{host}:{LINKS_PORT}"
 
 
+def check_publishable(*urls: str) -> None:
+    """Raise Refused if a node's URL has a user, password or query: the ledger publishes it to everybody."""
+    for url in urls:
+        if "@" in url or "?" in url:
+            fix = "leave it out; users who need a password give it in their own --node"
+            raise Refused(f"{shown_url(url)} has a password or query, and a node's URL is public", field="url", fix=fix)
+
+
 def check_link_address(links: str) -> None:
     """Raise Refused unless `links` is a valid host:port. An IPv6 address must be in brackets."""
     is_ipv6 = ":" in LinkEndpoint.parse(links, "links").host
@@ -59,7 +69,7 @@ def _host_and_port(url: str) -> tuple[str, int]:
     except ValueError:
         host, port = None, None
     if not host or parts.scheme not in {"http", "https"}:
-        raise Refused(f"{url!r} is not a URL of a host", field="url", fix="give it as http://NAME:8100")
+        raise Refused(f"{shown_url(url)!r} is not a URL of a host", field="url", fix="give it as http://NAME:8100")
     return host, port or (443 if parts.scheme == "https" else 80)
 
 

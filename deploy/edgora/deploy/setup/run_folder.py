@@ -12,6 +12,7 @@ Each node has a folder of its own, its `home`, so that a container mounts its ow
 the folder that holds the homes and the deployer's key; by default it is the run folder.
 """
 
+import dataclasses
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -25,6 +26,7 @@ from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import NEW_CONTRACT, Scenario
+from edgora.deploy.setup.addresses import check_publishable
 from edgora.deploy.setup.stakes import required_stake_gwei
 from edgora.node.host.process import retired_key_files
 from edgora.wire.chain.coins import parse_address
@@ -181,7 +183,7 @@ def describe_differences(setup: Setup, wanted: Scenario) -> str:
 
     The text shows the stored values, because those stay in force.
     """
-    stored, requested = (_flatten(msgspec.to_builtins(scenario)) for scenario in (setup.scenario, wanted))
+    stored, requested = (_flatten(msgspec.to_builtins(scenario.public())) for scenario in (setup.scenario, wanted))
     changed = [name for name in stored | requested if stored.get(name) != requested.get(name)]
     entries = [
         f"{name} = {msgspec.json.encode(stored[name]).decode()}" if name in stored else f"no {name}" for name in changed
@@ -207,11 +209,12 @@ def ensure_setup(
 
     An existing setup keeps its original scenario: a later release may ship other values, but the ledger has the old
     ones. `describe_differences` lists the differences. Raises Refused if the folder belongs to another consortium or
-    was made for other URLs. Keys are never overwritten.
+    was made for other URLs. Keys are never overwritten. The chain's URL is that of `scenario`: a folder keeps only its host.
     """
     if (folder / "genesis.bin").exists():
         setup = read_setup(folder, homes)
-        if any(getattr(setup.scenario, name) != getattr(scenario, name) for name in _IDENTITY_FIELDS):
+        stored, wanted = setup.scenario.public(), scenario.public()
+        if any(getattr(stored, name) != getattr(wanted, name) for name in _IDENTITY_FIELDS):
             raise Refused(
                 f"{folder} was laid out for another scenario",
                 field="folder",
@@ -224,7 +227,11 @@ def ensure_setup(
                 field="folder",
                 fix="give the ports or URLs that it was laid out with, or take a new folder",
             )
-        return setup
+        if stored != setup.scenario:  # an earlier release stored the chain's URL whole
+            write_scenario(folder, stored)
+        return dataclasses.replace(setup, scenario=msgspec.structs.replace(stored, chain=scenario.chain))
+    for endpoint in endpoints:
+        check_publishable(endpoint.network_url, endpoint.public_url)
     homes = homes or folder
     key_files = [*homes.glob("deployer/deployer.key"), *homes.glob("node*/signer.key")]
     if key_files:
@@ -283,7 +290,7 @@ def read_scenario(folder: Path) -> Scenario:
 def write_scenario(folder: Path, scenario: Scenario) -> None:
     """Write the scenario that the nodes of `folder` follow from their next start."""
     try:
-        _write_public(folder / "scenario.new", msgspec.json.format(msgspec.json.encode(scenario)))
+        _write_public(folder / "scenario.new", msgspec.json.format(msgspec.json.encode(scenario.public())))
         (folder / "scenario.new").replace(folder / "scenario.json")
     except OSError as error:
         raise Refused(f"{folder} cannot be written to: {error.strerror}", field="folder") from None

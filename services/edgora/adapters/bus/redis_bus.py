@@ -21,6 +21,7 @@ from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from edgora.ports.bus import Delivery
 from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.urls import ESCAPE_FIX, shown_url
 
 __all__ = ["RedisBus"]
 
@@ -48,8 +49,9 @@ class RedisBus:
             self._redis = redis.asyncio.from_url(
                 url, protocol=2, socket_timeout=_SOCKET_TIMEOUT_S, socket_connect_timeout=5.0
             )
-        except ValueError as error:
-            raise Refused(f"redis url: {error}", field="redis", fix="write redis://host:port/0") from error
+        except ValueError:  # its text quotes the part that it stumbled over, often a password
+            fix = f"write redis://host:port/0; {ESCAPE_FIX}"
+            raise Refused(f"redis url {shown_url(url)!r} is malformed", field="redis", fix=fix) from None
         self._prefix = prefix
         self._max_entries = kept
         self._max_age_ms = kept_ms

@@ -12,6 +12,7 @@ import httpx2
 
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
+from edgora.outbound.clients import http_client
 from edgora.wire.errors import Unavailable
 
 __all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "find_anvil", "start_anvil"]
@@ -58,7 +59,8 @@ class Anvil(ServiceProcess):
 def _is_up(url: str) -> bool:
     request = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
     try:
-        return httpx2.post(url, json=request, timeout=1, trust_env=False).is_success
+        with http_client(timeout=1) as http:
+            return http.post(url, json=request).is_success
     except httpx2.HTTPError:
         return False
 

@@ -6,10 +6,12 @@ import httpx2
 import msgspec
 
 from edgora.adapters.net.dial import url_origin
+from edgora.outbound.clients import async_http_client, describe
 from edgora.ports.faults import FaultList, FaultOrder, NodeFault
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.problems import error_from_problem
 from edgora.wire.rest import Problem
+from edgora.wire.urls import shown_url
 
 __all__ = ["HttpFaults"]
 
@@ -25,7 +27,9 @@ class HttpFaults:
     def __init__(self, url: str, transport: httpx2.AsyncBaseTransport | None = None) -> None:
         """`url` is the server's base URL; Refused is raised if it is invalid. A `transport` of None means TCP."""
         if not url_origin(url):
-            raise Refused(f"board {url!r} is not a URL", field="board", fix="give it as http://127.0.0.1:8080")
+            raise Refused(
+                f"board {shown_url(url)!r} is not a URL", field="board", fix="give it as http://127.0.0.1:8080"
+            )
         self._url = f"{url.rstrip('/')}/faults"
         self._transport = transport
 
@@ -38,12 +42,12 @@ class HttpFaults:
     async def _request(self, method: str, body: bytes | None, kind: type[T]) -> T:
         # Use a new connection for each call: calls are rare, and a restart of the sidecar would break a pooled one.
         # The server requires the header X-Edgora-Board, as a guard against requests from other web sites.
-        async with httpx2.AsyncClient(transport=self._transport, timeout=_TIMEOUT_S, trust_env=False) as http:
+        async with async_http_client(transport=self._transport, timeout=_TIMEOUT_S) as http:
             try:
                 reply = await http.request(method, self._url, content=body, headers={"X-Edgora-Board": "1"})
             except httpx2.HTTPError as error:
                 raise Unavailable(
-                    f"{self._url} does not answer: {type(error).__name__}",
+                    f"{self._url} does not answer: {describe(error)}",
                     fix="in containers, start the platform with the profile `faults`",
                 ) from None
         try:

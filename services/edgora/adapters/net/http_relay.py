@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 import httpx2
 
+from edgora.outbound.clients import async_http_client, failure_name
 from edgora.wire.errors import Unavailable
 
 __all__ = ["HttpRelay", "UpstreamResponse"]
@@ -44,7 +45,8 @@ class HttpRelay:
     def __init__(self, transport: httpx2.AsyncBaseTransport | None = None) -> None:
         """`transport` replaces the default TCP transport."""
         limits = httpx2.Limits(max_connections=None, keepalive_expiry=_IDLE_S)
-        self._http = httpx2.AsyncClient(transport=transport, timeout=_TIMEOUT_S, limits=limits, trust_env=False)
+        # No reply is kept: each chunk is passed on before the next is read, and its receiver has the limit.
+        self._http = async_http_client(transport=transport, timeout=_TIMEOUT_S, limits=limits, max_reply_bytes=None)
 
     @asynccontextmanager
     async def forward(
@@ -57,7 +59,7 @@ class HttpRelay:
         try:
             response = await self._http.send(request, stream=True)
         except httpx2.HTTPError as error:
-            raise NoAnswer(f"{request.url.host}:{request.url.port} does not answer: {type(error).__name__}") from None
+            raise NoAnswer(f"{request.url.host}:{request.url.port} does not answer: {failure_name(error)}") from None
         try:
             response_headers = {name: response.headers[name] for name in _RESPONSE_HEADERS if name in response.headers}
             yield UpstreamResponse(response.status_code, response_headers, _body_chunks(response))

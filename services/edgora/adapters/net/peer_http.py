@@ -6,13 +6,14 @@ followed, a reply is neither decompressed nor read beyond its limit, and no erro
 
 import asyncio
 from collections.abc import Mapping
-from functools import cached_property
 from http import HTTPStatus
 
 import httpx2
 
 from edgora.adapters.net.dial import url_origin
+from edgora.outbound.clients import async_http_client, failure_name
 from edgora.wire.errors import Conflict, Unavailable
+from edgora.wire.problems import proxy_refusal
 
 __all__ = ["PeerHttp"]
 
@@ -24,16 +25,10 @@ _BUSY_PAUSE_S = 0.5
 class PeerHttp:
     """A `ports.files.PeerApi`."""
 
-    @cached_property
-    def _http(self) -> httpx2.AsyncClient:
-        """Built at first use, because loading the certificates takes 30 ms. Servers reach each other without a proxy."""
-        return httpx2.AsyncClient(
-            trust_env=False,
-            verify=httpx2.create_ssl_context(),
-            follow_redirects=False,
-            headers={"Accept-Encoding": "identity"},
-            timeout=httpx2.Timeout(None, connect=_CONNECT_S),
-        )
+    def __init__(self) -> None:
+        timeout = httpx2.Timeout(None, connect=_CONNECT_S)
+        # `_read_body` counts each reply against the limit of its request.
+        self._http = async_http_client(max_reply_bytes=None, headers={"Accept-Encoding": "identity"}, timeout=timeout)
 
     async def get(
         self, base_url: str, path: str, limit: int, timeout_s: float, headers: Mapping[str, str] | None = None
@@ -50,17 +45,18 @@ class PeerHttp:
         except TimeoutError:
             raise Unavailable(f"no whole answer within {timeout_s:.0f} s") from None
         except (httpx2.HTTPError, httpx2.StreamError, httpx2.InvalidURL, UnicodeError) as error:
-            raise Unavailable(f"it cannot be reached ({type(error).__name__})") from None
+            raise Unavailable(f"it cannot be reached ({failure_name(error)})") from None
         raise Unavailable("it is busy")
 
     async def close(self) -> None:
-        if "_http" in vars(self):
-            await self._http.aclose()
+        await self._http.aclose()
 
 
 async def _read_body(response: httpx2.Response, limit: int) -> bytes:
     if response.status_code == HTTPStatus.CONFLICT:
         raise Conflict("it lacks that part")
+    if "json" not in response.headers.get("content-type", "") and (refusal := proxy_refusal(response.status_code)):
+        raise Unavailable(f"it refuses (HTTP {response.status_code}): {refusal[0]}", fix=refusal[1])
     if not response.is_success:
         raise Unavailable("it does not have it" if response.status_code == HTTPStatus.NOT_FOUND else "it refuses")
     parts, length = [], 0
