@@ -26,6 +26,9 @@ x-trace: &trace # off unless asked for; the images then need EDGORA_EXTRAS=trace
   EDGORA_TRACE: ${EDGORA_TRACE:-off}
   EDGORA_TRACE_ENDPOINT: ${EDGORA_TRACE_ENDPOINT:-http://127.0.0.1:4318}
 
+x-direct: &direct # the engine may hand its proxy to every container, and no proxy knows these names
+  no_proxy: node0,node1,node2,node3,chain,allocator,faults,${NO_PROXY:-}
+
 x-node: &node
   <<: *hardened
   image: edgora-node
@@ -44,7 +47,7 @@ x-node: &node
     - --rpc=http://chain:8545
     - --redis=redis://redis:6379/0
   environment:
-    <<: *trace
+    <<: [*trace, *direct]
     EDGORA_CONTAINERS_PER_MACHINE: 4 # each sells a quarter of the host's cores, and of its memory up to mem_limit
     # The board's page, as a browser on this host names it, may read /v1.
     EDGORA_CORS_ORIGINS: '["http://127.0.0.1:${EDGORA_BOARD_PORT:-8080}", "http://localhost:${EDGORA_BOARD_PORT:-8080}"]'
@@ -99,6 +102,7 @@ services:
     <<: *hardened
     image: edgora-node
     command: ["deploy", "--folder=/genesis", "--homes=/nodes", "--rpc=http://chain:8545"]
+    environment: *direct
     volumes:
       - genesis:/genesis
       - deployer:/nodes/deployer:ro
@@ -164,6 +168,7 @@ services:
     image: edgora-node
     command: [board, --inside, --listen=0.0.0.0:8080, "--scenario=${EDGORA_SCENARIO:-compose}", "--faults=${EDGORA_FAULTS_URL:-}", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
     ports: ["127.0.0.1:${EDGORA_BOARD_PORT:-8080}:8080"]
+    environment: *direct
     networks: [default, faults]
     depends_on:
       genesis: { condition: service_completed_successfully } # so that the image is there; nodes may come later
@@ -201,7 +206,7 @@ services:
     build: { <<: *build, target: fleet }
     command: [fleet, --inside, --scenario=/scenario.toml, "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000", "--allocator=http://allocator:8190"]
     environment: # empty: the scenario's 40 tasks and no more
-      <<: *trace
+      <<: [*trace, *direct]
       EDGORA_FLEET_MINUTES: ${EDGORA_FLEET_MINUTES:-}
       EDGORA_FLEET_RATE: ${EDGORA_FLEET_RATE:-}
     volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro"]

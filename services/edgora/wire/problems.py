@@ -34,7 +34,7 @@ _PROXY_REFUSALS: dict[int, tuple[str, str]] = {
     401: ("wants a user and password", "write USER:PASSWORD@ before the host in the URL"),
     403: ("forbids the request", "ask its operator to admit your address and this path"),
     407: ("wants a user and password", "write USER:PASSWORD@ before the host in HTTP_PROXY"),
-    413: ("refuses a request of this size", "raise its limit; in nginx, set `client_max_body_size 0`"),
+    413: ("refuses a request of this size", "raise its limit; in nginx, set `client_max_body_size 65m`"),
     429: ("limits the rate of requests", "try again later, or ask its operator for a higher limit"),
     502: _NO_SERVER,
     503: _NO_SERVER,

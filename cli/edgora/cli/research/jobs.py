@@ -21,7 +21,7 @@ from edgora.cli.research.learning import LearnableProblem, seed_range
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.problems import error_from_response
 from edgora.wire.text import decode_text
-from edgora.wire.urls import redact
+from edgora.wire.urls import redact, shown_url
 
 if TYPE_CHECKING:
     import httpx2
@@ -286,7 +286,7 @@ def _stream_request(
                 raise _response_error(allocator, reply.status_code, next(reply.iter_bytes(_ERROR_BYTES), b""))
             yield reply
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError, UnicodeDecodeError) as error:
-        detail = f"the allocator at {allocator} does not answer: {describe(error)}"
+        detail = f"the allocator at {shown_url(allocator)} does not answer: {describe(error)}"
         fix = "start one that takes jobs: edgora jobs serve --folder DIR, or edgora allocators --jobs DIR"
         raise Unavailable(detail, field="--allocator", fix=fix) from None
 

@@ -24,6 +24,14 @@ import { LaterEpoch, Trust } from "../keys/trust.js";
  */
 
 const UNREACHABLE_FIX = "check the URL, and that the node runs";
+/** @type {Record<number, string>} */
+const PROXY_FIXES = {
+  401: "it wants a login",
+  403: "ask its operator to admit you",
+  413: "raise its limit; in nginx, set `client_max_body_size 65m`",
+  503: UNREACHABLE_FIX,
+  504: "raise its timeout; in nginx, set `proxy_read_timeout 300s`",
+};
 const MAX_ATTEMPTS = 4;
 const TIMEOUT_MS = 15_000;
 const BACKOFF_MS = 300;
@@ -42,6 +50,7 @@ export const SILENCE_MESSAGE = "no node answers; it goes on by itself once one d
 /** Validate the node URLs and strip trailing slashes. @param {string | string[]} nodes */
 export function nodeUrls(nodes) {
   const urls = [nodes].flat().map((url) => url.replace(/\/+$/, ""));
+  if (urls.some((url) => /[@?]/.test(url))) throw refused("a node's URL has a password or query", { field: "node", fix: "leave it out: fetch takes no password" });
   const invalid = urls.length ? urls.find((url) => !/^https?:\/\//.test(url)) : ""; // an empty list is invalid too
   if (invalid !== undefined) throw refused(`node '${invalid}' is not a URL`, { field: "node", fix: "give it as http://127.0.0.1:8100" });
   return urls;
@@ -56,6 +65,8 @@ function errorFromReply({ status, text }, request) {
     problem = null; // HEAD has no body; a proxy does not send problem+json
   }
   if (!problem?.code) {
+    const fix = PROXY_FIXES[status];
+    if (fix && text) return new EdgoraError(status === 413 ? "too_large" : status < 500 ? "bad_request" : "unavailable", `${request}: HTTP ${status} from a proxy in front of the node`, { field: "proxy", fix });
     return new EdgoraError(status === 404 ? "not_found" : status < 500 ? "bad_request" : "unavailable", `${request}: HTTP ${status}`);
   }
   return new EdgoraError(problem.code, problem.detail, { ...problem, retryAfterS: problem.retry_after_s ?? null });

@@ -1,5 +1,7 @@
 // HTTP requests to nodes, the nodes' event stream, and clock helpers.
 
+import { MAX_REPLY_BYTES, readBytes, readText } from "./replies.js";
+
 /** @typedef {{status: number, text: string, bytes?: import("../wire/bytes.js").Octets}} Reply a part of a file comes as `bytes` */
 /** @typedef {{reason: string}} Unreachable no answer came; the request may still have arrived */
 /** @import { LedgerEvent } from "../types/index.d.ts" */
@@ -27,9 +29,9 @@ export async function sendRequest(method, url, timeoutMs, body, headers, cancell
     const reply = await fetch(url, { method, body, headers, signal });
     if (reply.status === 502) return { reason: "the proxy says that the node does not answer" };
     if (reply.headers.get("Content-Type") === "application/octet-stream") {
-      return { status: reply.status, text: "", bytes: new Uint8Array(await reply.arrayBuffer()) };
+      return { status: reply.status, text: "", bytes: await readBytes(reply) };
     }
-    return { status: reply.status, text: await reply.text() };
+    return { status: reply.status, text: await readText(reply) };
   } catch (error) {
     const { name, message, cause } = /** @type {Error & {cause?: Error}} */ (error);
     return { reason: name === "TimeoutError" ? `no answer within ${Math.round(timeoutMs)} ms` : cause?.message || message };
@@ -97,6 +99,7 @@ export class EventFeed {
       if (done) return;
       const lines = (partialLine + value).split(/\r?\n/);
       partialLine = lines.pop() ?? "";
+      if (partialLine.length > MAX_REPLY_BYTES / 32) return stream.cancel();
       for (const dataLine of lines.filter((line) => line.startsWith("data:"))) {
         /** @type {LedgerEvent} */
         const event = JSON.parse(dataLine.slice("data:".length));

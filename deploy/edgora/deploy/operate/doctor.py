@@ -161,7 +161,9 @@ async def _check_node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
         status = msgspec.json.decode((await http.get(f"{url}/v1/status")).content, type=rest.Status)
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError) as error:
         reason = describe(error)
-        return [Finding(f"node {url}", "bad", f"does not answer: {reason}", "start it, or look into its log")]
+        return [
+            Finding(f"node {shown_url(url)}", "bad", f"does not answer: {reason}", "start it, or look into its log")
+        ]
     midpoint_ms = 1000 * (sent + received) / 2
     skew_ms = info.time_ms - midpoint_ms
     verdict, fix = ("ok", None) if abs(skew_ms) < _MAX_SKEW_MS else ("bad", "set both clocks by NTP")

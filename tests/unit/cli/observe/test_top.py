@@ -12,7 +12,6 @@ from rich.console import Console
 from typer.testing import CliRunner, Result
 
 from edgora.cli import app
-from edgora.cli.observe import top as verbs
 from edgora.cli.observe.top_model import (
     Panel,
     Picture,
@@ -295,7 +294,7 @@ def test_a_node_must_be_a_url() -> None:
 @pytest.fixture
 def nodes(monkeypatch: pytest.MonkeyPatch) -> Any:
     found = world.Nodes()
-    monkeypatch.setattr(verbs.httpx2, "AsyncClient", found.client)
+    monkeypatch.setattr(httpx2, "AsyncClient", lambda **_: found.client())
     monkeypatch.setattr("edgora.cli.options.LOCAL_NODES", ("http://node0.test",))
     return found
 

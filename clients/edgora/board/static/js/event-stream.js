@@ -4,6 +4,7 @@
 // cannot listen for all event names. Event ids come from the ledger and are the same on all nodes, so `?after=` resumes
 // at any node without gaps or duplicates. `?after=` is the query form of Last-Event-ID and needs no CORS preflight.
 
+import { MAX_REPLY_BYTES } from "../edgora/network/replies.js";
 import { parseLosslessJson } from "./lossless-json.js";
 
 // The node sends a keep-alive comment every 15 s, so this much silence means a dead connection.
@@ -37,6 +38,7 @@ export async function readEventStream(url, { after, signal, onOpen, onEvent }) {
       pending += value;
       const frames = pending.split("\n\n");
       pending = frames.pop();
+      if (pending.length > MAX_REPLY_BYTES / 8) throw new Error("an event is too long");
       for (const frame of frames) {
         const data = frame.split("\n").filter((line) => line.startsWith("data:")).map((line) => line.slice(5).trimStart());
         if (data.length) onEvent(parseLosslessJson(data.join("\n")));

@@ -14,6 +14,7 @@
 //   platform.info                                         // the latest /v1/info; undefined until a node has answered
 //   platform.now()                                        // the nodes' clock, ms
 
+import { readText } from "../edgora/network/replies.js";
 import { parseLosslessJson } from "./lossless-json.js";
 import { EventHistory, readEventStream } from "./event-stream.js";
 import { formatClock } from "./dom.js";
@@ -138,7 +139,7 @@ class Platform {
     // Phones reach the nodes through the board's proxy, which returns 502 for an unreachable node.
     // Throw a TypeError then, as fetch itself does when a host does not answer.
     if (response.status === 502) throw new TypeError("it does not answer");
-    const text = await response.text();
+    const text = await readText(response);
     if (response.ok) return parseLosslessJson(text);
     let body = null;
     try {

@@ -1,5 +1,6 @@
 // Request helpers: query every node for its own local data, retry a request, and poll periodically.
 
+import { readText } from "../edgora/network/replies.js";
 import { parseLosslessJson } from "./lossless-json.js";
 import { HIDDEN_SLOWDOWN, isRequestFailure, sleep, Unreachable } from "./platform.js";
 
@@ -11,7 +12,7 @@ const RETRY_MS = 1_000;
 export async function getFromAllNodes(platform, path, signal) {
   const requests = platform.nodes.map(async ({ index, url }) => {
     const response = await fetch(url + path, { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]), cache: "no-store" });
-    return response.ok ? { index, value: parseLosslessJson(await response.text()) } : null;
+    return response.ok ? { index, value: parseLosslessJson(await readText(response)) } : null;
   });
   const answers = await Promise.allSettled(requests);
   return answers.flatMap(({ status, value }) => (status === "fulfilled" && value ? [value] : []));
