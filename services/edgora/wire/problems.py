@@ -31,8 +31,8 @@ _MOVED = ("redirects the request", "use the address that it redirects to; usuall
 _NO_SERVER = ("cannot reach it", "check that the server runs, and the address that the proxy forwards to")
 _PROXY_REFUSALS: dict[int, tuple[str, str]] = {
     **dict.fromkeys((301, 302, 303, 307, 308), _MOVED),
-    401: ("wants a user and password", "write USER:PASSWORD@ before the host in the URL"),
-    403: ("forbids the request", "ask its operator to admit your address and this path"),
+    401: ("wants a login", "check the key in the URL, or write USER:PASSWORD@ before its host"),
+    403: ("forbids the request", "check the key in the URL, or ask its operator to admit your address"),
     407: ("wants a user and password", "write USER:PASSWORD@ before the host in HTTP_PROXY"),
     413: ("refuses a request of this size", "raise its limit; in nginx, set `client_max_body_size 65m`"),
     429: ("limits the rate of requests", "try again later, or ask its operator for a higher limit"),

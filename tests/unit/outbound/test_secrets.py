@@ -12,8 +12,8 @@ from typer.testing import CliRunner
 
 from edgora.adapters.bus.redis_bus import RedisBus
 from edgora.cli import app
-from edgora.cli.use.pins import Pins
 from edgora.client import Client
+from edgora.client.keys.home import Pins
 from edgora.deploy.launch.supervise import allocator_children
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.run_folder import Endpoint, ensure_setup

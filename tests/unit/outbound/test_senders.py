@@ -129,7 +129,7 @@ def test_the_sdk_leaves_a_node_that_goes_on_and_on(
     ("status", "cause", "cure"),
     [
         (413, "refuses a request of this size", "client_max_body_size"),
-        (401, "wants a user and password", "USER:PASSWORD@"),
+        (401, "wants a login", "USER:PASSWORD@"),
         (308, "redirects", "https://"),
         (502, "cannot reach it", "check that the server runs"),
         (504, "gave up waiting", "proxy_read_timeout"),

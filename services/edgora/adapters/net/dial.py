@@ -4,6 +4,8 @@ import asyncio
 import socket
 from urllib.parse import urlsplit
 
+from edgora.wire.urls import HIDDEN, shown_url
+
 __all__ = ["connect", "url_origin"]
 
 _TIMEOUT_S = 4.0
@@ -17,8 +19,8 @@ def url_origin(url: str) -> str:
         valid = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
     except ValueError:  # a port above 65535, say
         return ""
-    _credentials, _, host_and_port = parts.netloc.rpartition("@")
-    return f"{parts.scheme}://{host_and_port}" if valid else ""
+    origin = shown_url(url).removesuffix(f"/{HIDDEN}")
+    return origin if valid and origin.lower().startswith(f"{parts.scheme}://") else ""  # it has no host if in doubt
 
 
 async def connect(host: str, port: int, attempt: int = 0) -> socket.socket:
