@@ -76,7 +76,11 @@ def direct_imports(rooms: Imports) -> list[tuple[str, str]]:
 
 
 def folder_of(room: str) -> str:
-    return "allocator" if room == "papers" else next(f for f in FOLDER_COLOURS if (ROOT / f / "edgora" / room).is_dir())
+    if room == "papers":
+        return "allocator"
+    return next(
+        f for f in FOLDER_COLOURS if any((ROOT / f / "edgora" / name).exists() for name in (room, f"{room}.py"))
+    )
 
 
 def draw(rooms: Imports) -> str:

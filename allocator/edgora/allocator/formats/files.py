@@ -19,6 +19,7 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Floats, Ints, Seed, Settings, checked_array
 from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
+from edgora.fsync import sync
 from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text, with_line_number
 
@@ -135,7 +136,7 @@ def atomic_file(path: Path) -> Iterator[BinaryIO]:
         with temporary.open("wb") as file:
             yield file
             file.flush()
-            os.fsync(file.fileno())
+            sync(file.fileno())
         temporary.replace(path)
     finally:
         temporary.unlink(missing_ok=True)

@@ -9,6 +9,7 @@ import msgspec
 
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
+from edgora.fsync import sync
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import Upload
@@ -36,7 +37,7 @@ def write_secret_file(path: Path, data: bytes) -> None:
         with NamedTemporaryFile(dir=path.parent) as draft:  # has mode 0600
             draft.write(data)
             draft.flush()
-            os.fsync(draft.fileno())
+            sync(draft.fileno())
             _publish(Path(draft.name), path)
     except OSError as error:
         exists = isinstance(error, FileExistsError) and path.exists()
@@ -54,7 +55,7 @@ def _publish(draft: Path, path: Path) -> None:
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as out:
             out.write(draft.read_bytes())
             out.flush()
-            os.fsync(out.fileno())
+            sync(out.fileno())
 
 
 class _KeyFile(msgspec.Struct, forbid_unknown_fields=True):

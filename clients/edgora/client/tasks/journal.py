@@ -20,6 +20,7 @@ from typing import Any
 
 import msgspec
 
+from edgora.fsync import sync
 from edgora.wire.errors import Refused
 
 __all__ = ["FINAL_STAGES", "Journal", "MemoryJournal"]
@@ -76,7 +77,7 @@ class Journal(MemoryJournal):
             self._read_lines += 1
             super().note(task, stage, fields)
         if stage == "signed":  # later stages need no fsync: the nodes can report them again
-            os.fsync(self._fd)
+            sync(self._fd)
 
     def task(self, task: bytes) -> dict[str, Any] | None:
         with self._up_to_date() if self._close.alive else nullcontext():

@@ -24,6 +24,7 @@ from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
 from edgora.deploy.benchmarks.c_programs import Compiled
 from edgora.deploy.benchmarks.nodes import NodeProcesses, process_cpu_ms
+from edgora.fsync import sync
 from edgora.wire.errors import Broken
 
 __all__ = ["FileRate", "FileUser", "measure_file", "write_random_file"]
@@ -68,7 +69,7 @@ def write_random_file(path: Path, size: int) -> None:
         for start in range(0, size, _BLOCK_BYTES):
             file.write((rng.randbytes(32) + block)[: min(_BLOCK_BYTES, size - start)])
         file.flush()
-        os.fsync(file.fileno())  # or the system would write it while the servers write theirs
+        sync(file.fileno())  # or the system would write it while the servers write theirs
 
 
 class FileUser:

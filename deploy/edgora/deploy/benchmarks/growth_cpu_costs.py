@@ -19,7 +19,6 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import asdict, replace
 
-from edgora.adapters.disk.durable import sync
 from edgora.adapters.links.memory_links import MemoryNetwork
 from edgora.adapters.links.tls_links import tls_links
 from edgora.adapters.links.transport import Identity, Links
@@ -29,6 +28,7 @@ from edgora.crypto.sign import SigningKey, recover
 from edgora.deploy.benchmarks.growth_live import LoadMetrics, uniform_scenario
 from edgora.deploy.benchmarks.history import LedgerWriter
 from edgora.deploy.setup.run_folder import Endpoint, generate_setup
+from edgora.fsync import sync
 from edgora.ledger.effects import Effects, Input, Recv
 from edgora.node.host.supply import SLOTS
 from edgora.simulation.performance.processors import CpuCosts

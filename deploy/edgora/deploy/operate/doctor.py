@@ -14,11 +14,12 @@ import msgspec
 
 from edgora.adapters.chain.anvil_chain import ANVIL_INSTALL_COMMAND, find_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
-from edgora.adapters.disk.durable import describe_durability, sync
+from edgora.adapters.disk.durable import describe_durability
 from edgora.adapters.net.dial import connect
 from edgora.adapters.net.loopback import describe_listener, is_port_free
 from edgora.compute.engine import ENGINE
 from edgora.compute.meter import calibrated_speed, ordinary_speed
+from edgora.fsync import sync
 from edgora.node.host.machine import this_machine
 from edgora.outbound.clients import async_http_client, describe
 from edgora.wire import rest

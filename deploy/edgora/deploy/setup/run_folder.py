@@ -28,6 +28,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import NEW_CONTRACT, Scenario
 from edgora.deploy.setup.addresses import check_publishable
 from edgora.deploy.setup.stakes import required_stake_gwei
+from edgora.fsync import sync
 from edgora.node.host.process import retired_key_files
 from edgora.wire.chain.coins import parse_address
 from edgora.wire.chain.settlement import market_address
@@ -386,7 +387,8 @@ def write_secret(path: Path, data: bytes) -> None:
     handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(handle, "wb") as out:
         out.write(data)
-        os.fsync(out.fileno())
+        out.flush()
+        sync(out.fileno())
 
 
 def _write_public(path: Path, data: bytes) -> None:

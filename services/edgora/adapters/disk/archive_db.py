@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
+from edgora.adapters.disk.sqlite_files import open_database
 from edgora.ports.archive_store import ArchiveRecord, RecordKind
 from edgora.wire.errors import Broken
 
@@ -39,10 +40,8 @@ _log = logging.getLogger(__name__)
 
 
 def _open_database(path: Path | None) -> sqlite3.Connection:
-    database = sqlite3.connect(path or ":memory:", isolation_level=None, check_same_thread=False)
+    database = open_database(path, "NORMAL")
     try:
-        database.execute("PRAGMA journal_mode = WAL")
-        database.execute("PRAGMA synchronous = NORMAL")
         database.executescript(_SCHEMA)
     except BaseException:
         database.close()

@@ -4,7 +4,6 @@ A durable file costs two fsyncs and a millisecond of CPU time. A durable row cos
 After a crash, a blob is either complete or absent.
 """
 
-import sqlite3
 import threading
 import time
 from collections.abc import Iterable, Mapping
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from edgora.adapters.disk.durable import write_file
+from edgora.adapters.disk.sqlite_files import open_database
 from edgora.ports.blobs import StorageArea, Stored
 
 __all__ = ["DEFAULT_QUOTA", "BlobFiles"]
@@ -37,8 +37,7 @@ class _Connection:
         self._durable: bool | None = None
         """The `durable` mode that the connection is set to; None before the first write."""
         path.touch(0o600)
-        self._db = sqlite3.connect(path, check_same_thread=False, isolation_level=None)
-        self._db.execute("PRAGMA journal_mode = WAL")
+        self._db = open_database(path, "FULL")
         columns = "room TEXT, key BLOB, stored_ms INTEGER, data BLOB, PRIMARY KEY (key, room)"
         self._db.execute(f"CREATE TABLE IF NOT EXISTS small ({columns})")
 

@@ -1,33 +1,12 @@
-"""Durable file writes, with the best sync call that the operating system offers.
+"""Durable file writes, with the best sync call that the operating system offers (`edgora.fsync`)."""
 
-Linux has fdatasync. macOS lacks it, and its fsync leaves data in the drive's cache; F_FULLFSYNC flushes that cache too.
-"""
-
-import errno
 import fcntl
 import os
 from pathlib import Path
 
-__all__ = ["describe_durability", "preallocate", "sync", "sync_directory", "write_file"]
+from edgora.fsync import UNSUPPORTED, sync
 
-_UNSUPPORTED = frozenset((errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY))
-
-
-def sync(descriptor: int, *, only_data: bool = False) -> None:
-    """Flush a file or folder to the disk. `only_data` allows fdatasync; use it if the file's size is unchanged."""
-    full_fsync = getattr(fcntl, "F_FULLFSYNC", None)
-    if full_fsync is not None:
-        try:
-            fcntl.fcntl(descriptor, full_fsync)
-        except OSError as error:
-            if error.errno not in _UNSUPPORTED:  # a network drive, say, lacks F_FULLFSYNC: fall back to fsync
-                raise
-        else:
-            return
-    if only_data and hasattr(os, "fdatasync"):
-        os.fdatasync(descriptor)
-    else:
-        os.fsync(descriptor)
+__all__ = ["describe_durability", "preallocate", "sync_directory", "write_file"]
 
 
 def sync_directory(path: Path) -> None:
@@ -56,7 +35,7 @@ def preallocate(descriptor: int, octets: int) -> None:
         try:
             os.posix_fallocate(descriptor, 0, octets)
         except OSError as error:
-            if error.errno not in _UNSUPPORTED:
+            if error.errno not in UNSUPPORTED:
                 raise
         else:
             return

@@ -1,8 +1,9 @@
 """A node's journal in SQLite: one table of keys and values, for local data such as its audit seed and chain cursor."""
 
-import sqlite3
 import threading
 from pathlib import Path
+
+from edgora.adapters.disk.sqlite_files import open_database
 
 __all__ = ["JournalDb"]
 
@@ -12,9 +13,7 @@ class JournalDb:
 
     def __init__(self, path: Path | None) -> None:
         self._lock = threading.Lock()
-        self._db = sqlite3.connect(path or ":memory:", check_same_thread=False, isolation_level=None)
-        self._db.execute("PRAGMA journal_mode=WAL")
-        self._db.execute("PRAGMA synchronous=FULL")  # a put is on disk when it returns
+        self._db = open_database(path, "FULL")  # a put is on disk when it returns
         self._db.execute("CREATE TABLE IF NOT EXISTS journal (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID")
 
     def get(self, key: str) -> bytes | None:

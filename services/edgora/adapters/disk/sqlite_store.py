@@ -22,7 +22,8 @@ from typing import Any, Self
 
 import msgspec
 
-from edgora.adapters.disk.durable import sync
+from edgora.adapters.disk.sqlite_files import open_database
+from edgora.fsync import sync
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.storage.snapshot import decode_snapshot, encode_snapshot
 from edgora.ports.store import EVENTS_PER_BLOCK, Changes, StoredBlock, StoredEvent
@@ -172,9 +173,7 @@ class SqliteStore(SqliteReader):
     def __init__(self, path: Path, genesis_id: bytes) -> None:
         """Open or create the file. Raises Broken if it has another genesis or schema version, or is not writable."""
         try:
-            self._writer = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
-            self._writer.execute("PRAGMA journal_mode = WAL")
-            self._writer.execute("PRAGMA synchronous = NORMAL")
+            self._writer = open_database(path, "NORMAL")
             self._writer.execute("PRAGMA wal_autocheckpoint = 0")  # WAL checkpoints are slow; see `save_snapshot`
             (version,) = self._writer.execute("PRAGMA user_version").fetchone()
             if version == 0:  # a new file

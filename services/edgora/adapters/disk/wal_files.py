@@ -13,7 +13,8 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from edgora.adapters.disk.durable import preallocate, sync, sync_directory, write_file
+from edgora.adapters.disk.durable import preallocate, sync_directory, write_file
+from edgora.fsync import sync
 from edgora.ledger.storage.wal import SEGMENT_OCTETS, Write, scan
 from edgora.wire.errors import Broken, Conflict
 from edgora.wire.ledger.pbft import WalRecord

@@ -22,6 +22,7 @@ from typing import IO, BinaryIO
 import msgspec
 
 from edgora.adapters.disk.wal_files import DataDirectory
+from edgora.fsync import sync
 from edgora.wire.errors import Refused
 
 __all__ = ["OBSERVER", "export_node", "import_node"]
@@ -84,7 +85,7 @@ def _write_new_file(home: Path, files: Sequence[Path], archive: Path) -> None:
         with os.fdopen(descriptor, "wb") as out:
             _write_archive(home, files, out)
             out.flush()
-            os.fsync(out.fileno())
+            sync(out.fileno())
     except BaseException as error:
         archive.unlink()
         if isinstance(error, OSError):
@@ -158,7 +159,7 @@ def _restore_file(home: Path, member: tarfile.TarInfo, content: IO[bytes]) -> No
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, member.mode & 0o755), "wb") as out:
         shutil.copyfileobj(content, out)
         out.flush()
-        os.fsync(out.fileno())
+        sync(out.fileno())
 
 
 def _verify(manifest: _Manifest, home: Path, *, votes: bool) -> None:

@@ -1,15 +1,22 @@
-"""The log and the blobs on systems that lack what Linux has."""
+"""What we store, on systems that lack what Linux has."""
 
 import errno
 import fcntl
 import os
+import re
+import sqlite3
 from pathlib import Path
 
 import pytest
 
+from edgora.adapters.disk.archive_db import ArchiveDb
 from edgora.adapters.disk.blob_files import BlobFiles
 from edgora.adapters.disk.durable import describe_durability
+from edgora.adapters.disk.journal_db import JournalDb
+from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.adapters.disk.wal_files import WalFiles
+from edgora.client.keys.wallet import write_secret_file
+from edgora.deploy.setup.run_folder import write_secret
 from edgora.ports.blobs import StorageArea
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.pbft import WalAccepted
@@ -60,6 +67,38 @@ def test_a_drive_that_cannot_is_synced_otherwise_and_one_that_fails_is_not(
         with pytest.raises(Broken, match="cannot be made durable"):
             log.flush()
     log.close()
+
+
+def test_every_database_asks_for_the_sync_that_empties_the_drives_cache(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    opened: dict[str, sqlite3.Connection] = {}
+    connect = sqlite3.connect
+    monkeypatch.setattr(sqlite3, "connect", lambda path, **more: opened.setdefault(str(path), connect(path, **more)))
+    stores = [
+        SqliteStore(tmp_path / "blocks", bytes(32)),
+        JournalDb(tmp_path / "journal"),
+        ArchiveDb(tmp_path / "archive"),
+        BlobFiles(tmp_path / "blobs"),
+    ]
+    writers = [database for path, database in opened.items() if not path.endswith("mode=ro")]
+    assert [database.execute("PRAGMA fullfsync").fetchone() for database in writers] == [(1,)] * len(stores)
+
+
+def test_a_users_key_and_a_nodes_secret_are_whole_when_the_drives_cache_is_emptied(
+    tmp_path: Path, mac: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sizes: list[int] = []
+    monkeypatch.setattr(fcntl, "fcntl", lambda file, _command: sizes.append(os.fstat(file).st_size))
+    write_secret_file(tmp_path / "user", b"key")
+    write_secret(tmp_path / "node", b"secret")
+    assert sizes == [3, 6]
+
+
+def test_no_other_module_syncs_a_file_or_opens_a_database_by_itself() -> None:
+    calls = re.compile(r"os\.f(data)?sync\b|sqlite3\.connect\((?!.*mode=ro)")
+    sources = Path(__file__).parents[4].glob("*/edgora/**/*.py")
+    assert {path.name for path in sources if calls.search(path.read_text("utf-8"))} == {"fsync.py", "sqlite_files.py"}
 
 
 def test_what_a_sync_outlasts_is_said(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,24 @@
+"""Opens the SQLite files that a node writes."""
+
+import sqlite3
+from pathlib import Path
+from typing import Literal
+
+__all__ = ["open_database"]
+
+
+def open_database(path: Path | None, synchronous: Literal["NORMAL", "FULL"]) -> sqlite3.Connection:
+    """Open or create a database with a write-ahead log, in autocommit mode, for any thread. None is one in memory.
+
+    With FULL a commit is on the disk when it returns. With NORMAL a power cut may lose the newest commits.
+    """
+    database = sqlite3.connect(path or ":memory:", isolation_level=None, check_same_thread=False)
+    try:
+        # On macOS a plain fsync leaves data in the drive's cache. This covers checkpoints too; other systems ignore it.
+        database.execute("PRAGMA fullfsync = ON")
+        database.execute("PRAGMA journal_mode = WAL")
+        database.execute(f"PRAGMA synchronous = {synchronous}")
+    except BaseException:
+        database.close()
+        raise
+    return database
