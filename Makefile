@@ -18,7 +18,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
 .PHONY: help demo test test-all test-processes test-programs test-docker test-browser test-chains test-ray test-release check layers house \
-	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long gas artifacts docs clean
+	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 14
@@ -171,6 +171,11 @@ slither: $(VENV)/.dev node_modules/.ready ## static analysis of the contract; wh
 
 sim-long: $(VENV)/.dev ## 1,000 seeded fault schedules of the ledger
 	$(BIN)/edgora sim --seeds 0..999 --json
+
+sim-fresh: $(VENV)/.dev ## a few fault schedules whose seeds follow from the commit; a finding is reported, and fails nothing
+	@commit=$$(git rev-parse HEAD 2>/dev/null | cut -c1-7); first=$$((0x$${commit:-0} * 100)); \
+	$(BIN)/edgora sim --jobs 1 --seeds $$first..$$((first + 9)) --members $$first..$$((first + 1)) --scenarios $$first..$$((first + 19)) \
+	  || { [ $$? = 1 ] && echo "FINDING in a fresh schedule. It may be older than this commit: repeat it with the command above."; }
 
 gas: $(VENV)/.dev node_modules/.ready ## gas per function, measured on anvil
 	$(BIN)/edgora gas

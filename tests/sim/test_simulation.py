@@ -49,8 +49,10 @@ def test_found_seeds_stay_found():
     Scenario 3003415: a replica commits by the certificate of a block that it has, while one between is missing, and restarts.
 
     Market seed 900041: a liar sends what the rules do not know yet, and waits for ever.
+
+    Seed 941329: the replicas that are ahead restart at their checkpoint, and no block follows without those that lag.
     """
-    run("seed", [209])
+    run("seed", [209, 941_329])
     run("scenario", [3_002_536, 3_003_415])
     run("seed", [900_041], app="market")
 
