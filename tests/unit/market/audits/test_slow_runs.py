@@ -68,6 +68,17 @@ def test_no_figure_of_its_own_raises_an_auditors_pay(w, figure, pay):
     assert w.market.auditor_payments(w.task(w.id)) == {auditor: pay * M * 100}
 
 
+@pytest.mark.parametrize("figure", [0, 200, 399, 400, 500, 599])
+def test_whatever_one_auditor_says_an_honest_executor_is_paid_for_half_of_its_time(w, figure):
+    w.ends(**RUN, spent=600 * M)
+    w.confirm(**RUN, spent=figure * M)
+    if w.state() == TaskState.DONE:
+        w.confirm(**RUN, spent=600 * M)
+    assert w.state() == TaskState.FINAL
+    assert w.task(w.id).charged_fuel >= 137_500_000  # 300 - 100 - 62.5 Mfuel
+    assert (w.penalties(), w.faults()) == ([], [])
+
+
 def test_one_auditor_cannot_refute_an_honest_claim_and_loses_by_trying(w):
     w.ends(**RUN, spent=600 * M)
     liar = w.confirm(**RUN, spent=0)
