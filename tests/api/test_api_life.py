@@ -375,12 +375,12 @@ async def test_stable_checkpoints_are_told_with_who_signed(platform: Platform) -
 
 
 async def test_evidence_that_a_replica_holds_names_the_offence(platform: Platform) -> None:
-    platform.consensus[3].evidence = (EvidenceView(Offence.DOUBLE_VOTE, 2, b"\x01\x02"),)
+    platform.consensus[3].evidence = (EvidenceView(Offence.DOUBLE_VOTE, 2, b"\x01\x02", server=7),)
     try:
         found = await get(platform, "/v1/evidence", 3)
         (held,) = found["held"]
-        assert (held["offence"], held["accused"], held["proof"]) == ("DOUBLE_VOTE", 2, "0x0102")
-        assert held["sentence"] == "validator 2 signed votes for two different blocks at one place"
+        assert (held["offence"], held["accused"], held["server"], held["proof"]) == ("DOUBLE_VOTE", 2, 7, "0x0102")
+        assert held["sentence"] == "validator 7 signed votes for two different blocks at one place"
         assert (await get(platform, "/v1/evidence", 0))["held"] == []
         platform.consensus[3].away = True
         assert (await get(platform, "/v1/evidence", 3))["held"] == [], "what is ordered is served all the same"

@@ -10,6 +10,8 @@ from playwright.sync_api import Page, expect
 
 from board_platform import BoardPlatform
 from edgora.ports.faults import Act, FaultOrder
+from edgora.wire.encoding.codec import encode
+from edgora.wire.ledger.blocks import Certificate, Phase, Vote
 
 pytestmark = pytest.mark.browser
 GONE = "ERR_CONNECTION_REFUSED|ERR_CONNECTION_RESET|ERR_INCOMPLETE_CHUNKED_ENCODING|ERR_EMPTY_RESPONSE|status of 503"
@@ -214,6 +216,35 @@ def test_the_quorum_is_known_while_nodes_list_different_validators(platform: Boa
         return tracker.quorum(statuses).heard;
     }""")
     assert heard == 5
+
+
+def test_a_tasks_certificates_name_the_servers_that_signed_in_their_epoch(platform: BoardPlatform, page: Page) -> None:
+    """Server 7 has replaced server 3, at position 3."""
+    vote = Vote(Phase.COMMIT, 1, 0, 9, bytes(32))
+    certificate = Certificate(vote, 0b1011, (bytes(65),) * 3)
+    handover = encode((None, None, [(bytes(20), server) for server in (0, 1, 2, 7)]))
+    proof = {"name": "TASK", "kind": "receipt", "height": 9, "certified_height": 9, "epoch": 1}
+    answers = {
+        "/v1/tasks/t": {"state": "OPEN", "round": None, "batch": None},
+        "/v1/tasks/t/why": {"state": "OPEN"},
+        "/v1/tasks/t/proof": {"items": [proof | {"proof": "0x" + encode((None, 0, 0, (), certificate)).hex()}]},
+        "/v1/epochs/1": {"validators": [], "handover": "0x" + handover.hex()},
+    }
+    page.goto(f"{platform.url}/#/ledger")
+    signed_by = page.evaluate(
+        """async (answers) => {
+            const { TaskLoader } = await import('/static/js/task/loader.js');
+            const { decodeSignatures, drawCertificates } = await import('/static/js/task/signatures.js');
+            const loader = await new Promise((loaded) => {
+                const loading = new TaskLoader({ get: async (path) => answers[path] }, 't', () => loading.proofs && loaded(loading));
+                loading.start();
+            });
+            loader.stop();
+            return drawCertificates(decodeSignatures(loader), true).querySelector('td[data-label="Signed by"]').textContent;
+        }""",
+        answers,
+    )
+    assert signed_by == "nodes 0, 1, 7"
 
 
 def test_a_block_is_compared_with_the_validators_of_its_epoch(platform: BoardPlatform, page: Page) -> None:

@@ -84,15 +84,25 @@ async def test_a_lost_validator_is_replaced_while_transactions_go_on(tmp_path: P
         await order(1, 2)
         await cluster.start(NEW)
         await cluster.in_epoch(1, NEW)
+        stopped_at = (await cluster.nodes[0].consensus.status()).committed_height
         await cluster.stop(0)  # from here on nothing commits without the new one
         await order(1, NEW)
         await order(NEW, 2)
         status = await cluster.nodes[NEW].consensus.status()
         assert [voter.index for voter in status.voters] == [0, 1, 2, NEW]
+        while status.stable_checkpoint < stopped_at + 8:  # one that server 0 cannot have signed
+            await order(NEW, NEW)
+            status = await cluster.nodes[NEW].consensus.status()
+        assert status.checkpoints[-1].signers == (1, 2, NEW), "server ids, where the certificate has positions"
         await cluster.start(0)
         await cluster.in_epoch(1, 0)
         await order(0, 0)
         cluster.agree(0, 1, 2, NEW)
         assert any(cluster.proves(node, 0, 1, 2, NEW) for node in (1, 2))
+        await cluster.stop((await cluster.nodes[0].consensus.status()).primary)
+        witness = min(cluster.nodes)
+        await order(witness, witness)
+        steps = (await cluster.nodes[witness].consensus.status()).steps
+        assert [step.asked for step in steps if step.entered][-1] == tuple(sorted(cluster.nodes))
     finally:
         await cluster.stop(*cluster.nodes)

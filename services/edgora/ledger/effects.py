@@ -197,7 +197,7 @@ class ViewLeft(NamedTuple):
     view: int
     wanted: int
     primary: int
-    """The index of the primary of view `wanted`."""
+    """The server id of the primary of view `wanted`."""
     why: str
 
 
@@ -206,8 +206,9 @@ class ViewEntered(NamedTuple):
 
     view: int
     primary: int
+    """The server id of its primary."""
     asked: tuple[int, ...]
-    """The validators whose VIEW_CHANGEs are in the view's NEW_VIEW."""
+    """The server ids of the validators whose VIEW_CHANGEs are in the view's NEW_VIEW."""
 
 
 class Effects(msgspec.Struct):

@@ -54,7 +54,7 @@ class VoterView(msgspec.Struct, frozen=True):
 
 
 class ViewStep(msgspec.Struct, frozen=True):
-    """One step of a view change: this replica left a view or entered one."""
+    """One step of a view change: this replica left a view or entered one. Validators are given by server id."""
 
     at_ms: int
     entered: bool
@@ -78,6 +78,7 @@ class CheckpointView(msgspec.Struct, frozen=True):
     block_hash: bytes
     state_root: bytes
     signers: tuple[int, ...]
+    """Their server ids."""
 
 
 class EvidenceView(msgspec.Struct, frozen=True):
@@ -86,8 +87,11 @@ class EvidenceView(msgspec.Struct, frozen=True):
     offence: int
     """A value of `wire.ledger.pbft.Offence`."""
     accused: int
+    """The validator's index in the epoch of the offence."""
     proof: bytes
     """A canonically encoded `wire.ledger.pbft.Evidence`: two signed messages that the epoch's keys can verify."""
+    server: int | None = None
+    """The accused validator's server id; None if it is the index."""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True):
@@ -129,6 +133,8 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     checkpoints: tuple[CheckpointView, ...] = ()
     """The most recent stable checkpoints since this process started, oldest first."""
     evidence: tuple[EvidenceView, ...] = ()
+    prepared_height: int = 0
+    """The height of the replica's highest prepare or commit certificate; 0 if it has none in this epoch."""
 
 
 PeerHandler = Callable[[int, bytes], Awaitable[bytes]]

@@ -88,7 +88,7 @@ def ledger_blocks(
         (
             f"{block.height:,}",
             format_duration(max(0, info.time_ms - block.time_ms)),
-            block.proposer,
+            _server_id(block, block.proposer),
             ", ".join(f"{count} {kind}" for kind, count in block.kinds.items()) or "-",
             block.refused or "-",
             _certified_by(block),
@@ -100,9 +100,13 @@ def ledger_blocks(
     return CommandResult(page, build_table("blocks", columns, rows))
 
 
+def _server_id(block: rest.BlockSummary, index: int) -> int:
+    return block.servers[index] if block.servers and 0 <= index < len(block.servers) else index
+
+
 def _certified_by(block: rest.BlockSummary) -> str:
     if block.signers:
-        return ", ".join(map(str, block.signers))
+        return ", ".join(str(_server_id(block, index)) for index in block.signers)
     return "by a later block" if block.certified else "not yet"
 
 

@@ -58,7 +58,7 @@ def leave(replica: ReplicaState, new_view: int, why: str) -> None:
     change = pbft.ViewChange(replica.config.epoch, replica.me, body, best, tip, headers, replica.sign(body))
     replica.persist(pbft.WalView(replica.config.epoch, change), sync=True)
     replica.send(ALL, change)
-    replica.out.views.append(ViewLeft(view.view, new_view, replica.config.primary(new_view), why))
+    replica.out.views.append(ViewLeft(view.view, new_view, _primary_id(replica, new_view), why))
     for peer in replica.peers.values():
         if peer.ahead_since is not None:  # the peer waits in a later view
             peer.times_followed += 1  # lengthens our "stranded" timer for this peer
@@ -70,6 +70,10 @@ def leave(replica: ReplicaState, new_view: int, why: str) -> None:
     _forget_view(replica)
     replica.timers.resent_ms = replica.now
     replica.timers.new_view_since = None
+
+
+def _primary_id(replica: ReplicaState, view: int) -> int:
+    return replica.server_id_of(replica.config.primary(view))
 
 
 def _tip_headers(replica: ReplicaState) -> tuple[Header, ...] | None:
@@ -312,8 +316,8 @@ def enter(replica: ReplicaState, message: pbft.NewView) -> None:
     view.own_change = None
     view.left_because = ""
     view.entered_ms = replica.now
-    signers = tuple(change.signer for change in message.view_changes)
-    replica.out.views.append(ViewEntered(message.view, replica.config.primary(message.view), signers))
+    signers = tuple(replica.server_id_of(change.signer) for change in message.view_changes)
+    replica.out.views.append(ViewEntered(message.view, _primary_id(replica, message.view), signers))
     base = view.base = base_of(message.view_changes)
     view.last_height, view.last_hash = base.height, base.hash
     for change in message.view_changes:

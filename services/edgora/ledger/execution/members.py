@@ -64,6 +64,12 @@ class ValidatorSets:
         """Return the validator addresses of an epoch, by index."""
         return self.terms[epoch].addresses if epoch in self.terms else self._founders
 
+    def server_ids_in(self, epoch: int) -> tuple[int, ...]:
+        """Return the server ids of an epoch's validators, by index."""
+        if epoch in self.terms:
+            return tuple(member.server for member in self.terms[epoch].members)
+        return tuple(range(len(self._founders)))
+
     def can_change(self, version: int) -> bool:
         """Whether this version of the rules allows the validator set to change."""
         return version >= 2

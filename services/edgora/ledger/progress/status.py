@@ -89,3 +89,9 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     """The validators' addresses, by index."""
     servers: tuple[int, ...] = ()
     """The validators' server ids, by index."""
+    earlier_servers: tuple[tuple[int, ...], ...] = ()
+    """The same for each earlier epoch, by its number."""
+
+    def server_id(self, epoch: int, index: int) -> int:
+        """Return the server id of the validator that has this index in this epoch or an earlier one."""
+        return (self.earlier_servers[epoch] if epoch < len(self.earlier_servers) else self.servers)[index]

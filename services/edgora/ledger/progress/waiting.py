@@ -143,4 +143,5 @@ def status(replica: ReplicaState, now: int) -> ReplicaStatus:
         halted=replica.halted,
         validators=replica.config.validators,
         servers=replica.executor.members.server_ids,
+        earlier_servers=tuple(map(replica.executor.members.server_ids_in, range(replica.config.epoch))),
     )

@@ -303,7 +303,8 @@ class Driver:
             self.steps.append(step)
         if effects.stable is not None:
             body = effects.stable.body
-            signers = tuple(effects.stable.signers())
+            status = self.status()
+            signers = tuple(status.server_id(body.epoch, index) for index in effects.stable.signers())
             self.checkpoints.append(CheckpointView(now, body.height, body.block_hash, body.state_root, signers))
 
     def _set_timer(self, name: str, deadline_ms: int | None) -> None:

@@ -88,7 +88,11 @@ class LocalConsensus:
             voters=tuple(map(voter_view, servers, replica.validators)),
             steps=tuple(driver.steps),
             checkpoints=tuple(driver.checkpoints),
-            evidence=tuple(EvidenceView(item.offence, item.accused, encode(item)) for item in replica.evidence),
+            evidence=tuple(
+                EvidenceView(item.offence, item.accused, encode(item), replica.server_id(item.epoch, item.accused))
+                for item in replica.evidence
+            ),
+            prepared_height=replica.tip_height,
         )
 
     def heights(self) -> AsyncIterator[int]:

@@ -55,7 +55,7 @@ class DataParts:
         )
         self.files = TaskFiles(member, self.directory, chunks, peer_api, file_quota)
         self.bulk = Bulk(member, self.storage, peers, self.files)
-        self.peer_answers = PeerAnswers(member, self.directory, self.bulk, self.content_keys)
+        self.peer_answers = PeerAnswers(member, self.directory, self.bulk, self.content_keys, consensus)
 
 
 def _check_documents(documents: Sequence[ServerMetadata], member: Member) -> None:

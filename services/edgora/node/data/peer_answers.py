@@ -24,6 +24,7 @@ from edgora.node.data.records import InputRecord, ResultRecord
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
+from edgora.ports.consensus import Consensus
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooLarge, Unavailable
 from edgora.wire.market.transactions import Held, TaskState
@@ -49,7 +50,11 @@ def _no_progress(offer_id: bytes) -> peer.Progress:
 class PeerAnswers:
     """The handler of calls from other nodes."""
 
-    def __init__(self, member: Member, directory: Directory, bulk: Bulk, keys: ContentKeys) -> None:
+    def __init__(
+        self, member: Member, directory: Directory, bulk: Bulk, keys: ContentKeys, consensus: Consensus | None = None
+    ) -> None:
+        """Without `consensus`, this server answers no linear read."""
+        self._consensus = consensus
         self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
         self.progress_of: Callable[[bytes], peer.Progress] = _no_progress
         """Says how far one of this server's runs is, or raises NotFound. Set by the runs, which are built later."""
@@ -85,6 +90,11 @@ class PeerAnswers:
                 return await self._serve_result(caller, request)
             case peer.GetProgress():
                 return self.progress_of(request.offer_id)
+            case peer.GetPrepared():
+                if self._consensus is None:
+                    raise Unavailable("this server has no replica")
+                status = await self._consensus.status()
+                return peer.Prepared(max(status.committed_height, status.prepared_height))
 
     async def _wait_until(self, condition: Callable[[], bool], refusal: str) -> None:
         """Wait until `condition` returns True. Raises Refused with the message `refusal` after AUTHORIZATION_WAIT_S."""

@@ -91,6 +91,14 @@ class Peers:
     async def progress(self, server: int, offer_id: bytes) -> peer.Progress:
         return await self._call(server, peer.GetProgress(offer_id), peer.Progress)
 
+    async def prepared_height(self, server: int) -> int:
+        """Ask a validator, which may be this server, for the highest block that it may have helped to commit."""
+        try:
+            return (await self._call(server, peer.GetPrepared(), peer.Prepared)).height
+        except _UnknownRequest:  # of an older release we know only what its last STATUS said
+            voters = (await self.consensus.status()).voters
+            return max((voter.committed_height for voter in voters if voter.index == server), default=0)
+
     async def module(self, server: int, digest: bytes) -> bytes:
         """Fetch a module and verify it against its digest."""
         _, data = await self._download(server, lambda offset: peer.GetModule(digest, offset), peer.Chunk, MAX_MODULE)

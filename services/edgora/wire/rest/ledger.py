@@ -157,6 +157,8 @@ class BlockSummary:
     """The validators in the certificate: the first quorum to vote. Empty if a later certificate covers this block."""
     view: int | None
     """The view of the certificate."""
+    servers: list[int] | None = None
+    """The server id for each index in `proposer` and `signers`. A node of an earlier release does not tell them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -209,7 +211,7 @@ class EvidenceItem:
     kind: Literal["LEDGER", "CHAIN_FACT"]
     height: int
     accused: int | None
-    """The accused validator's index, if the event names one."""
+    """The accused validator's server id, if the event names one."""
     tx_hash: Hex32 | None
     payload: Hex
 
@@ -220,10 +222,12 @@ class HeldEvidence:
 
     offence: Literal["DOUBLE_VOTE", "FORGOTTEN_TIP", "DOUBLE_CHECKPOINT"]
     accused: int
-    """Validator index."""
+    """The validator's index in the epoch of the offence."""
     sentence: str
     proof: Hex
     """Canonical MessagePack of wire.pbft.Evidence."""
+    server: int | None = None
+    """The accused validator's server id. A node of an earlier release does not tell it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -236,7 +240,7 @@ class EvidenceList:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ViewStep:
-    """One step of a view change: the answering validator left a view or entered one."""
+    """One step of a view change: the answering validator left a view or entered one. Numbers are server ids."""
 
     at_ms: int
     step: Literal["LEFT", "ENTERED"]
@@ -273,6 +277,7 @@ class Checkpoint:
     block_hash: Hex32
     state_root: Hex32
     signers: list[int]
+    """Their server ids."""
     stable_ms: int
     """When the checkpoint became stable at the answering node."""
 

@@ -1,4 +1,4 @@
-"""Requests and answers between servers, for modules, inputs and results (ledger.md 17).
+"""Requests and answers between servers, for modules, inputs, results and heights (ledger.md 17).
 
 Files, large modules and large results do not come this way, but over HTTP (`wire.tasks.files`).
 
@@ -19,11 +19,13 @@ __all__ = [
     "GetInput",
     "GetInputShared",
     "GetModule",
+    "GetPrepared",
     "GetProgress",
     "GetResult",
     "HoldResult",
     "InputAnswer",
     "Kept",
+    "Prepared",
     "Progress",
     "Refusal",
     "Request",
@@ -89,7 +91,11 @@ class GetProgress(msgspec.Struct, frozen=True, array_like=True, tag=6, forbid_un
     offer_id: B32
 
 
-Request = Describe | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress
+class GetPrepared(msgspec.Struct, frozen=True, array_like=True, tag=7, forbid_unknown_fields=True):
+    """Asks a validator how far the ledger may have got, for a linear read. Answered by Prepared."""
+
+
+Request = Describe | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared
 
 # ---- answers ---------------------------------------------------------------------------------------------------------
 
@@ -156,4 +162,9 @@ class Progress(msgspec.Struct, frozen=True, array_like=True, tag=6, forbid_unkno
     total: U48
 
 
-Answer = Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal | Progress
+class Prepared(msgspec.Struct, frozen=True, array_like=True, tag=7, forbid_unknown_fields=True):
+    height: U48
+    """No block above this height was committed with the validator's vote."""
+
+
+Answer = Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal | Progress | Prepared

@@ -9,6 +9,8 @@ from fastapi import APIRouter, Path, Query
 from edgora.ledger.execution.proofs import prove_value
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Hash, Height, Limit
+from edgora.node.data.peers import Peers
+from edgora.node.serving.linear_reads import LinearReads
 from edgora.node.view import resources
 from edgora.node.view.follower import Follower
 from edgora.node.view.proofs import Proofs
@@ -27,10 +29,6 @@ from edgora.wire.units import Digest
 __all__ = ["router"]
 
 MAX_HEADERS = 256
-LINEAR_TIMEOUT_MS = 5_000
-"""How long a linear read (`read=linear`) waits for this node to catch up."""
-_MAX_SILENCE_MS = 2_000
-"""A linear read does not count a validator that has been silent for longer. Its last reported height is stale."""
 StateKey = Annotated[str, Path(pattern="^0x([0-9a-f]{2}){1,256}$", description="key of the state tree, 0x-hex")]
 
 
@@ -41,6 +39,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     """
     routes = APIRouter(prefix="/v1", tags=["ledger"])
     store = follower.store
+    linear_reads = LinearReads(follower, Peers(consensus))
 
     # ---- transactions
 
@@ -96,6 +95,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
                     certified=certified,
                     signers=certificate.signers() if certificate else [],
                     view=certificate and certificate.vote.view,
+                    servers=list(follower.executor.members.server_ids_in(header.epoch)),
                 )
                 items.append(summary)
         return rest.BlockPage(items=items, cursor=next_cursor)
@@ -150,8 +150,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     ) -> rest.StateValue:
         """A value of the replicated state. With `read=certified` the value has a proof.
 
-        With `read=linear` the node first catches up with the heights that a quorum of validators last reported, which
-        they do twice a second. A node that is cut off from a quorum answers 503.
+        With `read=linear` the node first asks a quorum of validators and catches up with them, so the value reflects
+        every write that was committed before the request. A node that is cut off from a quorum answers 503.
         """
         raw_key = resources.unhex(key, "key")
         proof = None
@@ -164,7 +164,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             time_ms = certified.headers[-1].time_ms
         else:
             if read == "linear":
-                await catch_up_with_quorum()
+                await linear_reads.catch_up()
             value = follower.value(raw_key)
             height, root = follower.height, Digest(follower.state_root)
             time_ms = follower.header_time_ms
@@ -177,21 +177,6 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             state_root=resources.hex_of(root),
             proof=proof,
         )
-
-    async def catch_up_with_quorum() -> None:
-        """Wait until this node has executed the highest block that a quorum of validators has lately reported."""
-        status = await consensus.status()
-        heights = [
-            voter.committed_height
-            for voter in status.voters
-            if voter.last_heard_ms is not None and voter.last_heard_ms <= _MAX_SILENCE_MS
-        ]
-        if len(heights) < status.quorum:
-            raise Unavailable(
-                f"{len(heights)} of {status.quorum} validators were heard; a linear read needs a quorum",
-                fix="read locally, or try again when links are back",
-            )
-        await follower.reach(max(heights), LINEAR_TIMEOUT_MS)
 
     # ---- the replica's history
 
@@ -247,8 +232,9 @@ _OFFENCE_SENTENCES = {
 
 def _held_evidence(item: EvidenceView) -> rest.HeldEvidence:
     offence = Offence(item.offence)
+    server = item.accused if item.server is None else item.server
     return resources.build(
-        rest.HeldEvidence, item, offence=offence, sentence=_OFFENCE_SENTENCES[offence].format(item.accused)
+        rest.HeldEvidence, item, offence=offence, server=server, sentence=_OFFENCE_SENTENCES[offence].format(server)
     )
 
 

@@ -4,6 +4,7 @@
 // also changes without events (fuel used, votes, servers that store the result), so it is polled every second.
 
 import { readEventStream } from "../event-stream.js";
+import { fetchValidators } from "../ledger/validators.js";
 import { isRequestFailure } from "../platform.js";
 
 const WHY_POLL_MS = 1_000;
@@ -28,6 +29,7 @@ export class TaskLoader {
     this.batch = null;
     this.settlement = null; // {height, time_ms, tx}: the SETTLEMENT transaction and its block
     this.proofs = null;
+    this.validators = []; // those who signed the proofs, by epoch
     this.events = [];
     this.notFoundMessage = null; // the node's error message if it does not know the task
   }
@@ -131,6 +133,7 @@ export class TaskLoader {
     if (!this.task || this.#hasFinalProof()) return;
     const proofs = await this.#tryGet(`/v1/tasks/${this.id}/proof`);
     if (proofs === null) return;
+    for (const { epoch } of proofs.items) this.validators[epoch] ??= await fetchValidators(this.platform, epoch, this.#stop.signal);
     this.proofs = proofs;
     this.onChange();
   }

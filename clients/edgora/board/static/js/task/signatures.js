@@ -9,7 +9,8 @@ import { copyableHex, formatInteger, formatWei, h, link, table, timeWithUtc } fr
 // Return {task, stored, voucher, result, held, settlement, certificates}. Parts that are not known yet are null or
 // empty. Signatures are 0x-hex. With `stored`, the server that the UE uploaded to says that it keeps the input. In
 // `held`, servers say that they keep the result; in its own entry, whose `seen_ms` is no time, the executor says that it ran the task.
-export function decodeSignatures({ tx, proofs }) {
+// `validators` are those of each epoch. A certificate's `signers` are server numbers, or null if its epoch's are unknown.
+export function decodeSignatures({ tx, proofs, validators }) {
   const signed = { task: null, stored: null, voucher: null, result: null, held: [], settlement: null, certificates: [] };
   if (tx?.tx) {
     const [, stored, voucher] = decodeMsgpack(tx.tx.payload);
@@ -20,7 +21,7 @@ export function decodeSignatures({ tx, proofs }) {
     const [[, , view, , blockHash], bitmap, signatures] = certificate;
     signed.certificates.push({
       name: item.name, kind: item.kind, height: item.height, certified: item.certified_height, epoch: item.epoch,
-      view, hash: blockHash, signers: signerIndexes(bitmap), signatures, headers: headers.length,
+      view, hash: blockHash, signers: signingServers(bitmap, validators[item.epoch]), signatures, headers: headers.length,
     });
     if (item.kind !== "tx") continue; // a receipt's proof holds no signed transaction
     const [[, sender, , , , payload], signature] = signedTx;
@@ -43,10 +44,8 @@ function decodeVoucher(part) {
   return { cap: BigInt(cap).toString(), valid_until_s, signature };
 }
 
-function signerIndexes(bitmap) {
-  const signers = [];
-  for (let remaining = BigInt(bitmap), index = 0; remaining > 0n; remaining >>= 1n, index += 1) if (remaining & 1n) signers.push(index);
-  return signers;
+function signingServers(bitmap, validators) {
+  return validators?.servers.filter((_, position) => (BigInt(bitmap) >> BigInt(position)) & 1n) ?? null;
 }
 
 export function drawSignatures(signed, { offer, executor }) {
@@ -81,9 +80,9 @@ export function drawCertificates(signed, proofsFetched) {
   const rows = signed.certificates.map((certificate) => [
     certificate.name, certificate.kind === "tx" ? "the transaction is in the block" : "its receipt has code 0",
     link(`#/block/${certificate.height}`, formatInteger(certificate.height)), formatInteger(certificate.certified),
-    { cell: String(certificate.view), class: "num" }, `nodes ${certificate.signers.join(", ")}`,
+    { cell: String(certificate.view), class: "num" }, certificate.signers ? `nodes ${certificate.signers.join(", ")}` : `validators of epoch ${certificate.epoch}`,
     h("details", {}, h("summary", {}, `${certificate.signatures.length} signatures`),
-      certificate.signatures.map((signature, index) => h("div", {}, `node ${certificate.signers[index]} `, copyableHex(signature, "vote's signature")))),
+      certificate.signatures.map((signature, index) => h("div", {}, certificate.signers ? `node ${certificate.signers[index]} ` : null, copyableHex(signature, "vote's signature")))),
   ]);
   return table("Quorum certificates that stand behind it",
     ["Of", "Says", "Block", "Certified at", { text: "View", class: "num" }, "Signed by", "Signatures"], rows, { id: "certificates" });

@@ -90,7 +90,7 @@ class TaskView {
     this.#updatePart("money", [task.amount, task.result, loader.events.length, loader.round?.round, Boolean(info)], () => drawMoney({ ...loader, info }));
     this.#updatePart("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored, task.executor], () => drawSignatures(signed, task));
     const proofsFetched = loader.proofs !== null;
-    this.#updatePart("certificates", [signed.certificates.length, proofsFetched], () => drawCertificates(signed, proofsFetched));
+    this.#updatePart("certificates", [signed.certificates.map(({ signers }) => signers), proofsFetched], () => drawCertificates(signed, proofsFetched));
     this.proof.show(loader);
   }
 
