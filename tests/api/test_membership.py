@@ -65,7 +65,7 @@ async def test_a_node_shows_the_validators_and_how_a_change_of_them_stands() -> 
         await platform.until(lambda: platform.nodes[0].follower.height >= first)
         for below, index in ((first, 0), (first + 1, 1)):  # server 0 proposes; it has another index in each epoch
             blocks = (await platform.clients[0].get(f"/v1/blocks?cursor={below}&limit=1")).json()["items"]
-            assert blocks[0]["proposer"] == index
+            assert (blocks[0]["proposer"], blocks[0]["servers"][index]) == (index, 0)
 
 
 async def test_a_server_that_the_genesis_document_does_not_name_registers_and_serves() -> None:
