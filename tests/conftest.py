@@ -49,6 +49,9 @@ def pytest_collection_finish() -> None:
 # Nodes would measure this machine at their start, and sell what it gives today.
 os.environ.setdefault("EDGORA_MEASURED_SPEED", str(10**9))
 
+# Only tests that ask for it (`python_runtime.py`) pay for building Python, or depend on whether this machine has it.
+os.environ.setdefault("EDGORA_RUNTIMES", "none")
+
 # Every new HTTP client reads the machine's certificates, which takes longer than most requests of tests.
 httpcore2.default_ssl_context = cache(httpcore2.default_ssl_context)
 

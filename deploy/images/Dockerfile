@@ -36,11 +36,22 @@ FROM base AS node-packages
 COPY --from=lists /src/constraints.txt /src/install.sh /src/node.txt /lists/
 RUN sh /lists/install.sh node
 
+# The runtime `python`, built and compiled, so that a node starts with it and needs no network. Every build gives the
+# same bytes. Only what the build imports is copied, so a change elsewhere leaves this layer as it is.
+FROM node-packages AS runtimes
+COPY services/edgora/wire /src/edgora/wire
+COPY services/edgora/compute /src/edgora/compute
+RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 \
+    python -c "from edgora.compute.installed.installer import install; install('python', report=print)" \
+ && chmod -R a+rX,a-w /opt/runtimes
+
 # A volume takes owner and mode from the folder it is first mounted over: these are why uid 10001 can write to its own.
 FROM node-packages AS node
 RUN mkdir -p /genesis /node /deployer /nodes/deployer /nodes/node0 /nodes/node1 /nodes/node2 /nodes/node3 /backup \
  && chown -R edgora:edgora /genesis /node /deployer /nodes /backup \
  && chmod 700 /node /deployer /nodes/* /backup
+COPY --from=runtimes /opt/runtimes /opt/runtimes
+ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
 COPY --from=wheel /dist /dist
 RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10001:10001

@@ -41,6 +41,7 @@ COMMAND_MODULES = {
     "allocators": "operate.operations",
     "up": "operate.operations",
     "node": "operate.node",
+    "runtime": "operate.runtime",
     "server": "operate.server",
     "consortium": "operate.consortium",
     "fleet": "operate.fleet",

@@ -21,6 +21,7 @@ from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
 from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
+from edgora.deploy.setup.runtimes import install_offered
 from edgora.ue.fleet import run_fleet, until_interrupted
 from edgora.ue.plan import MAX_MINUTES, Arrival, Fleet, draw_arrivals, with_duration
 from edgora.ue.records import FleetRun, TaskRecord
@@ -178,6 +179,7 @@ def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, 
     loaded = load_demo_scenario(scenario, settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
+    install_offered(progress)
     return asyncio.run(run_scenario(loaded, keep, progress))
 
 
@@ -221,4 +223,5 @@ def run_serving(
     loaded = load(scenario, settings if scenario is not None else [*DEMO_SETTINGS, "faults.allowed=true", *settings])
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
+    install_offered(progress)
     return asyncio.run(serve(loaded, keep, progress, per_minute, lan))

@@ -1,20 +1,23 @@
 """What the sandbox needs of a runtime, and the runtimes of this server.
 
-Another runtime needs its name and limits in `wire.tasks.runtimes`, a class with the methods of Runtime, and a line in
-each function here.
+A runtime that is one WASI command is added in `installed`. Any other needs its name and limits in `wire.tasks.runtimes`,
+a class with the methods of Runtime, and a line in each function here.
 """
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from edgora.compute.engine import ENGINE
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.stop import Stop
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import ModuleInfo
-from edgora.wire.tasks.runtimes import CLASSIC, WASI
+from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, WASI
 from edgora.wire.units import ModuleDigest
+
+if TYPE_CHECKING:
+    from edgora.compute.installed.in_use import BuildsInUse
 
 __all__ = ["Runtime", "engine_ids", "open_runtime"]
 
@@ -49,16 +52,24 @@ class Runtime(Protocol):
 
 
 def engine_ids() -> dict[str, str]:
-    """Return the id of the engine behind each runtime. Servers with the same id agree on every run."""
+    """Return the id of the engine behind each built-in runtime. Servers with the same id agree on every run."""
     from edgora.compute.wasi_runtime.engine import engine_id
 
     return {CLASSIC: ENGINE, WASI: engine_id()}
 
 
 def open_runtime(
-    name: str, folder: Path | None, folder_bytes: int, is_trusted: Callable[[ModuleDigest], bool]
+    name: str,
+    folder: Path | None,
+    folder_bytes: int,
+    is_trusted: Callable[[ModuleDigest], bool],
+    builds: "BuildsInUse | None" = None,
 ) -> Runtime:
     """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
+    if name in INSTALLED:
+        from edgora.compute.installed.in_use import InstalledRuntime  # as below
+
+        return InstalledRuntime(name, builds)
     if name != WASI:
         raise Unavailable(f"this server has no runtime {name!r}")
     from edgora.compute.wasi_runtime.runtime import WasiRuntime  # a device that runs only kernels need not load it

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from edgora import kernels
 from edgora.compute.cache import ArtifactCache
@@ -24,6 +24,9 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import Millis, ModuleDigest
+
+if TYPE_CHECKING:
+    from edgora.compute.installed.in_use import BuildsInUse
 
 __all__ = ["Sandbox"]
 
@@ -41,10 +44,12 @@ class Sandbox:
         folder_octets: int = 2**30,
         compiler: Callable[[bytes], bytes] = compile_bounded,
         clock: Callable[[], float] = time.monotonic,
+        builds: "BuildsInUse | None" = None,
     ) -> None:
         """Cache compiled modules: `cache_octets` bytes in memory, and `folder_octets` for each runtime on disk.
 
-        With `compiler=compile_module`, every runtime compiles in this process and without limits.
+        With `compiler=compile_module`, every runtime compiles in this process and without limits. Without `builds`,
+        installed runtimes are those of this machine.
         """
         self._bundled = frozenset(kernels.load(name).digest for name in kernels.names())
         self._trusts_all = compiler is compile_module
@@ -52,13 +57,13 @@ class Sandbox:
         cache = ArtifactCache(cache_octets, cache_folder, folder_octets)
         self._runtimes: dict[str, Runtime] = {CLASSIC: ClassicRuntime(cache, compiler, self._bundled)}
         self._lock = threading.Lock()
-        self._clock = clock
+        self._clock, self._builds = clock, builds
 
     def _runtime(self, name: str) -> Runtime:
         with self._lock:
             if name not in self._runtimes:
                 is_trusted = (lambda _: True) if self._trusts_all else self._bundled.__contains__
-                self._runtimes[name] = open_runtime(name, self._folder, self._folder_bytes, is_trusted)
+                self._runtimes[name] = open_runtime(name, self._folder, self._folder_bytes, is_trusted, self._builds)
             return self._runtimes[name]
 
     def check(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:

@@ -7,6 +7,7 @@ A duty is a background job for the market. The node's other half, the consensus 
 import asyncio
 import logging
 import shutil
+from collections import ChainMap
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,6 +21,7 @@ from edgora.adapters.disk.chunk_files import ChunkFiles
 from edgora.adapters.disk.journal_db import JournalDb
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.adapters.workers.pool_runner import PoolRunner
+from edgora.compute.installed.in_use import BuildsInUse
 from edgora.compute.runtimes import engine_ids
 from edgora.compute.sandbox import Sandbox
 from edgora.node.api.middleware.ingress import RateLimits
@@ -70,11 +72,11 @@ def no_extra_duties(_: Member) -> Sequence[Duty]:
     return ()
 
 
-def create_runner(settings: NodeSettings) -> PoolRunner:
+def create_runner(settings: NodeSettings, builds: BuildsInUse | None = None) -> PoolRunner:
     """Create a runner with the node's slots and memory. Compiled modules take a tenth of the disk quota, on top of it."""
     supply = Supply(settings)
     folder = settings.compiled_dir or settings.data_dir / "compiled"
-    sandbox = Sandbox(cache_folder=folder, folder_octets=settings.limits.disk_octets // 10)
+    sandbox = Sandbox(cache_folder=folder, folder_octets=settings.limits.disk_octets // 10, builds=builds)
     return PoolRunner(sandbox, settings.worker_processes or supply.slots, memory_bytes=supply.memory_bytes)
 
 
@@ -90,7 +92,9 @@ class Ports:
     runner: Runner
     clock: Clock
     engines: Mapping[str, str] = field(default_factory=engine_ids)
-    """The runner's engine for each runtime."""
+    """The runner's engine for each built-in runtime."""
+    builds: BuildsInUse | None = None
+    """What the runner runs installed runtimes with. Without it, this node offers none."""
 
 
 class ApiNode:
@@ -135,7 +139,7 @@ class ApiNode:
             clock,
             self._ledger_spans,
             self._metrics,
-            ports.engines,
+            ports.engines if ports.builds is None else ChainMap(ports.builds.engines, dict(ports.engines)),
         )
         self._outbox = member.outbox
         self._shedder = LoadShedder(member.clock_s, index)
@@ -147,7 +151,7 @@ class ApiNode:
         )
         market = MarketParts(member, settings, data, consensus, ports.bus, self._journal)
         runner = make_task_runner(genesis, data.content_keys, ports.runner)
-        computing = RunParts(member, settings, data.bulk, runner, market.audit_chains, ports.bus)
+        computing = RunParts(member, settings, data.bulk, runner, market.audit_chains, ports.bus, ports.builds)
         self._runs = computing.runs
         data.peer_answers.progress_of = self._runs.progress_of
         self.paces: Mapping[bytes, Pace] = computing.pacing.paces

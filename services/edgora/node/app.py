@@ -19,6 +19,7 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.http_connections import HttpConnection
 from edgora.adapters.system_clock import SystemClock
+from edgora.compute.installed.in_use import BuildsInUse
 from edgora.node import consensus_app as consensus_process
 from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, create_runner, no_extra_duties
 from edgora.node.consensus.link import SocketConsensus
@@ -98,7 +99,8 @@ async def run_api(settings: NodeSettings) -> None:
         bus = _open_bus(settings)
         for port in (consensus, chain, bus):
             cleanup.push_async_callback(port.close)
-        runner: Runner = create_runner(settings)
+        builds = BuildsInUse()
+        runner: Runner = create_runner(settings, builds)
         extra_duties: MoreDuties = no_extra_duties  # a duty is a background task of the node
         task_runner: TaskRunnerFactory = TaskRunner
         clock = SystemClock()
@@ -114,7 +116,7 @@ async def run_api(settings: NodeSettings) -> None:
             runner = FalsifyingRunner(runner, active_lie)
             extra_duties = false_duties
             task_runner = partial(FalseSeals, active_lie)
-        ports = Ports(consensus, store, chain, bus, runner, clock)
+        ports = Ports(consensus, store, chain, bus, runner, clock, builds=builds)
         node = ApiNode(genesis, keys, settings, ports, extra_duties, task_runner)
         if settings.lie_file is not None:
             from edgora.node.api.middleware.file_faults import FileFaults

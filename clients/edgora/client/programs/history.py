@@ -2,7 +2,7 @@
 
 A run is one call of `run`, and each of its attempts is a task. An attempt's entry has these fields beside a ticket's:
 
-    module, job    the module's digest, and `Program.fingerprint`
+    module, job    `Program.lineage`, which for WASM is the module's digest, and `Program.fingerprint`
     request        the job with its limits; only an equal request takes up an interrupted run
     run, attempt   the run's id, and the attempt's number from 1
     total, spent   the wei that the run may cost, and that the attempts before this one may have cost

@@ -9,7 +9,6 @@ from edgora.client.account.sellers import Seller, advertisers, live_sellers, upg
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
 from edgora.client.amounts import format_money, format_ms
 from edgora.client.files import Uploaded, find_source
-from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
 from edgora.client.programs.history import Known, known_needs
@@ -21,7 +20,7 @@ from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, FileRef
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import inspect
-from edgora.wire.tasks.runtimes import CLASSIC, PAGE, WASI, host_bytes
+from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, PAGE, WASI, host_bytes
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, fine_cost
 
 __all__ = ["Plan", "plan"]
@@ -87,7 +86,7 @@ def plan(session: Session, program: Program, patience_ms: int = 30_000) -> Flow[
         is_recent = session.is_cache_fresh((yield UnixTime())) and session.listing and session.listing.has_terms
         platform = yield from get_listing(session, CACHE_TTL_MS if is_recent else 0)
         has_runtime = any(seller.terms.engine(WASI) for seller in advertisers(platform.servers))
-        if platform.has_terms and (has_runtime or program.fuel_limit is None):
+        if platform.has_terms and (has_runtime or program.fuel_limit is None or program.runtime != WASI):
             return (yield from _plan(session, program, platform))
         return (yield from _classic_plan(session, program, platform))
 
@@ -95,10 +94,14 @@ def plan(session: Session, program: Program, patience_ms: int = 30_000) -> Flow[
 
 
 def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
-    sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(WASI)]
+    runtime = program.runtime
+    sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(runtime)]
+    if runtime in INSTALLED and not any(seller.terms.engine(runtime) for seller in advertisers(platform.servers)):
+        fix = f"ask their operators to run `edgora runtime install {runtime}`"
+        raise Refused(f"no server has the runtime {runtime}", field="runtime", fix=fix)
     if not sellers:
-        raise Unavailable(f"no live server has the runtime {WASI}", field="runtime", fix="see `edgora doctor`")
-    known = known_needs((yield ReadJournal()), hex0x(program.info.digest), program.fingerprint())
+        raise Unavailable(f"no live server has the runtime {runtime}", field="runtime", fix="see `edgora doctor`")
+    known = known_needs((yield ReadJournal()), program.lineage, program.fingerprint())
     # The price follows from the first attempt, and the top of the ladder from the servers that accept that price.
     ladder, run_ms = _ladder(program, sellers)
     order = _order(program, ladder, _first_rung(ladder, known), run_ms)
@@ -157,7 +160,7 @@ def _sent_to_taker(session: Session, quote: Quote, takers: Sequence[Seller]) -> 
 
 def _ladder(program: Program, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
     """Return the ladder that ends at the user's limits, or at those of the largest server, and its processor time."""
-    most = runtime_limits(WASI)
+    most = runtime_limits(program.runtime)
     speed = median_low(seller.advert.speed for seller in sellers)
 
     def fuel_on(seller: Seller) -> int:
@@ -181,7 +184,7 @@ def _ladder(program: Program, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
     if memory_pages is None:  # a module that starts above the servers' limit is refused by the quote
         memory_pages = min(limits.memory_pages, most.memory_pages)
         if largest.terms.memory_mib:
-            room = 2**20 * largest.terms.memory_mib - host_bytes(0, min(output_bytes, LONG_OUTPUT), WASI)
+            room = 2**20 * largest.terms.memory_mib - host_bytes(0, min(output_bytes, LONG_OUTPUT), program.runtime)
             memory_pages = min(memory_pages, room // PAGE)
         memory_pages = max(memory_pages, program.info.memory_pages)
     given: tuple[tuple[Limit, int | None], ...] = (
@@ -240,7 +243,7 @@ def _order(
         lock=program.lock,
         verify=program.verify,
         run_ms=run_ms and times.budget_ms(rung.fuel, run_ms, ladder.speed),
-        runtime=WASI if run_ms else CLASSIC,
+        runtime=program.runtime if run_ms else CLASSIC,
         files=tuple(FileRef(id_, file.size) for id_, file in zip(ids, program.files, strict=True)) if run_ms else (),
     )
 
@@ -263,6 +266,7 @@ def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow
     """Return the plan of a single attempt with the user's own limits, for a consortium before version 3."""
     limits = platform.info.limits
     for what, name, is_used in (
+        (f"the runtime {program.runtime}", "runtime", program.runtime != WASI),
         ("a task with files", "files", program.has_files),
         ("an environment", "env", program.env),
         ("a limit on processor time", "seconds", program.run_ms),

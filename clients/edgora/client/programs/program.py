@@ -3,18 +3,20 @@
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from hashlib import sha256
-from pathlib import Path, PurePath
+from importlib.util import decode_source
+from pathlib import Path, PurePath, PurePosixPath
 
 from edgora.client.account.orders import Price, exact_price
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
+from edgora.client.keys.trust import hex0x
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES, MAX_RUN_MS
 from edgora.wire.tasks.files import chunk_count
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
-from edgora.wire.tasks.module import inspect, strip_custom_sections
-from edgora.wire.tasks.runtimes import CLASSIC, PAGE, RUNTIMES, WASI
+from edgora.wire.tasks.module import Form, ModuleInfo, inspect, module_digest, strip_custom_sections
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE, PYTHON, PYTHON_PAGES, RUNTIMES, WASI
 
 __all__ = ["MAX_MODULE_FILE", "Program", "read_file"]
 
@@ -30,14 +32,17 @@ MAX_MODULE_FILE = 8 * _LIMITS.module_bytes
 _MAX_INLINE_STDIN = 256 * 1024
 """A larger stdin travels as a file: then it is uploaded once, and not with every attempt."""
 _KEY_BYTES = 32
+_INTERPRETER = ModuleInfo(module_digest(b""), Form.WASI, 0, PYTHON_PAGES, has_start=False, imports=(), exports=())
+"""The servers have it, so an offer names the empty module."""
 
 
 class Program:
-    """Your own WebAssembly program, with what it is given. Pass it to `run`.
+    """Your own WebAssembly program or Python script, with what it is given. Pass it to `run`.
 
     Raises Refused if no server would run the module, or if a path or a limit is wrong. Files are not read yet.
 
-    module: The path of a `.wasm` file, or its content.
+    module: The path of a `.wasm` file, or its content. For the runtime `python`: the path of a script, of a zip file or of
+        a folder with `__main__.py`; or source text, as bytes. Either is sealed like the input.
     stdin: The standard input: bytes, or the path of a file of any size.
     args: The arguments, without the program's name.
     env: The environment. The program sees no other variables.
@@ -55,6 +60,7 @@ class Program:
     lock: Whether to pay from money locked for each attempt, instead of from your deposit.
     source: The number of the server to upload to. None lets the client choose.
     name: What the program sees as its own name. None takes it from the module's path.
+    runtime: "wasi" or "python". None means "python" for a path that ends in `.py` or `.pyz`, and else "wasi".
     """
 
     def __init__(
@@ -78,7 +84,9 @@ class Program:
         lock: bool = False,
         source: int | None = None,
         name: str | None = None,
+        runtime: str | None = None,
     ) -> None:
+        self.runtime = _runtime_of(module, runtime)
         self.run_ms = None if seconds is None else parse_seconds(seconds, "seconds")
         self.patience_ms = None if deadline is None else parse_seconds(deadline, "deadline")
         self.memory_pages = None if memory is None else -(-parse_bytes(memory, "memory") // PAGE)
@@ -105,6 +113,10 @@ class Program:
             raise Refused(f"args is one string, {args!r}", field="args", fix=f"give a list: {args.split()!r}")
         self.name = name or ("task" if isinstance(module, bytes) else Path(module).stem)
         private, public = _listed(files), _listed(public_files)
+        self._script: tuple[str, ...] = ()
+        """What stands before the arguments on the command line of `python`."""
+        if self.runtime == PYTHON:
+            self._script, private = _place_script(module, private, public)
         upward = [(name, path) for name, path in (*private, *public) if ".." in path.parts]
         self.args = tuple(_inside(str(argument), upward) for argument in args)
         self.env = tuple(_variable(name, value) for name, value in (env or {}).items())
@@ -118,12 +130,14 @@ class Program:
         self._check_files()
         self.plaintext()  # raises Refused for names and arguments that a program cannot be given
 
-        self.module = _load_module(module)
+        self.module = b"" if self.runtime == PYTHON else _load_module(module)
         try:
-            self.info = inspect(self.module, WASI)
+            self.info = _INTERPRETER if self.runtime == PYTHON else inspect(self.module, WASI)
         except Refused as error:
             error.field = "module"
             raise
+        self.lineage = hex0x(sha256(repr(self._script).encode()).digest() if self._script else self.info.digest)
+        """Runs of the same lineage are expected to need similar limits."""
         if self.memory_pages is not None and self.memory_pages < self.info.memory_pages:
             needed = self.info.memory_pages
             raise Refused(
@@ -161,7 +175,7 @@ class Program:
             if name or path
         ]
         stdin = self.stdin if isinstance(self.stdin, bytes) else Extent(len(self._named), 0, self.stdin.size)
-        given = ProgramInput((self.name, *self.args), self.env, stdin, tuple(paths), tuple(keys))
+        given = ProgramInput((self.name, *self._script, *self.args), self.env, stdin, tuple(paths), tuple(keys))
         given.check([file.size for file in self.files])
         return given.pack()
 
@@ -196,6 +210,35 @@ def read_file(path: AnyPath, limit: int, field: str) -> bytes:
             f"{path} has {has}; at most {format_bytes(limit)} are read", field=field, fix="is it the right file?"
         )
     return content
+
+
+def _runtime_of(module: AnyPath | bytes, named: str | None) -> str:
+    if named is None:
+        return PYTHON if not isinstance(module, bytes) and Path(module).suffix.lower() in {".py", ".pyz"} else WASI
+    if named not in {WASI, PYTHON}:
+        raise Refused(f"there is no runtime {named!r} for programs", field="runtime", fix=f"name {WASI} or {PYTHON}")
+    return named
+
+
+def _place_script(script: AnyPath | bytes, private: _Listed, public: _Listed) -> tuple[tuple[str, ...], _Listed]:
+    """Return how the command line names a script, and the private files with it among them."""
+    if isinstance(script, bytes):
+        try:
+            return ("-c", decode_source(script)), private
+        except (SyntaxError, UnicodeError) as error:
+            raise Refused(f"the script is not text: {error}", field="module", fix="save it as UTF-8") from None
+    path = Path(script)
+    if not path.exists():
+        raise Refused(f"{path}: No such file or directory", field="module")
+    for name, given in (*private, *public):
+        if path.resolve().is_relative_to(given.resolve()):
+            outer = _names_of(given, "")[0] if name is None else _plain_name(PurePath(name))
+            return (_not_an_option(PurePosixPath(outer, *path.resolve().relative_to(given.resolve()).parts)),), private
+    return (_not_an_option(PurePosixPath(_names_of(path, "")[0])),), [*private, (None, path)]
+
+
+def _not_an_option(path: PurePosixPath) -> str:
+    return f"./{path}" if str(path).startswith("-") else str(path)
 
 
 def _load_module(module: AnyPath | bytes) -> bytes:

@@ -13,7 +13,7 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Offer, ResultCode
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
-from edgora.wire.tasks.runtimes import PAGE, WASI
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import OfferId, Wei
 
 __all__ = ["ProgramFailed", "Result", "limit_met", "needs_of", "program_output", "result_of"]
@@ -91,7 +91,7 @@ class ProgramFailed(EdgoraError):
 
 def program_output(ticket: Ticket, delivery: Delivery) -> ProgramOutput | None:
     """Return what an attempt of `run` wrote. None if it left nothing, or if the task's output is plain bytes."""
-    is_packed = ticket.offer.runtime == WASI and "run" in ticket.fields
+    is_packed = ticket.offer.runtime != CLASSIC and "run" in ticket.fields
     return ProgramOutput.unpack(delivery.output) if is_packed and delivery.output else None
 
 
@@ -129,7 +129,7 @@ def needs_of(offer: Offer, delivery: Delivery) -> Needs:
 
 def _reason(offer: Offer, delivery: Delivery, exit_status: int | None) -> str:
     log = delivery.log or RunLog()
-    if offer.runtime != WASI:
+    if offer.runtime == CLASSIC:
         return log.reason
     match delivery.code:
         case ResultCode.OK if not log.memory_wanted:

@@ -76,7 +76,7 @@ def run(
     job = program.fingerprint()
     limits = program.run_ms, program.memory_pages, program.output_bytes, program.fuel_limit, program.max_cost
     request = sha256(repr((job, limits, program.verify)).encode()).hexdigest()
-    fields = {**remark, "name": program.name, "module": hex0x(program.info.digest), "job": job, "request": request}
+    fields = {**remark, "name": program.name, "module": program.lineage, "job": job, "request": request}
     state.total, state.source = agreed.maximum, agreed.quote.source
     try:
         result = yield from _climb(session, state, program, agreed, fields, patience_ms)

@@ -28,6 +28,7 @@ from edgora.board.faults import fault_routes
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER, BoardSettings, board_origins
 from edgora.client import Done
+from edgora.compute.installed.in_use import BuildsInUse
 from edgora.deploy.launch.phones import ensure_certificate, phones_url
 from edgora.deploy.launch.web_server import Uvicorn, WebServer
 from edgora.deploy.scenario import Scenario
@@ -238,7 +239,8 @@ class Cluster:
             nodes_per_machine=self.scenario.consortium.nodes,
             compiled_dir=self.folder / "compiled",
         )
-        runner: Runner = create_runner(settings)
+        builds = BuildsInUse()
+        runner: Runner = create_runner(settings, builds)
         extra_duties: MoreDuties = no_extra_duties
         task_runner: TaskRunnerFactory = TaskRunner
         if self.faults is not None:
@@ -246,7 +248,7 @@ class Cluster:
             extra_duties = self.faults.duties(index)
             task_runner = self.faults.task_runner(index)
         node_keys = NodeKeys(keys.signing, keys.sealing, keys.link.spki, setup.deployer)
-        ports = Ports(consensus.consensus, consensus.store, self.chain.chain, self._bus, runner, clock)
+        ports = Ports(consensus.consensus, consensus.store, self.chain.chain, self._bus, runner, clock, builds=builds)
         return ApiNode(setup.genesis, node_keys, settings, ports, extra_duties, task_runner)
 
     async def _start_board(self, port: int) -> None:

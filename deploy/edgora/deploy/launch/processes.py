@@ -47,6 +47,7 @@ from edgora.deploy.launch.web_server import bind_socket
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
+from edgora.deploy.setup.runtimes import install_offered
 from edgora.outbound.clients import async_http_client
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import quorum
@@ -281,6 +282,7 @@ def run_platform(
         setup = ensure_local_setup(scenario, folder)
         if differences := describe_differences(setup, scenario):
             report(f"{folder} goes on with the scenario that it was made from: {differences}")
+        install_offered(progress)
         ports = setup.scenario.ports
         node_urls = [endpoint.public_url for endpoint in setup.endpoints]
         board_port = _choose_port(ports.board, "the board", report)

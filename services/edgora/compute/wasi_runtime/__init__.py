@@ -11,6 +11,7 @@ host         the functions of WASI preview 1
 file_system  the tree of files that a program sees
 buffers      serves small reads and writes without a host call
 trace        the digest of what a run wrote
+snapshot     runs the steps that build an installed runtime
 speed        measures a core on ordinary code
 worker       the processes in which long runs go on
 """

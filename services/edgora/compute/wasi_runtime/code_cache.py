@@ -28,7 +28,7 @@ from edgora.compute.wasi_runtime.execution import Code
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.tasks.module import BadModule
 
-__all__ = ["CodeCache", "load"]
+__all__ = ["CodeCache", "exclusive", "load"]
 
 _LOADED: Final = 64
 """How many modules stay mapped. Each holds a file descriptor."""
@@ -73,7 +73,7 @@ class CodeCache:
         try:
             if (code := self._find(digest, path)) is not None:
                 return code
-            with _exclusive(path.with_suffix(".lock"), stop):
+            with exclusive(path.with_suffix(".lock"), stop):
                 return self._find(digest, path) or self._make(digest, path, make)
         except OSError as error:
             raise Unavailable(f"the module's machine code cannot be stored: {error.strerror}") from None
@@ -85,7 +85,7 @@ class CodeCache:
                 raise kind(detail, fix=fix)
             code = self._loaded.get(digest)
         try:
-            os.utime(path)  # marks the file as recently used
+            _mark_as_used(path)
             if code is None and not is_intact(path):
                 path.unlink()  # or `has` would go on saying that the module is not needed
                 return None
@@ -118,8 +118,16 @@ class CodeCache:
         return self._keep(digest, load(path))
 
 
+def _mark_as_used(path: Path) -> None:
+    """Raises FileNotFoundError."""
+    try:
+        os.utime(path)
+    except OSError:  # the folder of a container's image is read-only
+        path.stat()
+
+
 @contextmanager
-def _exclusive(path: Path, stop: Stop) -> Iterator[None]:
+def exclusive(path: Path, stop: Stop) -> Iterator[None]:
     """Hold a lock that other threads and processes share, and that leaves no file behind."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     while not stop.asked:

@@ -41,9 +41,10 @@ _BEHAVIOUR_VERSION: Final = 1
 """Increase it whenever the same run gives another output, trace or amount of fuel."""
 
 
-def new_engine(*, parallel: bool = False) -> wasmtime.Engine:
-    """Create an engine. One that compiles in `parallel` gives the same machine code."""
-    config = configure(_SETTINGS | {"parallel_compilation": parallel})
+def new_engine(*, parallel: bool = False, optimise: bool = True) -> wasmtime.Engine:
+    """Create an engine. One that compiles in `parallel` gives the same machine code. Tasks need it `optimise`d."""
+    effort = {} if optimise else {"cranelift_opt_level": "none"}
+    config = configure(_SETTINGS | effort | {"parallel_compilation": parallel})
     native.set_stack_size(config, _STACK_BYTES + _HOST_STACK_BYTES)
     return wasmtime.Engine(config)
 

@@ -98,9 +98,18 @@ class _Ending(Exception):
 
 
 def execute(
-    code: Code, digest: bytes, plaintext: bytes, sources: Sequence[Readable], limits: Limits, watch: Watch
+    code: Code,
+    digest: bytes,
+    plaintext: bytes,
+    sources: Sequence[Readable],
+    limits: Limits,
+    watch: Watch,
+    keep_memory: Callable[[memoryview], object] = lambda _: None,
 ) -> RunResult:
-    """Run a module to its end. The caller fills in `wall_ms`. Raises only what `watch` raises."""
+    """Run a module to its end. The caller fills in `wall_ms`. Raises only what `watch` raises.
+
+    `keep_memory` is shown the final memory, and must copy what it wants to keep.
+    """
     try:
         task = unpack_input(plaintext)
         if isinstance(task, ProgramInput):
@@ -119,7 +128,7 @@ def execute(
     seed = hashlib.sha256(b"edgora random" + digest + hashlib.sha256(plaintext).digest()).digest()
     run = _Run(code, task, sources, seed, limits, watch)
     try:
-        return run.result()
+        return run.result(keep_memory)
     except Unavailable as error:
         return RunResult(ResultCode.UNAVAILABLE, reason=error.detail)
     except MemoryError:
@@ -175,7 +184,7 @@ class _Run:
             self._host.files.close()
             self._host.stdout.clear()
 
-    def result(self) -> RunResult:
+    def result(self, keep_memory: Callable[[memoryview], object]) -> RunResult:
         try:
             self._instantiate()
         except wasmtime.Trap:
@@ -187,6 +196,7 @@ class _Run:
         ending = self._ending_of(self._run)
         self._is_over = True
         memory = self._look_at_memory()
+        keep_memory(memory[1])
         while self._host.buffers.open:
             late = self._ending_of(self._host.close_buffers)
             if late.code is not ResultCode.OK and ending.code in {ResultCode.OK, ResultCode.TRAP}:

@@ -14,7 +14,7 @@ from typing import Final
 
 from edgora.wire.tasks.module import RESERVED_PREFIX, Reader, Section, sections
 
-__all__ = ["GROW_TABLE", "START", "instrument"]
+__all__ = ["GROW_TABLE", "START", "instrument", "leb", "sized"]
 
 GROW_TABLE: Final = RESERVED_PREFIX + "grow"
 """An exported table. The host puts its own `memory.grow` into the one element."""
@@ -42,28 +42,26 @@ def instrument(wasm: bytes, imported_functions: int) -> bytes:
         old = content.get(kind, b"\0")
         reader = Reader(old, 0, len(old))
         count = reader.u32()
-        content[kind] = b"".join((_leb(count + len(entries)), memoryview(old)[reader.offset :], *entries))
+        content[kind] = b"".join((leb(count + len(entries)), memoryview(old)[reader.offset :], *entries))
         return count
 
     grow_type = append(Section.TYPE, b"\x60\x01\x7f\x01\x7f")  # (i32) -> i32
-    grow = imported_functions + append(Section.FUNCTION, _leb(grow_type))
+    grow = imported_functions + append(Section.FUNCTION, leb(grow_type))
     table = append(Section.TABLE, b"\x70\x01\x01\x01")  # exactly one funcref
     append(Section.EXPORT, _export(GROW_TABLE, _TABLE, table))
     if start := content.pop(Section.START, None):
         append(Section.EXPORT, _export(START, _FUNCTION, Reader(start, 0, len(start)).u32()))
-    content[Section.CODE] = _redirect_grows(content.get(Section.CODE, b"\0"), call=b"\x10" + _leb(grow))
+    content[Section.CODE] = _redirect_grows(content.get(Section.CODE, b"\0"), call=b"\x10" + leb(grow))
     # No locals; local.get 0; i32.const 0; call_indirect; end
-    append(Section.CODE, _sized(b"\x00\x20\x00\x41\x00\x11" + _leb(grow_type) + _leb(table) + b"\x0b"))
-    return wasm[:8] + b"".join(bytes([kind]) + _sized(content[kind]) for kind in Section if kind in content)
+    append(Section.CODE, sized(b"\x00\x20\x00\x41\x00\x11" + leb(grow_type) + leb(table) + b"\x0b"))
+    return wasm[:8] + b"".join(bytes([kind]) + sized(content[kind]) for kind in Section if kind in content)
 
 
 def _redirect_grows(code: bytes, call: bytes) -> bytes:
     reader = Reader(code, 0, len(code))
     count = reader.u32()
     bodies = (reader.take(reader.u32()) for _ in range(count))
-    return _leb(count) + b"".join(
-        _sized(_replace(body, call) if _MAYBE_GROWS.search(body) else body) for body in bodies
-    )
+    return leb(count) + b"".join(sized(_replace(body, call) if _MAYBE_GROWS.search(body) else body) for body in bodies)
 
 
 def _replace(body: bytes, call: bytes) -> bytes:
@@ -131,14 +129,14 @@ def _skip_integers(reader: Reader, count: int) -> None:
 
 
 def _export(name: str, kind: bytes, index: int) -> bytes:
-    return _sized(name.encode()) + kind + _leb(index)
+    return sized(name.encode()) + kind + leb(index)
 
 
-def _sized(content: bytes) -> bytes:
-    return _leb(len(content)) + content
+def sized(content: bytes) -> bytes:
+    return leb(len(content)) + content
 
 
-def _leb(value: int) -> bytes:
+def leb(value: int) -> bytes:
     output = bytearray()
     while value >= 0x80:
         output.append(value & 0x7F | 0x80)

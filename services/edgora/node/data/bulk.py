@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from itertools import islice
+from pathlib import Path
 from typing import TypeVar
 
 from edgora.crypto.files import SealedBytes
@@ -42,11 +43,22 @@ MAX_LARGE_READS = 2
 """The maximum number of concurrent reads of large files. The limit keeps requests from exhausting memory."""
 
 
+def _part_of(path: Path, offset: int, count: int) -> tuple[int, bytes] | None:
+    try:
+        with path.open("rb") as file:
+            file.seek(offset)
+            return path.stat().st_size, file.read(count)
+    except OSError:
+        return None
+
+
 class Bulk:
     """Reads, fetches and stores bulk data."""
 
     def __init__(self, member: Member, storage: Storage, peers: Peers, files: TaskFiles | None = None) -> None:
         self._member, self._storage, self._peers, self._files = member, storage, peers, files
+        self.builds: dict[bytes, Path] = {}
+        """The builds of installed runtimes that other members may fetch like modules, by digest."""
         self._large_reads = asyncio.Semaphore(MAX_LARGE_READS)
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
         """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
@@ -79,7 +91,9 @@ class Bulk:
         """Return a local module's size and up to `count` of its bytes, without reading the rest. None if it is not here."""
         size = self.size_of(StorageArea.MODULES, digest)
         if size is None:
-            return None
+            return (
+                await asyncio.to_thread(_part_of, self.builds[digest], offset, count) if digest in self.builds else None
+            )
         offset, count = min(offset, size), min(count, size)
         part = await to_thread_if_large(count, self._storage.blobs.read, StorageArea.MODULES, digest, offset, count)
         return None if part is None else (size, part)

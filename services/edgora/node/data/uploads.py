@@ -24,6 +24,8 @@ from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_INPUT, Offer, Stored
+from edgora.wire.tasks.module import module_digest
+from edgora.wire.tasks.runtimes import INSTALLED
 
 __all__ = ["Uploads", "parse_result_key", "validate_input"]
 
@@ -141,7 +143,11 @@ class Uploads:
         start_ms = member.clock.now_ms()
         record = validate_input(member, digest, upload)
         offer, module = record.offer, record.offer.module_digest
-        if offer.source == member.index and not self._bulk.has(StorageArea.MODULES, module):
+        if offer.runtime in INSTALLED:
+            if module != module_digest(b""):
+                detail = f"the runtime {offer.runtime} takes no module"
+                raise Refused(detail, field="offer.module_digest", fix="give the keccak-256 of no bytes")
+        elif offer.source == member.index and not self._bulk.has(StorageArea.MODULES, module):
             raise RuleRefused(
                 f"this source does not have module 0x{module.hex()}",
                 rule="MODULE_UNKNOWN",

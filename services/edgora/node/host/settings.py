@@ -20,10 +20,19 @@ from pydantic_settings import (
 )
 
 from edgora.wire.errors import Refused
+from edgora.wire.tasks.runtimes import INSTALLED
 from edgora.wire.text import parse_toml
 from edgora.wire.units import fine_price, shown_price
 
-__all__ = ["MAX_SLOTS", "AdvertSettings", "LimitSettings", "NodeSettings", "TaskSettings", "read_settings"]
+__all__ = [
+    "MAX_SLOTS",
+    "AdvertSettings",
+    "LimitSettings",
+    "NodeSettings",
+    "TaskSettings",
+    "read_settings",
+    "runtime_names",
+]
 
 MAX_SLOTS = 64
 
@@ -211,6 +220,14 @@ class NodeSettings(BaseSettings):
     """Folder for compiled modules. Nodes of one operator that share it compile a module once. If unset, `compiled` in
     `data_dir`.
     """
+    runtimes: str = ",".join(INSTALLED)
+    """The installed runtimes that the node offers, with commas between them, or `none`. It takes them from
+    `runtimes_dir`, or else from other members. `edgora up` and `edgora demo` install these.
+    """
+    runtimes_dir: Path | None = None
+    """Folder of installed runtimes, which all nodes of a machine may share. If unset, edgora/runtimes in
+    `$XDG_CACHE_HOME` or `~/.cache`.
+    """
 
     advert: AdvertSettings = AdvertSettings()
     tasks: TaskSettings = TaskSettings()
@@ -227,6 +244,17 @@ class NodeSettings(BaseSettings):
     def code_hash(self) -> bytes | None:
         text = self.contract_code_hash
         return None if text is None else bytes.fromhex(text.removeprefix("0x"))
+
+    @property
+    def runtime_names(self) -> tuple[str, ...]:
+        return runtime_names(self.runtimes)
+
+    @field_validator("runtimes")
+    @classmethod
+    def _check_runtimes(cls, text: str) -> str:
+        if not set(runtime_names(text)) <= set(INSTALLED):
+            raise ValueError(f"Input should be none, or some of: {', '.join(INSTALLED)}")
+        return text
 
     @field_validator("public_url", "network_url")
     @classmethod
@@ -248,6 +276,11 @@ class NodeSettings(BaseSettings):
         file = settings_cls.model_config.get("toml_file")
         toml = (_TomlFile(settings_cls, file),) if file else ()
         return (init_settings, env_settings, file_secret_settings, *toml)
+
+
+def runtime_names(text: str) -> tuple[str, ...]:
+    """Return the names in a value of the setting `runtimes`."""
+    return tuple(name for name in text.replace(",", " ").split() if name != "none")
 
 
 def read_settings(file: Path | None = None, secrets_dir: Path | None = None, **overrides: Any) -> NodeSettings:

@@ -1,11 +1,13 @@
 """Builds the duties that compute tasks and audit those of others."""
 
+from edgora.compute.installed.in_use import BuildsInUse
 from edgora.node.data.bulk import Bulk
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.duty import Duty
 from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import PACED_SPEED
 from edgora.node.runs.audits import Audits, Draws
+from edgora.node.runs.builds import Builds
 from edgora.node.runs.pacing import Pacing
 from edgora.node.runs.runs import Runs
 from edgora.node.runs.task_run import TaskRunner
@@ -24,7 +26,10 @@ class RunParts:
         runner: TaskRunner,
         audit_chains: AuditChains,
         bus: Bus,
+        builds: BuildsInUse | None = None,
     ) -> None:
         self.pacing = Pacing(member, bus, settings.advert.speed or PACED_SPEED)
         self.runs = Runs(member, bulk, runner, self.pacing)
         self.duties: list[Duty] = [self.runs, Draws(member, audit_chains), Audits(member, bulk, runner), self.pacing]
+        if builds is not None and settings.runtime_names:
+            self.duties.append(Builds(member, settings, bulk, builds))

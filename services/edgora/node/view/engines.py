@@ -1,7 +1,7 @@
 """Compares this node's engines with the consortium's. Another engine may count other fuel, so it must file nothing."""
 
 from edgora.node.view.member import Member
-from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED
 
 __all__ = ["engine_trouble", "has_engine"]
 
@@ -21,9 +21,11 @@ def engine_trouble(member: Member) -> str:
             "version of wasmtime, or upgrade the consortium to version 3 of the rules, under which it can move to another"
         )
     counting = member.market.engines()
-    problems = []
+    problems, troubled = [], []
     for runtime, own in sorted(member.engines.items()):
         name, agreed = f"runtime {runtime}" if runtime else "the classic runtime", counting.get(runtime)
+        if agreed != own:
+            troubled.append(runtime)
         if agreed is None:
             problems.append(f"too few validators have the same engine for {name}, so its tasks wait")
         elif agreed != own:
@@ -31,4 +33,6 @@ def engine_trouble(member: Member) -> str:
     if not problems:
         return ""
     needed = 2 * member.market.execution.f + 1
+    if set(troubled) <= set(INSTALLED):
+        return f"{', and '.join(problems)}; run `edgora runtime install` on {needed} or more validators of one release"
     return f"{', and '.join(problems)}; install on this node and {needed - 1} or more validators the same wasmtime"

@@ -7,16 +7,22 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-__all__ = ["CLASSIC", "PAGE", "RUNTIMES", "WASI", "RuntimeLimits", "host_bytes"]
+__all__ = ["CLASSIC", "INSTALLED", "PAGE", "PYTHON", "PYTHON_PAGES", "RUNTIMES", "WASI", "RuntimeLimits", "host_bytes"]
 
 CLASSIC: Final = ""
 """The runtime of offers that name none: standard streams, a frozen clock, small limits. It never changes."""
 WASI: Final = "wasi"
 """The runtime for ordinary programs: files, environment, virtual time and exceptions."""
+PYTHON: Final = "python"
+"""CPython, in the sandbox of `wasi`. A task's input has the command line of `python`."""
+INSTALLED: Final = (PYTHON,)
+"""The runtimes that a server has only if it installs them. The engine is their module, so an offer names the empty one."""
 
 PAGE: Final = 65_536
 """The size of a page of WASM memory, in bytes."""
 _MIB: Final = 2**20
+PYTHON_PAGES: Final = 32 * _MIB // PAGE
+"""The memory that clients allow for the started interpreter and its standard library."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,18 +37,20 @@ class RuntimeLimits:
     fuel: int
 
 
+_WASI_LIMITS: Final = RuntimeLimits(
+    module_bytes=64 * _MIB,
+    memory_pages=2048 * _MIB // PAGE,  # above 2 GiB, addresses are negative as C's int
+    output_bytes=256 * _MIB,
+    file_bytes=2048 * _MIB,
+    fuel=10**13,  # ten minutes of tight floating-point loops, which use some 16 Gfuel a second
+)
 RUNTIMES: Final[Mapping[str, RuntimeLimits]] = {
     CLASSIC: RuntimeLimits(module_bytes=4 * _MIB, memory_pages=1024, output_bytes=16 * _MIB, file_bytes=0, fuel=10**12),
-    WASI: RuntimeLimits(
-        module_bytes=64 * _MIB,
-        memory_pages=2048 * _MIB // PAGE,  # above 2 GiB, addresses are negative as C's int
-        output_bytes=256 * _MIB,
-        file_bytes=2048 * _MIB,
-        fuel=10**13,  # ten minutes of tight floating-point loops, which use some 16 Gfuel a second
-    ),
+    WASI: _WASI_LIMITS,
+    PYTHON: _WASI_LIMITS,
 }
 
-_OVERHEAD_BYTES: Final = {CLASSIC: 4 * _MIB, WASI: 96 * _MIB}
+_OVERHEAD_BYTES: Final = {CLASSIC: 4 * _MIB, WASI: 96 * _MIB, PYTHON: 96 * _MIB}
 """What a run takes whatever its limits. For `wasi`: a worker process, the stack, blocks of input files and the input."""
 
 

@@ -32,7 +32,7 @@ from edgora.wire.market.events import ProposalAccepted, ProposalRefused
 from edgora.wire.market.state_records import server_key, terms_key
 from edgora.wire.market.terms import Terms, runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, TaskState
-from edgora.wire.tasks.runtimes import RUNTIMES
+from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES
 from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = ["router"]
@@ -262,14 +262,14 @@ def router(
 
 
 def _runtimes(engines: Mapping[str, str]) -> list[rest.Runtime]:
-    """Return the runtimes of this release, and any other that counts."""
+    """Return the runtimes that every server has, and any other that counts."""
     return [
         rest.Runtime(
             name=name,
             engine=engines.get(name),
             limits=resources.build(rest.TaskLimits, runtime_limits(name), run_ms=MAX_RUN_MS),
         )
-        for name in sorted({*RUNTIMES, *engines})
+        for name in sorted({*(RUNTIMES.keys() - INSTALLED), *engines})
     ]
 
 

@@ -1,0 +1,107 @@
+"""Keeps this server on the build of each installed runtime that its consortium converges on (runtimes.md).
+
+A build that is not on this machine is fetched from the validators that list it, checked against its digest, and
+compiled here. The server advertises it only then.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+
+from edgora.compute.installed.builds import Build, preferred_build
+from edgora.compute.installed.folder import RuntimeFolder
+from edgora.compute.installed.in_use import BuildsInUse
+from edgora.compute.stop import Stop
+from edgora.node.data.bulk import Bulk
+from edgora.node.host.settings import NodeSettings
+from edgora.node.view.member import Member
+from edgora.wire.errors import Unavailable
+
+__all__ = ["Builds"]
+
+_log = logging.getLogger("edgora.duty.runtimes")
+_POLL_S = 1.0
+"""Both the ledger and the folder are looked at: `edgora runtime install` needs no restart."""
+
+
+class Builds:
+    name = "runtimes"
+
+    def __init__(self, member: Member, settings: NodeSettings, bulk: Bulk, in_use: BuildsInUse) -> None:
+        self._member, self._bulk, self._in_use = member, bulk, in_use
+        self._names = settings.runtime_names
+        self._shared = RuntimeFolder(settings.runtimes_dir)
+        self._private = RuntimeFolder(settings.data_dir / "runtimes")
+        """For fetched builds, if the shared folder is read-only, as in a container."""
+        self.says = "not started"
+
+    async def run(self) -> None:
+        for name in self._names:  # before anything is awaited, so that the first advert lists what is ready
+            build = self._wanted(name)
+            if build is not None and (folder := self._holder(name, build)) and folder.is_compiled(build):
+                self._use(name, folder, build)
+        loaded: set[Build] = set()
+        while True:
+            for name in self._names:
+                in_use, build = self._in_use.get(name), self._wanted(name)
+                if build is not None and not (in_use and in_use[1] == build and build in loaded):
+                    self._use(name, await self._obtain(name, build), build)
+                    loaded.add(build)
+            self.says = "; ".join(map(self._state, self._names))
+            await asyncio.sleep(_POLL_S)
+
+    def _listed(self, name: str) -> Sequence[Build | None]:
+        if self._member.market.version < 3:
+            return []
+        listed = self._member.market.execution.validator_terms()
+        return [terms and Build.parse(terms.engine(name) or "") for terms in listed]
+
+    def _wanted(self, name: str) -> Build | None:
+        return preferred_build(self._shared.installed(name), self._listed(name), self._member.market.execution.f)
+
+    def _holder(self, name: str, build: Build) -> RuntimeFolder | None:
+        return next((folder for folder in (self._private, self._shared) if folder.has(name, build)), None)
+
+    def _use(self, name: str, folder: RuntimeFolder, build: Build) -> None:
+        if self._in_use.engines.get(name) != build.engine:
+            _log.info("runtime in use", extra={"runtime": name, "engine": build.engine})
+        self._in_use.use(name, folder, build)
+        self._bulk.builds[build.digest] = folder.module_path(name, build)
+
+    def _state(self, name: str) -> str:
+        if (in_use := self._in_use.get(name)) is None:
+            return f"{name} is not installed, here or on enough validators: run `edgora runtime install {name}`"
+        return f"{name} is {in_use[1].label}"
+
+    async def _obtain(self, name: str, build: Build) -> RuntimeFolder:
+        """Return a folder in which the build is ready to run. Raises Unavailable."""
+        folder = self._holder(name, build)
+        if folder is None or not (folder.is_compiled(build) or folder.is_writable()):
+            source, folder = folder, self._shared if self._shared.is_writable() else self._private
+            self.says = f"fetches {name}, {build.label}"
+            try:
+                wasm = await (
+                    asyncio.to_thread(source.module_path(name, build).read_bytes)
+                    if source
+                    else self._fetch(name, build)
+                )
+                await asyncio.to_thread(folder.add, name, build, wasm)
+            except OSError as error:
+                raise Unavailable(f"{folder.path}: {error.strerror}") from None
+        self.says, stop = f"compiles {name}, {build.label}", Stop()
+        try:
+            await asyncio.to_thread(folder.compile, name, build, stop)
+        finally:
+            stop.stop()  # ends the compiler if the node is stopping
+        return folder
+
+    async def _fetch(self, name: str, build: Build) -> bytes:
+        member, failures = self._member, []
+        for server in member.market.servers():
+            terms = member.market.terms(server.id)
+            if server.id != member.index and terms and Build.parse(terms.engine(name) or "") == build:
+                try:
+                    return await self._bulk.files.downloads.module(server.id, build.digest, build.size)
+                except Unavailable as error:
+                    failures.append(error.detail)
+        raise Unavailable("; ".join([f"no server gives the runtime {name}", *failures[:4]]))
