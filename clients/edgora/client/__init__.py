@@ -10,6 +10,7 @@ operation is a new flow, plus one line in each of the two clients. `../js` is th
 
 from edgora.client.account.orders import Order, Quote
 from edgora.client.aio import AsyncClient
+from edgora.client.functions.values import RemoteError
 from edgora.client.keys.trust import Trust, Untrusted
 from edgora.client.keys.wallet import Wallet
 from edgora.client.network.steps import Done, Tell
@@ -32,6 +33,7 @@ __all__ = [
     "Program",
     "ProgramFailed",
     "Quote",
+    "RemoteError",
     "Result",
     "Tell",
     "Ticket",

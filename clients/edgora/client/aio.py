@@ -14,6 +14,7 @@ import msgspec
 from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
+from edgora.client.functions.calls import fix_shown, single_call
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
@@ -121,6 +122,24 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
             if not detach:
                 await self._run(runs.abandon(self.session, state))
             raise
+
+    async def call(self, function: Callable[..., T], /, *args: Any, **keywords: Any) -> T:
+        """Call a Python function on an edge server. Return its value or raise its exception, and print what it printed.
+
+        The helpers, constants, classes and pure-Python packages that it uses go along. Raises Refused, before anything is
+        paid, for what cannot run there, and ProgramFailed if the call meets a limit. It can be cancelled.
+
+        Keywords go to the function, except for these:
+
+        packages: Installed packages to send besides those that the function is seen to use.
+        files: Files and folders that it may read, as for a `Program`.
+        seconds, memory, max_cost, verify: As for a `Program`.
+        """
+        with fix_shown():
+            batch = await asyncio.to_thread(single_call, function, args, keywords)  # it may read packages from disk
+            (outcome,) = batch.outcomes(await self.run(batch.program))
+        value: T = outcome.unwrap()
+        return value
 
     async def aclose(self) -> None:
         """Close the connections. An HTTP client that you passed as `http` stays open."""

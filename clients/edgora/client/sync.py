@@ -19,6 +19,7 @@ import msgspec
 from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
+from edgora.client.functions.calls import fix_shown, single_call
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
@@ -123,6 +124,24 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
             if not detach:
                 self._run(runs.abandon(self.session, state))
             raise
+
+    def call(self, function: Callable[..., T], /, *args: Any, **keywords: Any) -> T:
+        """Call a Python function on an edge server. Return its value or raise its exception, and print what it printed.
+
+        The helpers, constants, classes and pure-Python packages that it uses go along. Raises Refused, before anything is
+        paid, for what cannot run there, and ProgramFailed if the call meets a limit. Ctrl-C cancels it.
+
+        Keywords go to the function, except for these:
+
+        packages: Installed packages to send besides those that the function is seen to use.
+        files: Files and folders that it may read, as for a `Program`.
+        seconds, memory, max_cost, verify: As for a `Program`.
+        """
+        with fix_shown():
+            batch = single_call(function, args, keywords)
+            (outcome,) = batch.outcomes(self.run(batch.program))
+        value: T = outcome.unwrap()
+        return value
 
     def close(self) -> None:
         """Close the connections. An HTTP client that you passed as `http` stays open."""

@@ -17,15 +17,17 @@ from rich.live import Live
 from rich.table import Table
 
 from edgora.client import AsyncClient
+from edgora.client.account.sellers import advertisers
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
-from edgora.deploy.reports.run import Report, report_run
+from edgora.deploy.reports.run import CallLine, Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.runtimes import install_offered
 from edgora.ue.fleet import run_fleet, until_interrupted
 from edgora.ue.plan import MAX_MINUTES, Arrival, Fleet, draw_arrivals, with_duration
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.errors import Unavailable
+from edgora.wire.tasks.runtimes import PYTHON
 
 __all__ = ["DEMO_SETTINGS", "load_demo_scenario", "run_demo", "run_scenario", "run_serving", "serve", "wait_live"]
 
@@ -43,6 +45,7 @@ Proposals get more time than usual, because four nodes share one interpreter.
 """
 _MINING_SETTINGS = ("fleet.mining.policy=ddqn-vec",)
 """Makes one UE mine (solve puzzles or offload them), so that the report can show what its choices reveal about it."""
+_COLLATZ_START = 27
 _LIVE_S = 120.0
 """How long to wait for all servers to go live."""
 SERVED_PER_MINUTE = 30.0
@@ -140,8 +143,36 @@ async def _run_load(
     )
 
 
-async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console) -> Report:
-    """Run a scenario once, in this process, and report. `keep` is the folder for the ledgers; None is temporary."""
+def collatz(n: int) -> int:
+    """Count the steps from n down to 1. The demo has a server call this."""
+    steps = 0
+    while n != 1:
+        n, steps = 3 * n + 1 if n % 2 else n // 2, steps + 1
+    return steps
+
+
+async def _call_function(cluster: Cluster) -> CallLine | None:
+    """Call a function as a user does, and wait until it is paid. Return None if the servers have no Python."""
+    async with AsyncClient(list(cluster.urls.values()), genesis_id="0x" + cluster.setup.genesis.id.hex()) as edge:
+        if not any(seller.terms.engine(PYTHON) for seller in advertisers(await edge.servers())):
+            return None
+        value = await edge.call(collatz, _COLLATZ_START)
+        *_, task = [await edge.finish(task) for task in edge.journal.tasks()]
+    return CallLine(
+        call=f"collatz({_COLLATZ_START})",
+        value=value,
+        expected=collatz(_COLLATZ_START),
+        state=task.state,
+        amount=int(task.amount),
+        address="0x" + edge.session.wallet.address.hex(),
+    )
+
+
+async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console, *, with_call: bool = False) -> Report:
+    """Run a scenario once, in this process, and report. `keep` is the folder for the ledgers; None is temporary.
+
+    `with_call` adds the call of a Python function to the scenario's tasks.
+    """
     began = time.monotonic()
     arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
     async with Cluster(scenario, keep) as cluster:
@@ -149,6 +180,7 @@ async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console)
         display = _Progress(progress, len(arrivals))
         with display.live if display.live is not None else nullcontext():
             run = await _run_load(cluster, scenario.fleet, arrivals, display.update)
+        call = await _call_function(cluster) if with_call else None
         report = await report_run(
             cluster.setup.genesis,
             name=scenario.name,
@@ -161,6 +193,7 @@ async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console)
             skipped=cluster.skipped(),
             paces=cluster.paces(),
             mining=scenario.fleet.mining,
+            call=call,
         )
         report.wall_s = round(time.monotonic() - began, 1)
         return report
@@ -180,7 +213,7 @@ def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, 
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
     install_offered(progress)
-    return asyncio.run(run_scenario(loaded, keep, progress))
+    return asyncio.run(run_scenario(loaded, keep, progress, with_call=scenario is None))
 
 
 async def serve(

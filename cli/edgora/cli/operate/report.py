@@ -40,6 +40,8 @@ def format_report(report: Report) -> Iterator[str | Table]:
             f"the largest task, {largest.kernel}, used {largest.fuel_used:,} fuel on server {largest.executor}, came back "
             f"after {largest.seen_ms['delivered'] / 1000:.1f} s and cost {format_gwei(largest.amount)} gwei"
         )
+    if (call := report.call) is not None:
+        yield f"the Python function {call.call} returned {call.value} from a server, and cost {format_gwei(call.amount)} gwei"
     vs_optimum = "no round"
     if report.optimum:
         vs_optimum = f"{100 * report.utility / report.optimum:.2f} % of the proven optimum"

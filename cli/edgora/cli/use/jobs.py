@@ -75,14 +75,16 @@ class Job:
 
     file: Annotated[
         Path | None,
-        typer.Argument(help="Input file; - for stdin. For sobel and blur: a picture. For a module: its stdin."),
+        typer.Argument(
+            help="Input file; - for stdin. For sobel and blur: a picture. For a module: its stdin. Alone: a Python script to run."
+        ),
     ] = None
     kernel: Annotated[str | None, typer.Option("--kernel", help=f"What to compute: {', '.join(names())}.")] = None
     module: Annotated[
         Path | None,
         typer.Option(
             "--module",
-            help="Your own WebAssembly program (.wasm, .wat), instead of --kernel. Its arguments follow --.",
+            help="Your own program (.wasm, .wat, .py), instead of --kernel. Its arguments follow --.",
             rich_help_panel=_PROGRAM,
         ),
     ] = None
@@ -92,6 +94,14 @@ class Job:
     files: Files = None
     public_files: PublicFiles = None
     env: Env = None
+    packages: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--package",
+            help="An installed package that a script needs, besides those that it is seen to import; may be repeated.",
+            rich_help_panel=_PROGRAM,
+        ),
+    ] = None
     verify: Annotated[
         bool,
         typer.Option("--verify", help="Deliver the result only after f + 1 servers computed the same. Each is paid."),
@@ -130,15 +140,28 @@ class Job:
             return self.max_price
 
     @property
+    def is_script(self) -> bool:
+        return self.module is not None and self.module.suffix.lower() == ".py"
+
+    @property
     def is_metered_by_hand(self) -> bool:
         """Whether a module is given --fuel-limit and nothing else of a program. It is then treated like a kernel."""
         of_programs = (self.files, self.public_files, self.env, self.words, self.verify, self.memory, self.max_cost)
-        return self.fuel_limit is not None and self.seconds is None and not any(of_programs)
+        return self.fuel_limit is not None and self.seconds is None and not any(of_programs) and not self.is_script
 
     def checked(self) -> "Job":
         """Return the job with FILE in its place, if that followed `--`. Raises Refused for options that do not fit."""
+        if (
+            self.kernel is None
+            and self.module is None
+            and (script := replace(self, module=self.file, file=None)).is_script
+        ):
+            return script.checked()
         if (self.kernel is None) == (self.module is None):
-            raise Refused("give either --kernel or --module", field="kernel", fix=f"kernels: {', '.join(names())}")
+            fix = f"or name a script.py; kernels: {', '.join(names())}"
+            raise Refused("give either --kernel or --module", field="kernel", fix=fix)
+        if self.packages and not self.is_script:
+            raise Refused("--package is for a Python script", field="package", fix="leave it out")
         if self.file is None and len(self.words) == 1:
             (word,) = self.words
             with_input = replace(self, file=Path(word), words=())

@@ -2,7 +2,8 @@
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -15,6 +16,7 @@ from edgora.cli.use.orders import read_input, read_module
 from edgora.client import Plan, Program, Result
 from edgora.client.account.orders import exact_price
 from edgora.client.amounts import format_bytes, format_money, format_ms
+from edgora.client.functions.scripts import script_program
 from edgora.client.keys.trust import hex0x
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PAGE, RUNTIMES, WASI
@@ -49,8 +51,9 @@ def build_program(job: Job, *, lock: bool = False) -> Program:
     stdin: Path | bytes = b"" if job.file is None else job.file
     if job.file == STDOUT:
         stdin = read_input(job.file, "FILE", RUNTIMES[WASI].file_bytes)
+    make: Callable[..., Program] = partial(script_program, packages=job.packages or ()) if job.is_script else Program
     try:
-        return Program(
+        return make(
             read_module(job.module) if job.module.suffix == ".wat" or job.module == STDOUT else job.module,
             stdin,
             args=[*options.get("args", "").split(), *job.words],
@@ -69,7 +72,9 @@ def build_program(job: Job, *, lock: bool = False) -> Program:
             name="task" if job.is_metered_by_hand else job.module.stem,
         )
     except Refused as error:
-        options_of = {"stdin": "FILE", "output_bytes": "output_octets"}
+        options_of = {"stdin": "FILE", "output_bytes": "output_octets", "packages": "package"}
+        if job.is_script:
+            options_of |= {"module": "FILE", "function": "FILE"}
         if job.memory_pages is not None:
             options_of["memory"] = "memory-pages"
         error.field = options_of.get(error.field or "", error.field)
@@ -132,7 +137,7 @@ def plan_table(program: Program, plan: Plan) -> Table:
         ("input goes to", f"server {quote.source} at {quote.source_url}"),
         *(("not", refusal) for refusal in quote.refusals),
     ]
-    return build_table("quote for your module", "what | value", rows)
+    return build_table(f"quote for your {'module' if program.module else 'script'}", "what | value", rows)
 
 
 def takers(servers: int) -> str:

@@ -250,6 +250,8 @@ def submit(
 
     edgora submit --module sim.wasm --file data/ --out-dir results -- data/run.cfg
 
+    edgora submit script.py -- --steps 1000
+
     Its output and exit status become this command's. Ctrl-C stops it, for the price of what it has used.
     """
     job = job.checked()

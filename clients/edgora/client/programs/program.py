@@ -18,7 +18,7 @@ from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import Form, ModuleInfo, inspect, module_digest, strip_custom_sections
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, PYTHON, PYTHON_PAGES, RUNTIMES, WASI
 
-__all__ = ["MAX_MODULE_FILE", "Program", "read_file"]
+__all__ = ["MAX_MODULE_FILE", "Files", "Program", "listed_files", "read_file"]
 
 AnyPath = str | os.PathLike[str]
 Files = AnyPath | Iterable[AnyPath | tuple[str, AnyPath]] | Mapping[str, AnyPath]
@@ -112,7 +112,7 @@ class Program:
         if isinstance(args, str):
             raise Refused(f"args is one string, {args!r}", field="args", fix=f"give a list: {args.split()!r}")
         self.name = name or ("task" if isinstance(module, bytes) else Path(module).stem)
-        private, public = _listed(files), _listed(public_files)
+        private, public = listed_files(files), listed_files(public_files)
         self._script: tuple[str, ...] = ()
         """What stands before the arguments on the command line of `python`."""
         if self.runtime == PYTHON:
@@ -120,6 +120,8 @@ class Program:
         upward = [(name, path) for name, path in (*private, *public) if ".." in path.parts]
         self.args = tuple(_inside(str(argument), upward) for argument in args)
         self.env = tuple(_variable(name, value) for name, value in (env or {}).items())
+        self.salt: int | None = None
+        """64 bits that give the program other random numbers, which follow from its input, but no other `fingerprint`."""
         self.stdin = _open_stdin(stdin)
         mentioned = "\0".join((*self.args, *self.env))
         self._named = _open_files(private, mentioned, public=False) + _open_files(public, mentioned, public=True)
@@ -157,6 +159,14 @@ class Program:
         """Whether the program is given files by name."""
         return bool(self._named)
 
+    def attach(self, uploads: Sequence[LocalFile]) -> None:
+        """Add files that are already packed under their names in the sandbox. Raises Refused."""
+        if uploads:
+            self.files = (*self.files[: len(self._named)], *uploads, *self.files[len(self._named) :])
+            self._named += [(("",), upload) for upload in uploads]
+            self._check_files()
+            self.plaintext()  # raises Refused for a name that is taken
+
     def stdin_bytes(self) -> bytes:
         """Read all of stdin, for a consortium that takes no files."""
         if isinstance(self.stdin, bytes):
@@ -165,6 +175,9 @@ class Program:
 
     def plaintext(self, keys: Sequence[bytes] | None = None) -> bytes:
         """Return the input to seal, given the key of each of `files`. Without keys it only has the right size."""
+        env = self.env
+        if self.salt is not None:
+            env += (f"EDGORA_SALT={0 if keys is None else self.salt:016x}",)
         if keys is None:
             keys = [b"" if file.public else bytes(_KEY_BYTES) for file in self.files]
         paths = [
@@ -175,7 +188,7 @@ class Program:
             if name or path
         ]
         stdin = self.stdin if isinstance(self.stdin, bytes) else Extent(len(self._named), 0, self.stdin.size)
-        given = ProgramInput((self.name, *self._script, *self.args), self.env, stdin, tuple(paths), tuple(keys))
+        given = ProgramInput((self.name, *self._script, *self.args), env, stdin, tuple(paths), tuple(keys))
         given.check([file.size for file in self.files])
         return given.pack()
 
@@ -185,6 +198,9 @@ class Program:
         return sha256(b"".join(parts)).hexdigest()
 
     def _check_files(self) -> None:
+        if len(self.files) > MAX_FILES:
+            detail = f"files and packages are {len(self.files)} uploads; a task takes at most {MAX_FILES}"
+            raise TooLarge(detail, field="files", fix="name their folder instead")
         total = sum(file.size for file in self.files)
         if total > _LIMITS.file_bytes:
             raise TooLarge(
@@ -266,7 +282,7 @@ def _open_stdin(stdin: os.PathLike[str] | bytes) -> bytes | LocalFile:
     return bytes(stdin) if len(stdin) <= _MAX_INLINE_STDIN else LocalFile.of_bytes(stdin)
 
 
-def _listed(files: Files) -> _Listed:
+def listed_files(files: Files) -> _Listed:
     entries: Iterable[AnyPath | tuple[str, AnyPath]]
     if isinstance(files, Mapping):
         entries = files.items()

@@ -35,7 +35,7 @@ from edgora.wire.market.events import (
     TaskSettled,
 )
 
-__all__ = ["Latency", "Report", "find_problems", "latencies", "percentile", "read_events", "report_run"]
+__all__ = ["CallLine", "Latency", "Report", "find_problems", "latencies", "percentile", "read_events", "report_run"]
 
 
 class Latency(msgspec.Struct, kw_only=True):
@@ -46,6 +46,22 @@ class Latency(msgspec.Struct, kw_only=True):
     p50: float
     p99: float
     what: str
+
+
+class CallLine(msgspec.Struct, kw_only=True):
+    """The call of a Python function. `expected` is its value at home, `amount` its price in wei."""
+
+    call: str
+    value: int
+    expected: int
+    state: str
+    amount: int
+    address: str
+    """The caller's account."""
+
+    def problems(self) -> list[str]:
+        is_good = self.value == self.expected and self.state == "SETTLED"
+        return [] if is_good else [f"{self.call} gave {self.value} for {self.expected}, and ended {self.state}"]
 
 
 class Report(msgspec.Struct, kw_only=True):
@@ -88,6 +104,8 @@ class Report(msgspec.Struct, kw_only=True):
     """A summary for each research paper whose method the run used."""
     records: list[TaskRecord]
     problems: list[str]
+    call: CallLine | None = None
+    """None if the run called no function."""
 
     @property
     def good(self) -> bool:
@@ -184,6 +202,7 @@ async def report_run(
     skipped: Mapping[int, Sequence[Skipped]],
     paces: Mapping[bytes, Pace],
     mining: Mining,
+    call: CallLine | None = None,
 ) -> Report:
     """Assemble the report of a finished run.
 
@@ -193,7 +212,8 @@ async def report_run(
     """
     events = read_events(store)
     rounds = round_lines(events, count_late_proposals(store), skipped, genesis.market.prefer)
-    money = await reconcile_money(genesis, events, chain, [bytes.fromhex(a[2:]) for a in run.addresses])
+    addresses = [*run.addresses, *([call.address] if call else [])]
+    money = await reconcile_money(genesis, events, chain, [bytes.fromhex(a[2:]) for a in addresses])
     records = sorted(run.records, key=lambda r: r.number)
     settled = len(of_kind(events, TaskSettled))
     frozen_batches = len(of_kind(events, BatchFrozen))
@@ -230,5 +250,6 @@ async def report_run(
         records=records,
         privacy=compare_policies(mining, run.mined),
         mined=run.mined,
-        problems=find_problems(records, run.mined, money, rounds),
+        problems=find_problems(records, run.mined, money, rounds) + (call.problems() if call else []),
+        call=call,
     )

@@ -2,10 +2,13 @@
 
 import os
 import resource
+import subprocess
+import sys
 
 import pytest
 
 from edgora.client import Journal, Wallet
+from edgora.client.keys import claims
 from edgora.client.keys.keystore import load_signing_key
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
@@ -154,3 +157,27 @@ def test_a_journal_on_a_full_disk_stays_readable(tmp_path) -> None:
             resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     journal.note(TASK, "settled", {})
     assert Journal(path).task(TASK) == {"label": "blur", "stage": "settled"}
+
+
+def test_journals_of_one_file_see_each_others_notes_and_mend_a_crash(tmp_path) -> None:
+    path = tmp_path / "ue.journal"
+    first, second = Journal(path), Journal(path)
+    first.note(TASK, "signed", {"label": "blur"})
+    with path.open("ab") as killed:
+        killed.write(b'{"task":"0x')
+    second.note(TASK, "accepted", {"height": 7})
+    expected = {TASK: {"label": "blur", "height": 7, "stage": "accepted"}}
+    assert first.tasks() == second.tasks() == Journal(path).tasks() == expected
+
+
+def test_a_run_is_claimed_for_as_long_as_its_process_lives(tmp_path) -> None:
+    path = tmp_path / "ue.journal"
+    program = (
+        f"import runpy; claims = runpy.run_path({claims.__file__!r})['claims_of']({str(path)!r});"
+        "claims.add('a'); claims.add('b'); claims.discard('b'); print(flush=True); input()"
+    )
+    with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
+        other.stdout.readline()
+        assert ("a" in claims.claims_of(path), "b" in claims.claims_of(path)) == (True, False)
+        other.kill()
+    assert "a" not in claims.claims_of(path)

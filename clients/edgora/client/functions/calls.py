@@ -1,0 +1,256 @@
+"""A function with its arguments as a `Program`, and that program's result as values and exceptions."""
+
+import functools
+import inspect
+import pickle
+import re
+import secrets
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from hashlib import sha256
+from importlib import resources
+from typing import Any, NamedTuple, TextIO
+
+from edgora.client.files import LocalFile
+from edgora.client.functions.capture import PROTOCOL, Capture
+from edgora.client.functions.packages import FOLDER, Packages
+from edgora.client.functions.values import decode, malformed
+from edgora.client.programs.program import Files, Program, listed_files
+from edgora.client.programs.results import Result
+from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.tasks.runtimes import PYTHON
+from edgora.wire.units import ceil_div
+
+__all__ = ["Batch", "Function", "Outcome", "RemoteTraceback", "fix_shown", "single_call"]
+
+_PARTS = ("arrays", "classes", "errors", "objects", "values")
+_MAX_INLINE_BYTES = 64 * 1024
+"""A function that is larger, with its constants, travels as a file: once, and not with each task."""
+_CAPTURE_PATH = ".edgora/function"
+_CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
+_SCALARS = frozenset((int, float, str, bytes, bool, type(None)))
+_FUEL_PER_NS = 4
+"""The pace of a task's clock (sandbox.md)."""
+_OPTIONS = ("packages", "files", "seconds", "memory", "max_cost", "verify")
+
+
+class RemoteTraceback(Exception):
+    """The `__cause__` of an exception that a function raised on a server. Its text is the traceback there."""
+
+
+class Outcome(NamedTuple):
+    """What one call returned or raised, and what it printed."""
+
+    value: Any
+    error: Exception | None = None
+    stdout: str = ""
+    stderr: str = ""
+
+    def show(self) -> None:
+        """Print what the call printed. A terminal gets no control characters."""
+        if self.stdout:
+            _write(sys.stdout, self.stdout)
+        if self.stderr:
+            _write(sys.stderr, self.stderr)
+
+    def unwrap(self) -> Any:
+        """Print what the call printed, and return its value or raise its exception."""
+        self.show()
+        if self.error is not None:
+            raise self.error
+        return self.value
+
+
+def _write(stream: TextIO | None, text: str) -> None:
+    if stream is not None:
+        encoding = getattr(stream, "encoding", None) or "utf-8"
+        text = text.encode(encoding, "backslashreplace").decode(encoding)
+        stream.write(_CONTROL.sub("\ufffd", text) if stream.isatty() else text)
+
+
+class Batch(NamedTuple):
+    """Calls of one function that run as one task, in order."""
+
+    program: Program
+    calls: int
+    classes: Mapping[int, type]
+    packages: frozenset[str]
+
+    def outcomes(self, result: Result) -> list[Outcome]:
+        """Return an outcome for each call that was made. Raises ProgramFailed if the task met a limit or crashed."""
+        return self.read(result.check().stdout)
+
+    def read(self, stdout: bytes) -> list[Outcome]:
+        """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer.
+
+        The output is: what bypassed `sys.stdout`, binary data, a JSON document, and the sizes of the last two.
+        """
+        end = len(stdout) - 8
+        middle = end - int.from_bytes(stdout[-4:])
+        start = middle - int.from_bytes(stdout[-8:-4])
+        if start < 0:
+            raise malformed("it ends too early; did the function call os._exit?")
+        match decode(stdout[middle:end], stdout[start:middle], self.classes, self.packages):
+            case [list(values), list(errors), list(printed)] if min(1, self.calls) <= len(values) <= self.calls:
+                outcomes = list(map(Outcome, values))
+            case _:
+                raise malformed("it has too many values, or none")
+        for index in errors:
+            match outcomes[index].value if type(index) is int and 0 <= index < len(outcomes) else None:
+                case list([Exception() as error, str(text)]):
+                    error.__cause__ = RemoteTraceback("on the server:\n" + _CONTROL.sub("\ufffd", text.rstrip()))
+                    outcomes[index] = Outcome(None, error)
+                case _:
+                    raise malformed("a failed call has no exception")
+        for entry in [*printed, [0, stdout[:start].decode(errors="replace"), ""]] if start else printed:
+            match entry:
+                case list([int(index), str(out), str(err)]) if 0 <= index < len(outcomes):
+                    known = outcomes[index]
+                    outcomes[index] = known._replace(stdout=known.stdout + out, stderr=known.stderr + err)
+                case _:
+                    raise malformed("what was printed is not text")
+        return outcomes
+
+
+class _Stage(NamedTuple):
+    """What a guest loads before its items: first the function, then each class or package that an item brought up."""
+
+    capture: Capture
+    stream: bytes | str
+    """Or the path of a file that has it."""
+    uploads: Sequence[LocalFile]
+    """The packages of this stage and of those before it."""
+
+
+class Function:
+    """A function as it is now, with all that it needs on a server. Raises Refused for what cannot run there.
+
+    packages: Packages to send besides those that the function is seen to use.
+    files: Files and folders that it may read, as for a `Program`.
+    """
+
+    def __init__(self, function: Callable[..., Any], packages: str | Iterable[str] = (), files: Files = ()) -> None:
+        if not callable(function):
+            detail = f"a {type(function).__name__} is not a function"
+            raise Refused(detail, field="function", fix="pass the function itself, and then its arguments")
+        inner = function
+        while isinstance(inner, functools.partial):
+            inner = inner.func
+        self.name: str = getattr(inner, "__name__", type(inner).__name__).strip("<>")
+        if inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner):
+            detail = f"{self.name} is a generator, which cannot come back"
+            raise Refused(detail, field="function", fix="return a list of what it yields")
+        self._files = listed_files(files)
+        capture = Capture(Packages(packages))
+        stream = capture.whole(function, self.name)
+        self._as_file = [LocalFile.pack({_CAPTURE_PATH: stream})] if len(stream) > _MAX_INLINE_BYTES else []
+        self._stages = [_Stage(capture, _CAPTURE_PATH if self._as_file else stream, capture.packages.uploads())]
+        self._lock = threading.Lock()
+        texts = (self.name, *(source.text for source in capture.sources))
+        self._code = sha256("\0".join(texts).encode()).hexdigest()
+
+    @functools.cached_property
+    def fingerprint(self) -> str:
+        """A name that changes with the function's code, constants, packages and files."""
+        return self.batch([]).program.fingerprint()
+
+    def encode(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> bytes:
+        """Return one call as an item for `batch`. Raises Refused.
+
+        Another process gets the same bytes if it encodes the same calls in the same order.
+        """
+        call, label = (args, dict(kwargs or {})), f"an argument of {self.name}"
+        if _SCALARS.issuperset(map(type, (*args, *call[1].values()))):
+            return pickle.dumps(call, PROTOCOL)
+        with self._lock:
+            last = self._stages[-1].capture
+            item = Capture(last.packages.copy(), last, is_item=True)
+            stream = item.whole(call, label)
+            if item.classes or item.packages.modules != last.packages.modules:
+                capture = Capture(item.packages, last)
+                classes = capture.whole(tuple(item.classes.values()), label)
+                self._stages.append(_Stage(capture, classes, item.packages.uploads()))
+                stream = Capture(item.packages, capture, is_item=True).whole(call, label)
+            return b"\0" + len(self._stages).to_bytes(4) + stream
+
+    def batch(
+        self,
+        items: Sequence[bytes],
+        *,
+        stop_after_fuel: int | None = None,
+        stop_after_bytes: int | None = None,
+        salt: int | None = None,
+        **limits: Any,
+    ) -> Batch:
+        """Return the task that makes these calls. `limits` are those of a `Program`.
+
+        stop_after_fuel, stop_after_bytes: The task leaves the remaining calls out once it has used or written so much.
+        salt: What its random numbers follow from, besides the calls. None gives each task its own.
+        """
+        stages = self._stages[: max((int.from_bytes(item[1:5]) for item in items if not item[0]), default=1)]
+        main, parts = _guest()
+        stop_ns = ceil_div(stop_after_fuel or 0, _FUEL_PER_NS)
+        given = parts, [stage.stream for stage in stages], list(items), stop_ns, stop_after_bytes or 0
+        packages = stages[-1].capture.packages.modules
+        program = Program(
+            main,
+            pickle.dumps(given, PROTOCOL),
+            # A file keeps its absolute path in the sandbox if an argument names it, and the function may have that path.
+            args=[path for name, path in self._files if name is None and path.is_absolute()],
+            env={"PYTHONPATH": f"/{FOLDER}"} if packages else None,
+            files=[path if name is None else (name, path) for name, path in self._files],
+            name=self.name,
+            runtime=PYTHON,
+            **limits,
+        )
+        program.attach([*stages[-1].uploads, *self._as_file])
+        program.salt = secrets.randbits(64) if salt is None else salt
+        program.lineage = f"{self._code}/{len(items).bit_length()}"
+        classes = {key: kind for stage in stages for key, kind in stage.capture.classes.items()}
+        return Batch(program, len(items), classes, frozenset(packages))
+
+
+@functools.cache
+def _guest() -> tuple[bytes, dict[str, str]]:
+    folder = resources.files("edgora.client.functions.guest")
+    main, *parts = ((folder / f"{name}.py").read_text(encoding="utf-8") for name in ("calls", *_PARTS))
+    return main.encode(), dict(zip(_PARTS, parts, strict=True))
+
+
+@contextmanager
+def fix_shown() -> Iterator[None]:
+    """Put an error's fix into its traceback, which is all that a user at a prompt sees."""
+    try:
+        yield
+    except EdgoraError as error:
+        if error.fix and error.fix not in str(error):
+            error.add_note(f"fix: {error.fix}")
+        raise
+
+
+def single_call(function: Callable[..., Any], args: tuple[Any, ...], keywords: Mapping[str, Any]) -> Batch:
+    """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
+    options = {name: keywords[name] for name in _OPTIONS if name in keywords}
+    kwargs = {name: value for name, value in keywords.items() if name not in options}
+    if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
+        _check_arguments(function, args, kwargs, options)
+    captured = Function(function, options.pop("packages", ()), options.pop("files", ()))
+    return captured.batch([captured.encode(args, kwargs)], **options)
+
+
+def _check_arguments(
+    function: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any], options: Iterable[str]
+) -> None:
+    """Raise what Python would for arguments that do not fit, before the call is paid for."""
+    try:
+        signature = inspect.signature(function, follow_wrapped=False)
+    except ValueError:  # a partial of a built-in
+        return
+    fixed = function.keywords if isinstance(function, functools.partial) else ()
+    for name in set(options).intersection(signature.parameters).difference(fixed):
+        if name not in signature.bind_partial(*args).arguments:
+            detail = f"{name}= is an option of call, and also a parameter of the function"
+            raise Refused(detail, field=name, fix=f"give the function's by position, or by partial(f, {name}=...)")
+    signature.bind(*args, **kwargs)

@@ -1,0 +1,102 @@
+"""Takes a class of the user's apart, so that `guest.classes` can make it again in another version of Python.
+
+What the standard library generated for a dataclass, an enum or a named tuple has no source. It is left out, and the
+guest's library generates it anew.
+"""
+
+import dataclasses
+import inspect
+import typing
+from enum import Enum
+from types import FunctionType, GetSetDescriptorType, MemberDescriptorType
+from typing import Any
+
+from edgora.client.functions.guest import classes as guest
+
+__all__ = ["is_data_class", "portable_annotations", "reduce_class"]
+
+_BOOKKEEPING = frozenset(
+    (
+        *("__module__", "__slots__", "__slotnames__", "__firstlineno__", "__static_attributes__", "_abc_impl"),
+        *("__orig_bases__", "__parameters__", "__type_params__", "__protocol_attrs__", "__annotations__"),
+        *("__dataclass_fields__", "__dataclass_params__", "__non_callable_proto_members__"),
+    )
+)
+_OF_NAMED_TUPLES = frozenset(("__new__", "_make", "_replace", "_asdict", "_fields", "_field_defaults"))
+_DATACLASS_OPTIONS = ("init", "repr", "eq", "order", "unsafe_hash", "frozen")
+_FIELD_SETTINGS = ("default", "default_factory", "init", "repr", "hash", "compare", "kw_only")
+
+
+def is_data_class(kind: type) -> bool:
+    """Whether an instance is no more than its fields, so that it may come back even if its class is a library's."""
+    return dataclasses.is_dataclass(kind) or issubclass(kind, Enum) or _is_named_tuple(kind)
+
+
+def _is_named_tuple(kind: type) -> bool:
+    return tuple in kind.__bases__ and "_field_defaults" in vars(kind)
+
+
+def portable_annotations(annotations: dict[str, Any]) -> dict[str, Any]:
+    """Keep built-in types, and turn others into text: to mention numpy in an annotation is not to need it."""
+    return {
+        name: hint if isinstance(hint, str) or hint in (None, int, float, str, bytes, bool) else _hint_text(hint)
+        for name, hint in annotations.items()
+    }
+
+
+def _hint_text(hint: object) -> str:
+    return hint.__qualname__ if isinstance(hint, type) else str(hint)
+
+
+def reduce_class(kind: Any, key: int, home: object) -> tuple[Any, ...]:
+    """Return the class in the form of `__reduce__`."""
+    named, annotations = (key, home, kind.__qualname__), portable_annotations(inspect.get_annotations(kind))
+    if typing.is_typeddict(kind):
+        return guest.typed_dict, (*named, annotations)
+    attributes = {name: value for name, value in vars(kind).items() if not _is_generated(name, value)}
+    members = {}
+    if _is_named_tuple(kind):
+        make: Any = guest.named_tuple
+        arguments: tuple[Any, ...] = (kind._fields, tuple(kind._field_defaults.values()))
+        attributes = {name: attributes[name] for name in attributes if name not in {*kind._fields, *_OF_NAMED_TUPLES}}
+    else:
+        body = {"__slots__": vars(kind)["__slots__"]} if "__slots__" in vars(kind) else {}
+        if issubclass(kind, Enum):
+            body = {name: member._value_ for name, member in kind.__members__.items()}
+            attributes = {name: value for name, value in attributes.items() if _is_written_in_enum(name, value, body)}
+            for name, member in kind.__members__.items():
+                members[name] = {field: held for field, held in vars(member).items() if not field.endswith("_")}
+        make, arguments = guest.empty, (vars(kind).get("__orig_bases__", kind.__bases__), type(kind), body)
+    if annotations:
+        attributes["__annotations__"] = annotations
+    return make, (*named, *arguments), (attributes, members, _dataclass(kind)), None, None, guest.fill
+
+
+def _is_generated(name: str, value: object) -> bool:
+    if name in _BOOKKEEPING or isinstance(value, MemberDescriptorType | GetSetDescriptorType):
+        return True
+    function = value.__func__ if isinstance(value, classmethod | staticmethod) else value
+    if not isinstance(function, FunctionType):
+        return False
+    inner = inspect.unwrap(function)
+    if isinstance(inner, FunctionType) and inner.__code__.co_qualname.startswith("__create_fn__."):
+        return True
+    return function.__globals__.get("__name__") in {"typing", "collections", "enum"} or name == "__replace__"
+
+
+def _is_written_in_enum(name: str, value: object, members: dict[str, Any]) -> bool:
+    if name in members or name in {"__new__", "__new_member__", "_new_member_"}:
+        return False
+    return not name.startswith("_") or isinstance(value, FunctionType | classmethod | staticmethod | property)
+
+
+def _dataclass(kind: Any) -> tuple[dict[str, bool], list[Any]] | None:
+    if "__dataclass_fields__" not in vars(kind):
+        return None
+    fields = []
+    for name, field in kind.__dataclass_fields__.items():
+        settings = {each: getattr(field, each) for each in _FIELD_SETTINGS} | {"metadata": dict(field.metadata)}
+        settings = {each: value for each, value in settings.items() if value is not dataclasses.MISSING}
+        role = field._field_type.name  # noqa: SLF001 - nothing public tells an InitVar from a ClassVar
+        fields.append((name, role, portable_annotations({name: field.type})[name], settings))
+    return {option: getattr(kind.__dataclass_params__, option) for option in _DATACLASS_OPTIONS}, fields

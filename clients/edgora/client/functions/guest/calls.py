@@ -1,0 +1,170 @@
+"""Loads a function, calls it for each item, and writes the answer. Every task compiles this file: keep it short."""
+
+import io
+import json
+import os
+import pickle
+import sys
+import time
+from types import CellType, CodeType, CoroutineType, FunctionType, ModuleType
+from typing import Any
+
+GUEST = "edgora.client.functions.guest."
+PLAIN = frozenset((float, str, bool, type(None)))
+parts: dict[str, str] = {}
+made: dict[int, Any] = {}
+"""The caller's modules, functions, cells, classes and sets, by their numbers. Those of one item are negative."""
+compiled: dict[Any, CodeType] = {}
+when_loaded: list[tuple[Any, str, Any]] = []
+blobs: list[bytes] = []
+"""The binary data of the answer, in the order in which its JSON mentions them."""
+
+
+def part(name: str) -> Any:
+    if GUEST + name not in sys.modules:
+        sys.modules[GUEST + name] = new = ModuleType(GUEST + name)
+        exec(compile(parts[name], f"<edgora {name}>", "exec"), vars(new))  # noqa: S102 - our own text
+    return sys.modules[GUEST + name]
+
+
+def known(key: int) -> Any:
+    return made[key]
+
+
+def same(value: object) -> object:
+    return value
+
+
+def library(name: str) -> ModuleType:
+    __import__(name)
+    return sys.modules[name]
+
+
+def module(key: int, name: str, attributes: dict[str, Any]) -> Any:
+    if key not in made:
+        sys.modules[name] = made[key] = ModuleType(name)
+        vars(made[key]).update(attributes)
+    return made[key]
+
+
+def code_in(text: str, filename: str, name: str, flags: int) -> CodeType:
+    """Return the outermost code of this name. Of several it is the last: defaults are compiled before their function."""
+    level = [compile(text, filename, "exec", flags, dont_inherit=True)]
+    while level := [inner for code in level for inner in code.co_consts if type(inner) is CodeType]:
+        for code in reversed(level):
+            if code.co_name == name:
+                return code
+    raise SyntaxError(f"{name} is not defined")
+
+
+def moved(code: CodeType, lines: int) -> CodeType:
+    constants = tuple(moved(inner, lines) if type(inner) is CodeType else inner for inner in code.co_consts)
+    return code.replace(co_firstlineno=code.co_firstlineno + lines, co_consts=constants)
+
+
+def function(key: int, home: ModuleType, source: Any, cells: dict[str, int]) -> Any:
+    if source not in compiled:
+        code = code_in(*source[:4])
+        compiled[source] = moved(code, source[4] - code.co_firstlineno)
+    code = compiled[source]
+    closure = tuple(made.setdefault(cells[name], CellType()) for name in code.co_freevars)
+    return made.setdefault(key, FunctionType(code, vars(home), None, None, closure))
+
+
+def fill(target: FunctionType, state: Any) -> None:
+    variables, contents, attributes = state
+    target.__globals__.update(variables)
+    for key, value in contents.items():
+        made.setdefault(key, CellType()).cell_contents = value
+    for name, value in attributes.items():
+        setattr(target, name, value)
+
+
+class Loader(pickle.Unpickler):
+    def find_class(self, home: str, name: str) -> Any:
+        return getattr(part(home[len(GUEST) :]), name) if home.startswith(GUEST) else super().find_class(home, name)
+
+    def persistent_load(self, pid: Any) -> Any:
+        key, members = pid
+        if key is None:
+            return frozenset(members)
+        made.setdefault(key, set()).update(members)
+        return made[key]
+
+    def whole(self) -> Any:
+        """Load a value, and then the global variables that it needs."""
+        value = self.load()
+        while variable := self.load():
+            setattr(*variable)
+        return value
+
+
+def load(item: bytes) -> Any:
+    if item[0]:  # plain data begins as any pickle does
+        return pickle.loads(item)  # noqa: S301 - inside the sandbox, from the task's owner
+    for key in [key for key in made if key < 0]:
+        del made[key]
+    return Loader(io.BytesIO(item[5:])).whole()
+
+
+def main() -> None:
+    sys.modules[GUEST + "calls"] = sys.modules["__main__"]
+    sys.dont_write_bytecode = True
+    texts, streams, items, stop_ns, stop_bytes = load(sys.stdin.buffer.read())
+    parts.update(texts)
+    answer, out, err = sys.stdout, io.BytesIO(), io.BytesIO()
+    sys.stdout = stdout = io.TextIOWrapper(out, "utf-8", "backslashreplace", write_through=True)
+    sys.stderr = stderr = io.TextIOWrapper(err, "utf-8", "backslashreplace", write_through=True)
+    began_ns = checked_ns = time.monotonic_ns() if stop_ns else 0
+    values, errors, printed, broken = [], [], [], None
+    size, next_check, stride, to_json = 0, 0, 1, json.JSONEncoder(separators=(",", ":")).encode
+    try:
+        call, *_ = [
+            Loader(io.BytesIO(s) if type(s) is bytes else io.BufferedReader(io.FileIO(s))).whole() for s in streams
+        ]
+        for variable in when_loaded:
+            setattr(*variable)
+    except BaseException as error:
+        broken = error
+    for index, item in enumerate(items):
+        mark = len(blobs)
+        try:
+            if broken is not None:
+                raise broken
+            args, kwargs = load(item)
+            value = call(*args, **kwargs)
+            if type(value) is CoroutineType:
+                value = library("asyncio").run(value)
+            if type(value) is int and value.bit_length() < 64:
+                text = str(value)
+            else:
+                text = to_json(value if type(value) in PLAIN else part("values").encode(value, 0))
+        except BaseException as error:
+            del blobs[mark:]
+            text = to_json(part("errors").failure(error))
+            errors.append(index)
+        values.append(text)
+        size += len(text) + sum(map(len, blobs[mark:]))
+        if out.tell() or err.tell():
+            printed.append(to_json((index, *(stream.getvalue().decode(errors="replace") for stream in (out, err)))))
+            size += len(printed[-1])
+            for stream in (stdout, stderr):
+                stream.seek(0)
+                stream.truncate()
+        if 0 < stop_bytes <= size:
+            break
+        if stop_ns and index >= next_check:  # the clock is a call to the host, which costs more than a small item
+            now_ns = time.monotonic_ns()
+            if now_ns - began_ns >= stop_ns:
+                break
+            stride = min(2 * stride, 16) if now_ns - checked_ns < stop_ns >> 8 else 1
+            checked_ns, next_check = now_ns, index + stride
+    data, document = b"".join(blobs), f"[[{','.join(values)}],{errors},[{','.join(printed)}]]".encode()
+    answer.flush()
+    answer.buffer.write(b"".join((data, document, len(data).to_bytes(4), len(document).to_bytes(4))))
+    answer.flush()
+    os._exit(0)  # nobody sees what an orderly end would tidy up
+
+
+if __name__ == "__main__":
+    main()

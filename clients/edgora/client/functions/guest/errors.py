@@ -1,0 +1,49 @@
+"""Exceptions as data, with a traceback that shows the caller's own lines."""
+
+import linecache
+import traceback
+from typing import Any
+
+from edgora.client.functions.guest.calls import blobs, compiled, part, parts
+
+_SHARED_NAMES = frozenset(("<stdin>", "<string>", "<console>"))
+"""Each input at a prompt has this name, and begins at line 1."""
+
+
+def failure(error: BaseException) -> list[Any]:
+    files: dict[str, list[str]] = {}
+    for _, filename, _, _, first, lines in compiled:
+        known = files.setdefault(filename, [])
+        known += ["\n"] * (first - 1 + len(lines) - len(known))
+        known[first - 1 : first - 1 + len(lines)] = lines
+    for filename in files.keys() - _SHARED_NAMES:
+        linecache.cache[filename] = (0, None, files[filename], filename)
+    report = traceback.TracebackException.from_exception(error)
+    ours = {part("calls").main.__code__.co_filename, *(f"<edgora {name}>" for name in parts)}
+    report.stack[:] = [frame for frame in report.stack if frame.filename not in ours]
+    return [encode(error, 0), "".join(report.format())]
+
+
+def _data(value: object, depth: int) -> Any:
+    """An exception must come back even if something in it cannot."""
+    mark = len(blobs)
+    try:
+        return part("values").encode(value, depth + 1)
+    except (TypeError, ValueError):
+        del blobs[mark:]
+        return repr(value)
+
+
+def encode(error: BaseException, depth: int) -> dict[str, Any]:
+    kinds = [kind for kind in type(error).__mro__ if issubclass(kind, BaseException)]
+    names = [[part("values").key_of(kind), kind.__module__, kind.__qualname__] for kind in kinds]
+    arguments = error.args
+    if isinstance(error, OSError) and error.filename is not None:
+        arguments = (error.errno, error.strerror, error.filename, None, error.filename2)
+    if isinstance(error, BaseExceptionGroup):
+        arguments = (error.message, list(error.exceptions))
+    given = [_data(argument, depth) for argument in arguments]
+    state = part("objects").attributes(error) if vars(error) else {}
+    held = [_data(value, depth) for value in state.values()]
+    notes = list(map(str, getattr(error, "__notes__", ())))
+    return {"exception": [names, given, list(state), held, notes]}

@@ -1,0 +1,158 @@
+"""What a piece of code imports, where each module comes from, and what of the standard library cannot run."""
+
+import ast
+import site
+import sys
+import sysconfig
+from collections.abc import Iterator
+from functools import cache
+from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from edgora.wire.errors import Refused
+
+__all__ = ["Import", "Uses", "check_import", "check_standard", "not_installed", "origin_of", "spec_of", "uses_of"]
+
+_THREADS = "a task has one thread", "let `map` spread the work"
+_PROCESSES = "a task cannot start a process", "let `map` spread the work"
+_NETWORK = "a task has no network", "fetch the data first, and pass it as an argument or by files="
+_MISSING = "the servers' Python lacks this C extension", "do that part at home"
+_CANNOT_RUN = {
+    name: why
+    for why, names in {
+        _THREADS: "threading _thread.start_new_thread concurrent.futures.ThreadPoolExecutor concurrent.futures.thread "
+        "asyncio.to_thread",
+        _PROCESSES: "multiprocessing subprocess concurrent.futures.ProcessPoolExecutor concurrent.futures.process "
+        "os.fork os.system os.popen posix.fork posix.system nt.system pty webbrowser "
+        "asyncio.create_subprocess_exec asyncio.create_subprocess_shell",
+        _NETWORK: "socket _socket socketserver ssl http.client http.server urllib.request ftplib imaplib poplib smtplib "
+        "xmlrpc.client xmlrpc.server asyncio.open_connection asyncio.start_server",
+        _MISSING: "bz2 lzma compression.zstd ctypes sqlite3 mmap curses readline tkinter turtle fcntl grp pwd tty termios "
+        "resource syslog",
+    }.items()
+    for name in names.split()
+}
+_NEEDS_NO_THREAD = frozenset(("threading.Lock", "threading.RLock", "threading.local"))
+_FORGIVING = frozenset(("ImportError", "ModuleNotFoundError", "Exception", "BaseException"))
+
+
+class Import(NamedTuple):
+    module: str
+    """With leading dots if it is relative."""
+    names: tuple[str, ...]
+    is_optional: bool
+    """Whether the code goes on if the import fails."""
+
+
+class Uses(NamedTuple):
+    imports: tuple[Import, ...]
+    paths: tuple[str, ...]
+    """Each longest dotted name that is read, such as "os.path.join". What the code itself imports has its full name."""
+    attributes: frozenset[str]
+
+
+def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
+    """may_skip_functions: Whether the functions in it may never be called, so that their imports are optional."""
+    imports, paths, attributes, aliases = [], [], set(), {}
+    for node, is_optional in _walk(tree, may_skip_functions):
+        if isinstance(node, ast.Import):
+            imports += [Import(alias.name, (), is_optional) for alias in node.names]
+            aliases |= {alias.asname: alias.name for alias in node.names if alias.asname}
+        elif isinstance(node, ast.ImportFrom):
+            names = tuple(alias.name for alias in node.names)
+            imports.append(Import("." * node.level + (node.module or ""), names, is_optional))
+            attributes.update(names)
+        elif isinstance(node, ast.Attribute):
+            attributes.add(node.attr)
+            path = [node.attr]
+            while isinstance(node := node.value, ast.Attribute):
+                path.append(node.attr)
+            if isinstance(node, ast.Name):
+                paths.append((node.id, *reversed(path)))
+    dotted = dict.fromkeys(".".join((aliases.get(first, first), *rest)) for first, *rest in paths)
+    return Uses(tuple(imports), tuple(dotted), frozenset(attributes))
+
+
+def _walk(tree: ast.AST, may_skip_functions: bool) -> Iterator[tuple[ast.AST, bool]]:
+    """Yield the nodes that can run, each with whether a failed import there is caught."""
+    pending = [(tree, False)]
+    while pending:
+        node, is_optional = pending.pop()
+        yield node, is_optional
+        guarded: list[ast.stmt] = []
+        children = list(ast.iter_child_nodes(node))
+        if isinstance(node, ast.If) and ast.unparse(node.test).endswith("TYPE_CHECKING"):
+            children = list(node.orelse)
+        elif node is tree and isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            children = list(node.body)  # decorators, defaults and annotations have been evaluated at home
+        elif isinstance(node, ast.Try) and any(map(_forgives, node.handlers)):
+            guarded = node.body
+        is_optional |= may_skip_functions and isinstance(node, ast.FunctionDef)
+        pending += [(child, is_optional or child in guarded) for child in reversed(children)]
+
+
+def _forgives(handler: ast.ExceptHandler) -> bool:
+    caught = handler.type.elts if isinstance(handler.type, ast.Tuple) else [handler.type]
+    return any(kind is None or ast.unparse(kind) in _FORGIVING for kind in caught)
+
+
+def check_standard(path: str, user: str, uses: Uses | None = None) -> None:
+    """Raise Refused if this dotted name of the standard library cannot work in a task.
+
+    A lock is harmless, so code may import `threading` if `uses` shows that it wants one.
+    """
+    if path in _NEEDS_NO_THREAD or (path == "threading" and uses and not _NEEDS_NO_THREAD.isdisjoint(uses.paths)):
+        return
+    names = path.split(".")
+    for count in range(1, len(names) + 1):
+        if (found := _CANNOT_RUN.get(".".join(names[:count]))) is not None:
+            raise Refused(f"{user} uses {path}, but {found[0]}", field="function", fix=found[1])
+
+
+def check_import(statement: Import, uses: Uses, user: str) -> None:
+    """Raise Refused if what is imported from the standard library, or then read of it, cannot work in a task."""
+    top = statement.module.partition(".")[0]
+    imported = [f"{statement.module}.{name}" for name in statement.names] or [statement.module]
+    for path in (*(path for path in uses.paths if path.startswith(f"{top}.")), *imported):
+        check_standard(path, user, uses)
+
+
+def not_installed(module: str, user: str) -> Refused:
+    detail = f"{user} imports {module}, which is not installed here"
+    return Refused(detail, field="packages", fix="install it; packages are taken from your environment")
+
+
+def spec_of(top: str) -> ModuleSpec | None:
+    """Find a top-level module without running it."""
+    try:
+        return find_spec(top)
+    except (ImportError, ValueError):  # a module that was made by hand has no spec
+        return None
+
+
+@cache
+def _library_folders() -> tuple[Path, ...]:
+    paths = sysconfig.get_paths()
+    return tuple(map(Path, (paths["purelib"], paths["platlib"], *site.getsitepackages(), site.getusersitepackages())))
+
+
+def origin_of(module: str) -> Literal["standard", "installed", "own", "missing"]:
+    """Say where a module comes from. A project that is installed as editable is the user's own."""
+    top = module.partition(".")[0]
+    if top == "__main__":
+        return "own"
+    if top == "edgora":
+        return "installed"
+    spec = spec_of(top)
+    if spec is None:
+        return "standard" if top in sys.stdlib_module_names else "own" if module in sys.modules else "missing"
+    place = Path(spec.origin or next(iter(spec.submodule_search_locations or ()), ""))
+    if not {"site-packages", "dist-packages"}.isdisjoint(place.parts):
+        return "installed"
+    if top in sys.stdlib_module_names:
+        # A file of the user's may hide a module of the standard library.
+        is_hidden = spec.has_location and not place.is_relative_to(sys.base_prefix) and place.suffix == ".py"
+        return "own" if is_hidden and not place.is_relative_to(Path(ast.__file__).parent) else "standard"
+    return "installed" if any(map(place.is_relative_to, _library_folders())) else "own"

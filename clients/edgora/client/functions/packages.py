@@ -1,0 +1,203 @@
+"""The installed packages that go with a task: their files, what they require, and whether they are pure Python."""
+
+import re
+import subprocess
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
+from importlib import metadata
+from importlib.machinery import EXTENSION_SUFFIXES
+from pathlib import Path
+from typing import NamedTuple
+
+from packaging.requirements import InvalidRequirement, Requirement
+
+from edgora.client.files import LocalFile
+from edgora.client.functions.imports import origin_of, spec_of
+from edgora.wire.errors import Refused
+
+__all__ = ["FOLDER", "Packages"]
+
+FOLDER = "site-packages"
+"""Where a task finds them."""
+_BINARY = (*EXTENSION_SUFFIXES, ".so", ".pyd", ".dll", ".dylib")
+_MAX_UPLOADS = 16
+"""Each package is an upload of its own, which other functions can use too. Beyond this many, the rest share one."""
+_PROBE_TIMEOUT_S = 60
+_PROBE = """
+import sys, importlib.machinery as machinery
+sys.path[:] = sys.argv[2:]
+create = machinery.ExtensionFileLoader.create_module
+def refuse(loader, spec):
+    if spec.name.partition(".")[0] in sys.stdlib_module_names:
+        return create(loader, spec)
+    raise ImportError(spec.name)
+machinery.ExtensionFileLoader.create_module = refuse
+module, *names = sys.argv[1].split()
+__import__(module, fromlist=names)
+"""
+
+
+class _Package(NamedTuple):
+    name: str
+    modules: tuple[str, ...]
+    """Its top-level modules."""
+    files: Mapping[str, Path]
+    requires: tuple[str, ...]
+    has_extensions: bool
+
+
+class Packages:
+    """The packages of one function or script. `named` are those that the user listed, by either of their names."""
+
+    def __init__(self, named: str | Iterable[str] = ()) -> None:
+        self._packages: dict[str, _Package] = {}
+        self.modules: set[str] = set()
+        """The top-level modules of all of them."""
+        for name in [named] if isinstance(named, str) else named:
+            self._add_named(name)
+
+    def copy(self) -> "Packages":
+        other = Packages()
+        other._packages, other.modules = dict(self._packages), set(self.modules)
+        return other
+
+    def add_module(self, module: str, user: str, names: tuple[str, ...] = ()) -> None:
+        """Add the package of an installed module, and what that requires. Raises Refused if it cannot run.
+
+        names: What is imported from the module. These may be modules too.
+        """
+        top = module.partition(".")[0]
+        if top == "edgora":
+            detail = f"{user} uses {module}, but a task cannot start tasks"
+            raise Refused(detail, field="function", fix="use the client outside the function")
+        known = [package for package in self._packages.values() if top in package.modules]
+        for package in known or _providers(top):
+            self._add(package, (module, *names), f"{user} uses")
+
+    def uploads(self) -> list[LocalFile]:
+        groups = [package.files for _, package in sorted(self._packages.items()) if package.files]
+        if len(groups) > _MAX_UPLOADS:
+            rest = {name: path for group in groups[_MAX_UPLOADS - 1 :] for name, path in group.items()}
+            groups[_MAX_UPLOADS - 1 :] = [rest]
+        uploads, taken = [], set[str]()
+        for group in groups:  # the parts of a namespace package may all have its `__init__.py`
+            uploads.append(LocalFile.pack({f"{FOLDER}/{name}": group[name] for name in group if name not in taken}))
+            taken.update(group)
+        return uploads
+
+    def _add_named(self, name: str) -> None:
+        try:
+            wanted = Requirement(name)
+        except (InvalidRequirement, TypeError):
+            raise Refused(f"{name!r} is not the name of a package", field="packages") from None
+        origin = origin_of(wanted.name) if wanted.name.isidentifier() else "missing"
+        if origin == "standard":
+            return
+        packages = _providers(wanted.name) if origin != "missing" else [_distribution(wanted.name)]
+        for package in packages:
+            if package is None:
+                raise Refused(f"{name} is not installed here", field="packages", fix=f"pip install {name!r}")
+            if wanted.specifier and (version := metadata.version(package.name)) not in wanted.specifier:
+                detail = f"{name} is asked for, and {version} is installed here"
+                raise Refused(detail, field="packages", fix=f"pip install {name!r}")
+            self._add(package, (), "packages= has")
+            for extra in sorted(wanted.extras):
+                for required in filter(None, map(_distribution, _requirements(package.name, extra))):
+                    self._add(required, (), f"packages= has {name}, which needs")
+
+    def _add(self, package: _Package, imported: tuple[str, ...], user: str) -> None:
+        # Some packages have an extension only to be faster, and fall back to Python.
+        public = [name for name in package.modules if not name.startswith("_")]
+        if package.has_extensions and not _runs_without_extensions(imported or tuple(public[:1])):
+            raise Refused(
+                f"{user} {package.name}, which needs a C extension; servers run pure Python only",
+                field="packages",
+                fix="do that part at home and pass its result; numpy arrays may be arguments",
+            )
+        if package.name not in self._packages:
+            self._packages[package.name] = package
+            self.modules.update(package.modules)
+            for required in filter(None, map(_distribution, package.requires)):
+                self._add(required, (), f"{user} {package.name}, which needs")
+
+
+@cache
+def _runs_without_extensions(imported: tuple[str, ...]) -> bool:
+    """Try a module, and the names from it, in a process that may load no extension."""
+    command = [sys.executable, "-I", "-c", _PROBE, " ".join(imported), *map(str, sys.path)]
+    try:
+        probe = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PROBE_TIMEOUT_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return False
+    return probe.returncode == 0
+
+
+def _providers(top: str) -> Sequence[_Package]:
+    """Return the distributions that have a top-level module, or else the module's own files."""
+    if origin_of(top) == "installed":
+        namesake = _distribution(top)
+        if namesake is not None and top in namesake.modules:
+            return [namesake]
+        found = [package for name in _distributions().get(top, ()) if (package := _distribution(name)) is not None]
+        if any(top in package.modules for package in found):
+            return found
+    files = _module_files(top)
+    return [_package(top, files, ())]
+
+
+@cache
+def _distributions() -> Mapping[str, list[str]]:
+    """This reads the record of every installed package, which takes long."""
+    return metadata.packages_distributions()
+
+
+def _module_files(top: str) -> dict[str, Path]:
+    spec, files = spec_of(top), {}
+    if spec is not None and spec.submodule_search_locations is None and spec.origin:
+        files[Path(spec.origin).name] = Path(spec.origin)
+    for folder in map(Path, (spec and spec.submodule_search_locations) or ()):
+        inside = (path.relative_to(folder) for path in sorted(folder.rglob("*")) if path.is_file())
+        visible = (path for path in inside if not any(name.startswith(".") for name in path.parts))
+        files |= {f"{top}/{path.as_posix()}": folder / path for path in visible}
+    return files
+
+
+_installed: dict[str, _Package] = {}
+
+
+def _distribution(name: str) -> _Package | None:
+    """Return None for one that is not installed. That is not remembered: in a notebook, `pip install` comes next."""
+    if name not in _installed:
+        try:
+            found = metadata.distribution(name)
+        except metadata.PackageNotFoundError:
+            return None
+        listed = (path for path in found.files or () if path.parts[0] != ".." and not path.is_absolute())
+        files = {path.as_posix(): Path(str(found.locate_file(path))) for path in listed}
+        if not any(path.endswith(".py") and not path.startswith("__editable__") for path in files):
+            for top in (found.read_text("top_level.txt") or re.sub(r"\W", "_", name)).split():  # editable, or Debian's
+                files |= _module_files(top)
+        _installed[name] = _package(found.name, files, _requirements(name, ""))
+    return _installed[name]
+
+
+def _requirements(name: str, extra: str) -> tuple[str, ...]:
+    required = map(Requirement, metadata.requires(name) or ())
+    return tuple(each.name for each in required if each.marker is None or each.marker.evaluate({"extra": extra}))
+
+
+def _package(name: str, files: Mapping[str, Path], requires: tuple[str, ...]) -> _Package:
+    code = (path for path in files if path.endswith((".py", *_BINARY)))
+    modules = dict.fromkeys(top for path in code if (top := re.split(r"[/.]", path)[0]).isidentifier())
+    has_extensions = any(path.endswith(_BINARY) for path in files)
+    kept = {
+        inside: path
+        for inside, path in sorted(files.items())
+        if not inside.endswith((".pyc", ".pyi", ".pth", "/RECORD", "/direct_url.json", *_BINARY)) and path.is_file()
+    }
+    # The module that is named like the package comes first, because it stands for the package in `_add`.
+    namesake = name.lower().replace("-", "_")
+    return _Package(name, tuple(sorted(modules, key=lambda top: top != namesake)), kept, requires, has_extensions)

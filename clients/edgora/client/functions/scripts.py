@@ -1,0 +1,92 @@
+"""A Python script as a `Program`, with the modules and packages that it imports."""
+
+import ast
+import posixpath
+import warnings
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from itertools import accumulate
+from pathlib import Path
+from typing import Any
+
+from edgora.client.files import LocalFile
+from edgora.client.functions.imports import Import, Uses, check_import, not_installed, origin_of, uses_of
+from edgora.client.functions.packages import FOLDER, Packages
+from edgora.client.programs.program import Program, read_file
+from edgora.wire.errors import Refused
+from edgora.wire.tasks.inputs import ProgramInput
+from edgora.wire.tasks.runtimes import PYTHON
+
+__all__ = ["script_program"]
+
+_MAX_SOURCE_BYTES = 2**24
+
+
+def script_program(
+    script: Path, stdin: Path | bytes, packages: Iterable[str], env: Mapping[str, str], **options: Any
+) -> Program:
+    """Raises Refused if the script imports what cannot run. `options` are those of a `Program`."""
+    sent = Packages(packages)
+    modules = _own_modules(script, sent)
+    if sent.modules:
+        env = {**env, "PYTHONPATH": ":".join(filter(None, (env.get("PYTHONPATH"), f"/{FOLDER}")))}
+    program = Program(script, stdin, env=env, runtime=PYTHON, **options)
+    given = ProgramInput.unpack(program.plaintext())
+    folder, taken = posixpath.dirname(given.argv[1]), {file.path for file in given.files}
+    beside = {posixpath.normpath(posixpath.join(folder, name)): path for name, path in modules.items()}
+    missing = {name: path for name, path in beside.items() if name not in taken}
+    program.attach([*sent.uploads(), *([LocalFile.pack(missing)] if missing else [])])
+    return program
+
+
+def _own_modules(script: Path, packages: Packages) -> dict[str, Path]:
+    """Return the files beside the script that it imports, by their relative paths. Add the rest to `packages`."""
+    folder, found, pending = script.resolve().parent, dict[str, Path](), [script.resolve()]
+    may_find_more = False
+    for file in pending:
+        try:
+            with warnings.catch_warnings(action="ignore"):
+                tree = ast.parse(read_file(file, _MAX_SOURCE_BYTES, "FILE"))
+        except (SyntaxError, ValueError):  # it may be for the servers' newer Python, which has the last word
+            continue
+        uses = uses_of(tree, may_skip_functions=file is not pending[0])
+        may_find_more |= any(path.startswith("sys.path") for path in uses.paths)
+        for statement in uses.imports:
+            if _is_beside(statement, folder):
+                for path in _files_of(statement, folder, file):
+                    if path not in pending:
+                        found[path.relative_to(folder).as_posix()] = path
+                        pending.append(path)
+            elif not (may_find_more and origin_of(statement.module) == "missing"):
+                with suppress(*((Refused,) if statement.is_optional else ())):
+                    _add_library(statement, uses, file.name, packages)
+    return found
+
+
+def _is_beside(statement: Import, folder: Path) -> bool:
+    top = statement.module.partition(".")[0]
+    if not top or (folder / f"{top}.py").is_file() or (folder / top / "__init__.py").is_file():
+        return True
+    return (folder / top).is_dir() and origin_of(top) in {"missing", "own"}  # a package without `__init__.py`
+
+
+def _files_of(statement: Import, folder: Path, importer: Path) -> Iterator[Path]:
+    name = statement.module.lstrip(".")
+    levels = len(statement.module) - len(name)
+    place = importer.parents[min(levels, len(importer.parents)) - 1] if levels else folder
+    places = list(accumulate(filter(None, name.split(".")), Path.joinpath, initial=place))
+    for each in (*places[1:], *(places[-1] / member for member in statement.names)):
+        for path in (each / "__init__.py", each.with_suffix(".py")):
+            if path.is_file() and path.is_relative_to(folder):
+                yield path
+                break
+
+
+def _add_library(statement: Import, uses: Uses, user: str, packages: Packages) -> None:
+    origin = origin_of(statement.module)
+    if origin == "standard":
+        check_import(statement, uses, user)
+    elif origin != "missing":
+        packages.add_module(statement.module, user, statement.names)
+    elif statement.module.partition(".")[0] not in packages.modules:
+        raise not_installed(statement.module, user)
