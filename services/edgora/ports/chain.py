@@ -11,9 +11,9 @@ A method that sends a transaction signs it with `key`, waits until it is mined, 
 `wire.errors.Unavailable` if the chain is unreachable, and `wire.errors.Unknown` if the wait for the block times out.
 
 After a failure or a restart, the transaction may still be mined. Most calls can simply be made again, because the
-contract refuses a second one. A deposit and a deployment cannot. For those, take a nonce from `wait_for_pending`, then
-read whether the call is still needed, and send it with that nonce. If the earlier transaction is mined after all, it
-has the same nonce, and the later one fails with `Unavailable`.
+contract refuses a second one. Those that take a `nonce` cannot. For them, get it from `wait_for_pending`, then read
+whether the call is still needed, and send it. If the earlier transaction is mined after all, it has the same nonce, and
+the later one fails with `Unavailable`.
 """
 
 from collections.abc import Sequence
@@ -209,7 +209,7 @@ class Chain(Protocol):
 
     async def register(self, key: SigningKey, owner: bytes, meta_hash: bytes, stake: int) -> Mined: ...
 
-    async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes) -> Mined:
+    async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes, nonce: int | None = None) -> Mined:
         """Set the hash of a server's new key document. `key` must belong to the server's owner."""
         ...
 

@@ -155,4 +155,13 @@ test("a browser's wallet makes the deposit", async () => {
   const after = await ue.deposit(12_345n, wallet);
   assert.equal(after.free + after.reserved + after.spent, before.free + before.reserved + before.spent + 12_345n);
   await assert.rejects(ue.deposit(10n ** 20n, wallet), { field: "balance", code: "bad_request" });
+  const vague = {
+    request: async (call) => {
+      const answer = await wallet.request(call);
+      if (call.method === "eth_sendTransaction") throw Object.assign(new Error("Internal error"), { code: -32603 });
+      return answer;
+    },
+  };
+  const last = await ue.deposit(7n, vague); // an unknown error is no refusal
+  assert.equal(last.free + last.reserved + last.spent, after.free + after.reserved + after.spent + 7n);
 });

@@ -12,7 +12,7 @@ from edgora.client.account.session import Session, account, fetch_state_proof, r
 from edgora.client.amounts import format_money
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask, decode_reply, get
-from edgora.client.network.steps import Flow, Http, Pause, Tell, Unreachable
+from edgora.client.network.steps import Entropy, Flow, Http, Pause, Tell, Unreachable
 from edgora.wire import rest
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.encoding.codec import from_u96, to_u96
@@ -54,14 +54,13 @@ def deposit(
         )
     order = rest.FaucetOrder(address=hex0x(session.wallet.address), wei=str(wei))
     yield Tell("deposit", f"asking the development faucet for {format_money(wei)}")
+    path = f"/v1/dev/faucet?id={(yield Entropy(16)).hex()}"  # so that a repeated request is not paid again
     paid = False
 
     def pay_and_poll() -> Flow[rest.Account]:
         nonlocal paid
         if not paid:
-            yield from ask(
-                session, "POST", "/v1/dev/faucet", msgspec.json.encode(order), node=faucet, timeout_ms=30_000
-            )
+            yield from ask(session, "POST", path, msgspec.json.encode(order), node=faucet, timeout_ms=30_000)
             paid = True
             yield Pause(_ATTESTING_MS)
         funds = yield from account(session)

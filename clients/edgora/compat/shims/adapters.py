@@ -50,6 +50,11 @@ async def _advance_epoch(
     return await self._advance_epoch(key, header, certificate, validators, params_hash)
 
 
+@adds(f"{_CHAIN}.wait_for_pending")
+async def _wait_for_pending(self: ContractChain, sender: bytes) -> None:
+    """Each chain has its own today."""
+
+
 @adds(f"{_CHAIN}.transfer")
 async def _transfer(self: ContractChain, key: SigningKey, to: bytes, wei: int) -> Mined:
     return await self._send(key, to, b"", wei)

@@ -14,6 +14,8 @@ import { AccountTotals, Voucher } from "../wire/structures.js";
 const CLOCK_SLACK_S = 5; // the allowance for clock skew in a voucher's expiry time
 const ACCOUNT_KEY_PREFIX = utf8("m/a/"); // followed by an address, an account's key in the ledger's state
 const DEPOSIT_FOR_SELECTOR = keccak(utf8("depositFor(address)")).slice(0, 4);
+const DECLINED_CODES = [4001, 4100, 4200]; // EIP-1193: rejected by the user, not authorized, not supported
+const NOT_SENT = /insufficient funds|OutOfFunds|user (rejected|denied)/i;
 
 /**
  * The balance plus all that was spent. Unlike the balance alone, this sum does not fall when earlier tasks are paid.
@@ -31,10 +33,15 @@ export const totalDeposits = ({ balance, spent }) => BigInt(balance) + BigInt(sp
  * @param {Report} report
  */
 export async function deposit(session, wei, isEnough, wallet, maxWaitMs, report) {
-  await (wallet ? depositFromWallet(session, wei, wallet, report) : depositFromFaucet(session, wei, maxWaitMs, report));
+  const doubt = await (wallet ? depositFromWallet(session, wei, wallet, report) : depositFromFaucet(session, wei, maxWaitMs, report));
   return session.retryUnavailable(async () => {
     const account = await session.account();
     if (isEnough(account)) return account;
+    if (doubt) {
+      throw outcomeUnknown(`your wallet may have made the deposit, though it said: ${doubt}`, {
+        field: "balance", fix: "look at the wallet's transactions before you deposit again",
+      });
+    }
     throw outcomeUnknown("the deposit is on the chain, and a quorum has not attested it yet", { field: "balance" });
   }, maxWaitMs, report);
 }
@@ -49,7 +56,8 @@ async function depositFromFaucet(session, wei, maxWaitMs, report) {
   }
   report("deposit", `asking the development faucet for ${wei} wei`);
   const body = JSON.stringify({ address: session.address, wei: String(wei) });
-  await session.retryUnavailable(() => session.ask("POST", "/v1/dev/faucet", { body, node, timeoutMs: 30_000 }), maxWaitMs, report);
+  const path = `/v1/dev/faucet?id=${hex0x(crypto.getRandomValues(new Uint8Array(16)))}`; // a repeated request is not paid again
+  await session.retryUnavailable(() => session.ask("POST", path, { body, node, timeoutMs: 30_000 }), maxWaitMs, report);
 }
 
 /** URL of a node with an open faucet; null if no node has one. @param {Session} session */
@@ -66,10 +74,15 @@ async function findFaucet(session) {
   return null;
 }
 
-/** @param {Session} session @param {bigint} wei @param {BrowserWallet} wallet @param {Report} report */
+/**
+ * Resolves to the wallet's error message if that leaves open whether the transaction was sent.
+ * @param {Session} session @param {bigint} wei @param {BrowserWallet} wallet @param {Report} report
+ * @returns {Promise<string | undefined>}
+ */
 async function depositFromWallet(session, wei, wallet, report) {
   const { genesis, contract } = session.trust;
   const chainId = `0x${genesis.chainId.toString(16)}`;
+  let isSending = false;
   try {
     const [from] = await wallet.request({ method: "eth_requestAccounts" });
     if (BigInt(await wallet.request({ method: "eth_chainId" })) !== genesis.chainId) {
@@ -79,9 +92,11 @@ async function depositFromWallet(session, wei, wallet, report) {
     const data = hex0x(concat(DEPOSIT_FOR_SELECTOR, new Uint8Array(12), session.wallet.address));
     const value = `0x${wei.toString(16)}`;
     report("deposit", `asking your wallet for ${wei} wei`);
+    isSending = true;
     await wallet.request({ method: "eth_sendTransaction", params: [{ from, to: hex0x(contract), value, data }] });
   } catch (error) {
-    const { message = String(error) } = /** @type {Error} */ (error);
+    const { message = String(error), code = 0 } = /** @type {Error & {code?: number}} */ (error);
+    if (isSending && !DECLINED_CODES.includes(code) && !NOT_SENT.test(message)) return message || "nothing";
     throw refused(`your wallet made no deposit: ${message}`, {
       field: "balance", fix: `use an account with money on chain ${genesis.chainId}`,
     });

@@ -162,8 +162,8 @@ class ContractChain(ABC):
     async def register(self, key: SigningKey, owner: bytes, meta_hash: bytes, stake: int) -> Mined:
         return await self.transact(key, "register", owner, meta_hash, wei=stake)
 
-    async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes) -> Mined:
-        return await self.transact(key, "setMeta", server, meta_hash)
+    async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes, nonce: int | None = None) -> Mined:
+        return await self._send(key, self.market, interface().call("setMeta", server, meta_hash), nonce=nonce)
 
     async def settle(
         self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof

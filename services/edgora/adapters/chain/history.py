@@ -47,13 +47,13 @@ async def mined_with_nonce(provider: "Provider", sender: bytes, nonce: int) -> b
     """Return the hash of the sender's transaction with this nonce, as a block shows it. None if none is found."""
     eth: Any = provider.w3.eth
 
-    async def is_used(block: int) -> bool:
+    async def is_used(block: int | str) -> bool:
         return bool(await eth.get_transaction_count(sender, block) > nonce)
 
     async def search() -> bytes | None:
-        head = await eth.block_number
-        if not await is_used(head):
+        if not await is_used("latest"):
             return None
+        head = await eth.block_number
         found = await _first_block(provider, head, is_used)
         for number in range(head, max(-1, head - _MAX_SCANNED_BLOCKS), -1) if found is None else (found,):
             # Not `get_block`: it would convert every field of hundreds of strangers' transactions.

@@ -33,7 +33,7 @@ class ChainParts:
         journal: Journal,
     ) -> None:
         development = member.genesis.chain_id in DEV_CHAINS if settings.development is None else settings.development
-        self.chain = chain
+        self.chain, self.journal = chain, journal
         self.faucet_key = keys.faucet if development else None
         """The key that hands out test money and funds the reward pool, on a development chain."""
         self.registration = Registration(member, chain, document_hash, settings.code_hash)

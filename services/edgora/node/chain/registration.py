@@ -132,5 +132,9 @@ class Registration:
             detail = f"only its owner 0x{on_chain.owner.hex()} may name a new key document"
             fix = "have the owner run `edgora server meta`, or call"
             raise Refused(detail, fix=f"{fix} setMeta({index}, 0x{self._meta_hash.hex()})")
-        await self._chain.set_meta(signer, index, self._meta_hash)
+        nonce = await self._chain.wait_for_pending(signer.address)  # we may have sent it before a restart
+        if await self._chain.server(index) != on_chain:
+            await self._update_key_document()
+            return
+        await self._chain.set_meta(signer, index, self._meta_hash, nonce)
         _log.info("told the contract of a new key document", extra={"server": index})

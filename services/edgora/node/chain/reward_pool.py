@@ -7,11 +7,13 @@ import asyncio
 import logging
 
 from edgora.crypto.sign import SigningKey
+from edgora.node.chain.deposits import deposit_unless
 from edgora.node.view.member import Member
 from edgora.node.view.outbox import Outbox
 from edgora.ports.chain import Chain
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.encoding.codec import encode, to_u96
+from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import VoucherPart, code_name
 from edgora.wire.market.work import WorkParams
@@ -55,6 +57,11 @@ class RewardPool:
             group.create_task(self._outbox.run())
             group.create_task(self._fill())
 
+    async def refill(self) -> None:
+        """Deposit one refill, unless the chain has one that the ledger has not learnt of yet."""
+        key, wei = self._outbox.key, self._refill_wei
+        await deposit_unless(self._chain, key, key.address, wei, lambda account: 2 * account.balance >= wei)
+
     async def _fill(self) -> None:
         key = self._outbox.key
         address = bytes(key.address)
@@ -62,7 +69,12 @@ class RewardPool:
             account = self._member.market.account(address)
             balance = 0 if account is None else account.balance
             if 2 * balance < self._refill_wei:
-                await self._chain.deposit_for(key, address, self._refill_wei)
+                try:
+                    await self.refill()
+                except Unavailable as error:  # the faucet, too, sends with this key
+                    self.says = f"the pool is not filled: {error.detail}"
+                    await asyncio.sleep(POLL_S)
+                    continue
                 # Wait until the ledger has learnt of the deposit.
                 while (account := self._member.market.account(address)) is None or account.balance <= balance:
                     await self._member.wait_for_block(POLL_S)

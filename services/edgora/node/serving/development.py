@@ -1,13 +1,17 @@
 """Features for development chains only: a faucet for test money, and the fleet's reports for the web page."""
 
+import asyncio
 from collections.abc import Callable
 
 from edgora.crypto.sign import SigningKey
+from edgora.node.chain.deposits import deposit_unless
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.node.view.resources import hex_of, unhex
-from edgora.ports.chain import Chain
+from edgora.ports.chain import AccountView, Chain, Mined
+from edgora.ports.journal import Journal
 from edgora.wire import rest
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 
 __all__ = ["Faucet", "Positions"]
@@ -16,6 +20,8 @@ FAUCET_CALLS_PER_S = 2
 """The rate limit on faucet calls, shared by all clients."""
 FAUCET_BURST = 64
 """The burst size of that rate limit."""
+_REMEMBERED_ORDERS = 4_096
+"""The most orders with an id that the faucet remembers."""
 MAX_POSITIONS = 1_024
 """The maximum number of UE positions kept."""
 MAX_PARTS = 16
@@ -32,20 +38,47 @@ class Faucet:
         most_wei: int,
         clock_s: Callable[[], float],
         on_mined: Callable[[], None] = lambda: None,
+        journal: Journal | None = None,
     ) -> None:
-        """`most_wei` is the maximum amount per call."""
+        """`most_wei` is the maximum amount per call. `journal` keeps orders across failures and restarts."""
         self._chain, self._key, self._max_wei, self._on_mined = chain, key, most_wei, on_mined
         self._rate_limit = TokenBuckets(FAUCET_CALLS_PER_S, FAUCET_BURST, clock_s, "faucet calls")
+        self._journal = journal
+        self._payments = BoundedMap[bytes, asyncio.Task[Mined | None]](_REMEMBERED_ORDERS)
 
-    async def give(self, order: rest.FaucetOrder) -> rest.FaucetReceipt:
-        """Make a deposit for an address, and return once the transaction is mined."""
-        wei = int(order.wei)
+    async def give(self, order: rest.FaucetOrder, order_id: str = "") -> rest.FaucetReceipt:
+        """Make a deposit for an address, and return once it is mined. An order with an id is paid only once."""
+        wei, address = int(order.wei), unhex(order.address, "address")
         if not 0 < wei <= self._max_wei:
             raise Refused(f"wei {wei} is not within 1..{self._max_wei}", field="wei", fix="ask several times for more")
-        self._rate_limit.take(key="all")  # one bucket for all clients
-        mined = await self._chain.deposit_for(self._key, unhex(order.address, "address"), wei)
+        if order_id:
+            name = keccak(address + f"{wei} {order_id}".encode())
+            payment = self._payments.get(name)
+            if payment is None or (payment.done() and (payment.cancelled() or payment.exception())):
+                self._rate_limit.take(key="all")
+                payment = self._payments[name] = asyncio.create_task(self._pay_once(name, address, wei))
+            mined = await payment
+        else:
+            self._rate_limit.take(key="all")  # one bucket for all clients
+            mined = await self._chain.deposit_for(self._key, address, wei)
         self._on_mined()
-        return rest.FaucetReceipt(address=order.address, wei=str(wei), chain_tx=hex_of(mined.tx_hash))
+        tx_hash = bytes(32) if mined is None else mined.tx_hash
+        return rest.FaucetReceipt(address=order.address, wei=str(wei), chain_tx=hex_of(tx_hash))
+
+    async def _pay_once(self, name: bytes, address: bytes, wei: int) -> Mined | None:
+        slot = f"faucet/{int.from_bytes(name) % _REMEMBERED_ORDERS}"  # a journal deletes nothing, so keys are reused
+        stored = self._journal.get(slot) if self._journal is not None else None
+        if stored and stored.startswith(name):  # an attempt has failed, or the node has restarted
+            goal = int(stored[len(name) :])
+            return await deposit_unless(self._chain, self._key, address, wei, lambda now: _deposited(now) >= goal)
+        goal = _deposited(await self._chain.account(address)) + wei
+        if self._journal is not None:
+            self._journal.put(slot, name + str(goal).encode())
+        return await self._chain.deposit_for(self._key, address, wei)
+
+
+def _deposited(account: AccountView) -> int:
+    return account.balance + account.spent
 
 
 class Positions:

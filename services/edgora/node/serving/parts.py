@@ -50,7 +50,7 @@ class Services:
         self.faucet = (
             None
             if key is None
-            else Faucet(chain.chain, key, limits.faucet_wei, member.clock_s, chain.facts.expect_deposit)
+            else Faucet(chain.chain, key, limits.faucet_wei, member.clock_s, chain.facts.expect_deposit, chain.journal)
         )
         self.deliveries = Deliveries(follower, self.queries, self.proofs, data.bulk)
         self.uploads = Uploads(member, data.bulk, data.content_keys, shedder)

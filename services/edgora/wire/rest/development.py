@@ -82,3 +82,4 @@ class FaucetReceipt:
     address: Hex20
     wei: Wei
     chain_tx: Hex32
+    """All zeros if an earlier attempt with the same `id` turns out to have paid."""

@@ -9,6 +9,7 @@ from edgora.client.account.funding import fund
 from edgora.client.account.session import Session
 from edgora.client.keys.trust import Trust
 from edgora.client.keys.wallet import Wallet
+from edgora.client.network.steps import Http, Unreachable
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.wire import rest
@@ -59,6 +60,21 @@ def test_a_wait_that_ends_says_what_the_ledger_lacks() -> None:
         seen.value()
 
 
+def test_the_faucet_can_tell_a_repeated_request_from_a_new_one() -> None:
+    answer, asked = node((account(0, 0), account(1_000, 0))), list[str]()
+
+    def loses_an_answer(step: Http) -> object:
+        if "/faucet" in step.url:
+            asked.append(step.url)
+            if len(asked) == 1:
+                return Unreachable("timed out")
+        return answer(step)
+
+    assert play(fund(payer(), 1_000), loses_an_answer).value().balance == "1000"
+    assert asked[0] == asked[1]
+    assert len(asked[0].partition("?id=")[2]) == 32
+
+
 def payer() -> Session:
     return Session([NODE], Wallet(SigningKey.derived("payer"), SealingKey.generate()), trust=Trust(WORLD.genesis))
 
@@ -67,4 +83,4 @@ def node(accounts: Iterable[rest.Account], standing: rest.Status | None = None) 
     told, receipt = iter(accounts), rest.FaucetReceipt(address="0x" + 40 * "0", wei="1000", chain_tx="0x" + 64 * "0")
     servers = rest.ServerList(items=[], height=5, time_ms=900)
     fixed = {"/v1/dev/faucet": receipt, "/v1/info": INFO, "/v1/status": standing or status(), "/v1/servers": servers}
-    return lambda step: fixed.get(step.url.removeprefix(NODE)) or next(told)
+    return lambda step: fixed.get(step.url.removeprefix(NODE).partition("?")[0]) or next(told)

@@ -193,7 +193,10 @@ class Contract:
     async def server(self, _: int) -> Any:
         return SimpleNamespace(owner=self.owner or SigningKey.derived("duty").address, meta_hash=b"old")
 
-    async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes) -> None:
+    async def wait_for_pending(self, _: bytes) -> int:
+        return 0
+
+    async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes, nonce: int) -> None:
         raise RuleRefused("the contract refused: ConsortiumUnknownServer()", rule="ConsortiumUnknownServer")
 
     async def offered_id(self, signer: bytes, stake: int) -> int:

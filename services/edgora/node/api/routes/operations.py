@@ -1,8 +1,9 @@
 """Routes for health, readiness, metrics and UE positions, and the faucet of development chains."""
 
 from collections.abc import Awaitable, Callable
+from typing import Annotated
 
-from fastapi import APIRouter, Response
+from fastapi import APIRouter, Query, Response
 
 from edgora.node.api.middleware.problems import errors
 from edgora.node.serving.development import Faucet, Positions
@@ -12,6 +13,8 @@ from edgora.wire.errors import NotFound
 __all__ = ["router"]
 
 _METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+
+_OrderId = Annotated[str, Query(max_length=64, description="Any random text. An order with the same id is paid once.")]
 
 
 def router(
@@ -59,12 +62,12 @@ def router(
         return positions.update(report)
 
     @routes.post("/v1/dev/faucet", responses=errors(404, 413, 504), name="faucet")
-    async def use_faucet(order: rest.FaucetOrder) -> rest.FaucetReceipt:
+    async def use_faucet(order: rest.FaucetOrder, id: _OrderId = "") -> rest.FaucetReceipt:
         """Deposit play money for an address. On development chains only."""
         if faucet is None:
             raise NotFound(
                 "this is not a development chain", fix="deposit with a transaction of your own: depositFor(address)"
             )
-        return await faucet.give(order)
+        return await faucet.give(order, id)
 
     return routes
