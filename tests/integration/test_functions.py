@@ -1,7 +1,6 @@
 """Functions and scripts on a platform, from a client that is given nothing but the command line's environment."""
 
 import asyncio
-import json
 import random
 import re
 import runpy
@@ -138,4 +137,4 @@ def test_a_script_runs_with_its_modules_packages_and_arguments() -> None:
     Path("serve.py").write_text("import socket\n")
     refused = edgora("submit", "serve.py", "--json")
     assert refused.exit_code == 2
-    assert "serve.py uses socket" in json.loads(refused.stdout)["detail"]
+    assert "serve.py uses socket" in refused.stdout

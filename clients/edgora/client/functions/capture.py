@@ -24,7 +24,7 @@ from typing import Any
 
 from edgora.client.functions.classes import is_data_class, portable_annotations, reduce_class
 from edgora.client.functions.guest import arrays, calls, classes
-from edgora.client.functions.imports import Import, Uses, check_import, check_standard, not_installed, origin_of
+from edgora.client.functions.imports import Import, Uses, check_import, check_name, not_installed, origin_of
 from edgora.client.functions.packages import Packages
 from edgora.client.functions.sources import Source, definition_of
 from edgora.wire.errors import Refused
@@ -206,7 +206,8 @@ class Capture(pickle.Pickler):
         if self._origin(module) != "standard":
             self.packages.add_module(module, self._user)
         elif name or module != "threading" or uses:  # a function that holds `threading` is judged by what it reads
-            check_standard(f"{module}.{name}" if name else module, self._user, uses)
+            check_name(f"{module}.{name}" if name else module, self._user, uses)
+            self.packages.add_data_of(module, self._user)
 
     def _home(self, variables: dict[str, Any]) -> _Home:
         return self._sent.homes.setdefault(id(variables), _Home(variables))
@@ -230,6 +231,7 @@ class Capture(pickle.Pickler):
             raise not_installed(module, self._user)
         if self._origin(module) == "standard":
             check_import(statement, uses, self._user)
+            self.packages.add_data_of(module, self._user)
             return
         if not self._is_own(module):
             self.packages.add_module(module, self._user, statement.names)

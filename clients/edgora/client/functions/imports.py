@@ -1,4 +1,4 @@
-"""What a piece of code imports, where each module comes from, and what of the standard library cannot run."""
+"""What a piece of code imports, where each module comes from, and what cannot run in a task."""
 
 import ast
 import site
@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple
 
 from edgora.wire.errors import Refused
 
-__all__ = ["Import", "Uses", "check_import", "check_standard", "not_installed", "origin_of", "spec_of", "uses_of"]
+__all__ = ["Import", "Uses", "check_import", "check_name", "not_installed", "origin_of", "spec_of", "uses_of"]
 
 _THREADS = "a task has one thread", "let `map` spread the work"
 _PROCESSES = "a task cannot start a process", "let `map` spread the work"
@@ -28,8 +28,9 @@ _CANNOT_RUN = {
         "os.fork os.system os.popen posix.fork posix.system nt.system pty webbrowser "
         "asyncio.create_subprocess_exec asyncio.create_subprocess_shell",
         _NETWORK: "socket _socket socketserver ssl http.client http.server urllib.request ftplib imaplib poplib smtplib "
-        "xmlrpc.client xmlrpc.server asyncio.open_connection asyncio.start_server",
-        _MISSING: "bz2 lzma compression.zstd ctypes sqlite3 mmap curses readline tkinter turtle fcntl grp pwd tty termios "
+        "xmlrpc.client xmlrpc.server asyncio.open_connection asyncio.start_server "
+        "requests httpx httpx2 aiohttp urllib3",
+        _MISSING: "bz2 lzma compression.zstd ctypes mmap curses readline tkinter turtle fcntl grp pwd tty termios "
         "resource syslog",
     }.items()
     for name in names.split()
@@ -98,8 +99,8 @@ def _forgives(handler: ast.ExceptHandler) -> bool:
     return any(kind is None or ast.unparse(kind) in _FORGIVING for kind in caught)
 
 
-def check_standard(path: str, user: str, uses: Uses | None = None) -> None:
-    """Raise Refused if this dotted name of the standard library cannot work in a task.
+def check_name(path: str, user: str, uses: Uses | None = None) -> None:
+    """Raise Refused if this dotted name is known not to work in a task.
 
     A lock is harmless, so code may import `threading` if `uses` shows that it wants one.
     """
@@ -116,7 +117,7 @@ def check_import(statement: Import, uses: Uses, user: str) -> None:
     top = statement.module.partition(".")[0]
     imported = [f"{statement.module}.{name}" for name in statement.names] or [statement.module]
     for path in (*(path for path in uses.paths if path.startswith(f"{top}.")), *imported):
-        check_standard(path, user, uses)
+        check_name(path, user, uses)
 
 
 def not_installed(module: str, user: str) -> Refused:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from packaging.requirements import InvalidRequirement, Requirement
 
 from edgora.client.files import LocalFile
-from edgora.client.functions.imports import origin_of, spec_of
+from edgora.client.functions.imports import check_name, origin_of, spec_of
 from edgora.wire.errors import Refused
 
 __all__ = ["FOLDER", "Packages"]
@@ -27,12 +27,10 @@ _PROBE_TIMEOUT_S = 60
 _PROBE = """
 import sys, importlib.machinery as machinery
 sys.path[:] = sys.argv[2:]
-create = machinery.ExtensionFileLoader.create_module
-def refuse(loader, spec):
-    if spec.name.partition(".")[0] in sys.stdlib_module_names:
-        return create(loader, spec)
-    raise ImportError(spec.name)
-machinery.ExtensionFileLoader.create_module = refuse
+sources = machinery.FileFinder.path_hook((machinery.SourceFileLoader, [".py"]))
+usual = sys.path_hooks[-1]
+sys.path_hooks[-1] = lambda folder: (usual if folder.endswith("lib-dynload") else sources)(folder)
+sys.path_importer_cache.clear()
 module, *names = sys.argv[1].split()
 __import__(module, fromlist=names)
 """
@@ -71,9 +69,18 @@ class Packages:
         if top == "edgora":
             detail = f"{user} uses {module}, but a task cannot start tasks"
             raise Refused(detail, field="function", fix="use the client outside the function")
+        check_name(module, user)
         known = [package for package in self._packages.values() if top in package.modules]
         for package in known or _providers(top):
             self._add(package, (module, *names), f"{user} uses")
+
+    def add_data_of(self, standard: str, user: str) -> None:
+        """Add what a module of the standard library would read from the system."""
+        if standard.partition(".")[0] == "zoneinfo":
+            if origin_of("tzdata") == "missing":
+                detail = f"{user} uses {standard}, but a task has no database of time zones"
+                raise Refused(detail, field="packages", fix="pip install tzdata, and it goes along")
+            self.add_module("tzdata", user)
 
     def uploads(self) -> list[LocalFile]:
         groups = [package.files for _, package in sorted(self._packages.items()) if package.files]
@@ -124,7 +131,7 @@ class Packages:
 
 @cache
 def _runs_without_extensions(imported: tuple[str, ...]) -> bool:
-    """Try a module, and the names from it, in a process that may load no extension."""
+    """Try a module, and the names from it, in a process that finds no extension but the standard library's."""
     command = [sys.executable, "-I", "-c", _PROBE, " ".join(imported), *map(str, sys.path)]
     try:
         probe = subprocess.run(

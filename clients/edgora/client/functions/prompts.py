@@ -17,12 +17,13 @@ __all__ = ["typed_statements"]
 _MAX_INPUT_BYTES = 2**22
 _MAX_CONTINUATIONS = 200
 """How many unindented lines a statement may have, such as those of a long string."""
+_TIMING = re.compile(r"%%?time(it)?( +-[a-z] ?\d*)* *")
 _CLAUSES = ("else:", "else ", "elif ", "except:", "except ", "except*", "finally:")
 
 
 def typed_statements(word: str) -> Iterator[str]:
     """Yield the statements that contain `word`, the newest first."""
-    for read in (_command, _history, _redirected, _piped):
+    for read in (_command, _cells, _history, _redirected, _piped):
         lines = read().replace("\r\n", "\n").split("\n")
         starts = [number for number, line in enumerate(lines) if line[:1].strip() not in {"", "#"}]
         ends = [*starts[1:], len(lines)]
@@ -49,6 +50,12 @@ def _parses(text: str) -> bool:
 
 def _command() -> str:
     return sys.orig_argv[-len(sys.argv)].removeprefix("-c") if sys.argv[:1] == ["-c"] else ""
+
+
+def _cells() -> str:
+    """IPython keeps the source of a cell, but not of what runs under `%time` or `%timeit`."""
+    shell = sys.modules["IPython"].get_ipython() if "IPython" in sys.modules else None
+    return _TIMING.sub("", "\n".join(shell.history_manager.input_hist_raw)) if shell else ""
 
 
 def _history() -> str:

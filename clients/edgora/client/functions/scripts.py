@@ -86,6 +86,7 @@ def _add_library(statement: Import, uses: Uses, user: str, packages: Packages) -
     origin = origin_of(statement.module)
     if origin == "standard":
         check_import(statement, uses, user)
+        packages.add_data_of(statement.module, user)
     elif origin != "missing":
         packages.add_module(statement.module, user, statement.names)
     elif statement.module.partition(".")[0] not in packages.modules:

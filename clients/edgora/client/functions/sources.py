@@ -28,7 +28,6 @@ from edgora.wire.errors import Refused
 __all__ = ["Definition", "Source", "definition_of"]
 
 _Node = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
-_PROMPTS = ("<stdin>", "<string>", "<console>")
 _FILLERS = frozenset(("NOP", "EXTENDED_ARG", "PUSH_NULL"))
 """These depend on the text around a function, as does the choice between LOAD_METHOD and LOAD_ATTR."""
 _JUMPS = frozenset((*dis.hasjrel, *dis.hasjabs))
@@ -110,7 +109,7 @@ def _texts(function: FunctionType) -> Iterator[str]:
         yield "".join(lines)
     with suppress(OSError, TypeError):  # this reads a changed file again, and knows the prompt of Python 3.13
         yield "".join(inspect.findsource(code)[0])
-    if code.co_filename.startswith(_PROMPTS):
+    if code.co_filename.startswith("<"):
         yield from typed_statements(code.co_name.strip("<>"))
 
 

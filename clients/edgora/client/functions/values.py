@@ -176,7 +176,10 @@ class _Reader:
     def _hashable(self, keys: list[Any]) -> list[Any]:
         """The hashes of numbers are no secret, and keys with equal hashes take quadratic time."""
         if len(keys) > _STEPS_PER_BYTE and len(set(hashes := list(map(hash, keys)))) < len(keys):
-            self._spend(sum(count * count for count in Counter(hashes).values()))
+            counts = Counter(hashes)
+            self._spend(
+                sum((counts[each] - 1) * (1 + sys.getsizeof(key) // 64) for each, key in zip(hashes, keys, strict=True))
+            )
         return keys
 
     def _member(self, key: int, name: str | int) -> Any:

@@ -149,6 +149,20 @@ def test_a_package_of_the_users_own_can_be_sent_whole(project) -> None:
     assert call(lambda name: importlib.import_module(f"plugins.{name}").NAME, "a", packages=["plugins"]) == "a"
 
 
+def test_an_extension_that_only_makes_a_package_faster_is_left_out(project) -> None:
+    init = "try:\n    from ._speedups import NAME\nexcept ImportError:\n    NAME = 'plain'\n"
+    project({"quick/__init__.py": init, "quick/_speedups.so": b"", "quick/native.py": "from . import _speedups\n"})
+
+    def needs_it():
+        from quick import native
+
+        return native
+
+    assert call(lambda: importlib.import_module("quick").NAME, packages=["quick"]) == "plain"
+    with pytest.raises(Refused, match="needs_it uses quick, which needs a C extension"):
+        Function(needs_it, packages=["quick"])
+
+
 def imports_numpy():
     import numpy.linalg
 

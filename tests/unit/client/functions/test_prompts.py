@@ -1,4 +1,4 @@
-"""Functions that have no file: at the prompt, after `-c`, and from standard input."""
+"""Functions that have no file: at the prompt, after `-c`, from standard input, and in IPython."""
 
 import os
 import platform
@@ -69,3 +69,18 @@ def test_at_the_prompt(tmp_path, monkeypatch) -> None:
             screen += chunk
         raise OSError
     assert EXPECTED in screen.decode()
+
+
+@pytest.mark.slow
+def test_in_ipython(tmp_path, monkeypatch) -> None:
+    pytest.importorskip("IPython", reason="no extra of ours needs it")
+    monkeypatch.setenv("IPYTHONDIR", str(tmp_path))
+    *cells, last = SESSION.rstrip().split("\n\n")
+    definitions, printing = last.split("\n")
+    cells += [definitions, f"%time {printing}"]
+    program = (
+        "from IPython import InteractiveShell\n"
+        f"for cell in {cells!r}: InteractiveShell.instance().run_cell(cell, store_history=True)"
+    )
+    (tmp_path / "notebook.py").write_text(program)
+    assert EXPECTED in python(tmp_path / "notebook.py", stdout=subprocess.PIPE)

@@ -6,7 +6,7 @@ from typing import Any
 
 from edgora.client.functions.guest.calls import blobs, compiled, part, parts
 
-_SHARED_NAMES = frozenset(("<stdin>", "<string>", "<console>"))
+_SHARED_NAMES = frozenset(("<stdin>", "<string>", "<console>", "<timed exec>", "<timed eval>", "<magic-timeit>"))
 """Each input at a prompt has this name, and begins at line 1."""
 
 
