@@ -81,14 +81,20 @@ test-browser: $(VENV)/.dev node_modules/.ready ## the board in a real Chromium, 
 	  || { echo "chromium is not installed: the board cannot be tested" >&2; exit 1; }
 	$(BIN)/pytest -q -m browser --timeout 900 tests/browser
 
-HARDHAT = run/hardhat/node_modules/hardhat/package.json
+HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
 
 $(HARDHAT):
-	npm install --prefix run/hardhat --no-package-lock --silent --no-fund --no-audit --ignore-scripts hardhat@2.26.3
+	rm -rf run/hardhat
+	@# Hardhat needs Node 22.13, also to be installed. If the machine's is older, conda-forge has one.
+	node -e 'const [a, b] = process.versions.node.split("."); process.exit(1000 * a + +b < 22013 ? 1 : 0)' \
+	  || micromamba create -q -y -p $(CURDIR)/run/hardhat/node -c conda-forge nodejs=22 \
+	  || { echo "install Node 22.13 or later, or micromamba" >&2; exit 1; }
+	PATH="$(CURDIR)/run/hardhat/node/bin:$$PATH" \
+	  npm install --prefix run/hardhat --no-package-lock --silent --no-fund --no-audit --ignore-scripts hardhat@3.18.0
 
-test-chains: $(VENV)/.dev node_modules/.ready $(HARDHAT) ## the chain's tests on another client, Hardhat's: 200 MB
-	$(BIN)/pytest -q tests/chain -k hardhat
-	$(BIN)/pytest -q tests/integration/test_money_page.py
+test-chains: $(VENV)/.dev node_modules/.ready $(HARDHAT) ## the chain's tests under Osaka's and Amsterdam's rules, and without a base fee: 300 MB
+	$(BIN)/pytest -q tests/chain/test_chain_port.py tests/chain/test_leaving.py tests/integration/test_amsterdam.py \
+	  tests/integration/test_money_page.py -k 'osaka or amsterdam or no_base_fee or money_page'
 
 $(VENV)/.ray: $(VENV)/.dev
 	@# Edgora itself stays as it is: other tests may use it meanwhile.

@@ -42,6 +42,13 @@ groups:
         annotations:
           summary: the chain of {{ $labels.instance }} is not the one that the ledger knows
           runbook: docs/observing.md#edgorachaintrouble
+      - alert: EdgoraChainUnseen # not edgora_chain_seen: validators of an idle market report no heads
+        expr: edgora_chain_unseen == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the chain; unless a quorum can, no task is ordered or paid"
+          runbook: docs/observing.md#edgorachainunseen
       - alert: EdgoraEngineTrouble # it is normal while a consortium moves to another engine, node by node
         expr: edgora_engine_trouble == 1
         for: 15m

@@ -162,6 +162,7 @@ tests:
       - { series: 'edgora_consensus_reached{instance="node2"}', values: "1x12 0x60" }
       - { series: 'edgora_alarm{instance="node2"}', values: "0x12 1x60" }
       - { series: 'edgora_chain_trouble{instance="node2"}', values: "0x12 1x60" }
+      - { series: 'edgora_chain_unseen{instance="node2"}', values: "0x12 1x60" }
     alert_rule_test:
       - { eval_time: 2m, alertname: EdgoraDiskNearlyFull, exp_alerts: [] }
       - eval_time: 4m
@@ -178,6 +179,14 @@ tests:
           - exp_labels: { severity: critical, instance: node2 }
             exp_annotations: { summary: node2 has stopped voting for good, runbook: docs/observing.md#edgoraalarm }
       - { eval_time: 1m10s, alertname: EdgoraConsensusHalfAway, exp_alerts: [] }
+      - { eval_time: 1m30s, alertname: EdgoraChainUnseen, exp_alerts: [] } # a provider may be away for a moment
+      - eval_time: 3m
+        alertname: EdgoraChainUnseen
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: node2 }
+            exp_annotations:
+              summary: node2 cannot read the chain; unless a quorum can, no task is ordered or paid
+              runbook: docs/observing.md#edgorachainunseen
       - { eval_time: 1m30s, alertname: EdgoraChainTrouble, exp_alerts: [] } # a node that catches up may see it for a moment
       - eval_time: 3m
         alertname: EdgoraChainTrouble

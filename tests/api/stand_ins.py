@@ -17,7 +17,7 @@ from edgora.crypto.sign import SigningKey, recover
 from edgora.ports.chain import AccountView, ChainBlock, FoundFact, HeadView, LockView, Mined, ServerView
 from edgora.ports.runner import Job
 from edgora.simulation.market.actors import Consortium, DevChain
-from edgora.wire.chain.settlement import Exit
+from edgora.wire.chain.settlement import Exit, decode_payload, payload_gas
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import RuleRefused, Unavailable
@@ -71,6 +71,8 @@ class FakeChain:
         self.down = False
         self.gas = 0
         """Wei for a unit of it."""
+        self.cap, self.cost = 2**24, 1.0
+        """The most gas of a transaction, and how much more gas than the model a settlement takes."""
 
     def _up(self) -> None:
         if self.down:
@@ -104,6 +106,19 @@ class FakeChain:
         self._up()
         return self.gas
 
+    async def gas_cap(self) -> int:
+        self._up()
+        return self.cap
+
+    async def settle_gas(self, batch_id: int, _: bytes, payload: bytes, proof: Any, block: int | None = None) -> int:
+        self._up()
+        if block is None and self.settled and batch_id <= self.settled[-1][0]:
+            raise RuleRefused("out of order", rule="SettlementOutOfOrder")
+        gas = int(self.cost * payload_gas(decode_payload(payload, 4), links=len(proof.headers) - 1))
+        if gas > self.cap:
+            raise RuleRefused("gas required exceeds allowance", rule="OutOfGas")
+        return gas
+
     async def code_hash(self, address: bytes) -> bytes | None:
         self._up()
         return self.code if address == self.market else None
@@ -135,7 +150,7 @@ class FakeChain:
         return self.put(self.dev.deposit(ue, wei))
 
     async def settle(self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: Any) -> Mined:
-        self._up()
+        await self.settle_gas(batch_id, task_root, payload, proof)
         fact = self.dev.settle(batch_id, task_root, payload, self.clock.now_ms() // 1000)
         if fact is None:
             raise RuleRefused("out of order", rule="SettlementOutOfOrder")

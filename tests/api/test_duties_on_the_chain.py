@@ -1,23 +1,28 @@
 """Duties towards the chain: servers register, settle batches in turns, give locks back, and slash who voted twice."""
 
 import asyncio
+import re
 from typing import Any
 
 import pytest
 from msgspec.structs import asdict, replace
 
+from api.devices import TestUe
 from api.world import PARAMS, Platform
 from edgora.crypto.proof import check_receipt_proof
 from edgora.crypto.sign import SigningKey
+from edgora.deploy.operate import doctor
 from edgora.ports.consensus import EvidenceView
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import TooLarge
 from edgora.wire.ledger.blocks import Kind, Phase, Vote
 from edgora.wire.ledger.members import EpochRecord
 from edgora.wire.ledger.pbft import Evidence, Offence, SignedVote
 from edgora.wire.market.gas import PricedParams
 from edgora.wire.market.terms import LongAdvert
+from edgora.wire.market.transactions import TaskState
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -118,6 +123,63 @@ async def test_who_is_paid_for_settling_waits_until_gas_costs_no_more() -> None:
         assert sum(int(server["earned"]) for server in servers) == int(told["amount"]) + int(told["settling"])
 
 
+@pytest.mark.parametrize(
+    "obstacle",
+    [
+        "smaller blocks",
+        *(pytest.param(name, marks=pytest.mark.slow) for name in ("dearer writes", "the pool's limit on bytes")),
+    ],
+)
+async def test_a_certified_batch_that_the_chain_cannot_take_blocks_no_later_one(obstacle: str) -> None:
+    params = PricedParams(**{**asdict(PARAMS), "batch_ms": 5_000}, gas_price=100_000)
+    async with Platform(params=params) as platform:
+        chain, settle = platform.chain, platform.chain.settle
+        ues = [TestUe(platform, f"one of many {number}") for number in range(4)]
+        for ue in ues:
+            chain.put(chain.dev.deposit(ue.key.address, 10**18))
+        await platform.funded_ue()
+        await platform.until(lambda: all(platform.ledger.market.account(ue.key.address) for ue in ues))
+        chain.gas = 10**9  # too dear, so the certified batch waits
+        tasks = [await ue.submit(price=2_000) for ue in ues]
+        await platform.until(lambda: len(list(platform.ledger.market.tasks(TaskState.CERTIFIED))) == len(tasks))
+
+        async def at_most_300_bytes(key: SigningKey, batch_id: int, root: bytes, payload: bytes, proof: Any) -> Any:
+            if len(payload) > 300:
+                raise TooLarge("oversized data")
+            return await settle(key, batch_id, root, payload, proof)
+
+        match obstacle:
+            case "smaller blocks":
+                chain.cap = 120_000
+            case "dearer writes":
+                chain.cost = 2**24 / 120_000
+            case _:
+                chain.settle = at_most_300_bytes
+        chain.gas = 0
+        tasks.append(await ues[0].submit(price=2_000))
+        await platform.until(lambda: all(platform.state(task) == "SETTLED" for task in tasks))
+        first = (await platform.clients[0].get("/v1/batches/1")).json()
+        assert (first["reason"]["code"], first["lines"]) == ("TOO_LARGE", 0)
+        for ue in ues:
+            assert platform.ledger.market.account(ue.key.address).spent == chain.dev.accounts[ue.key.address].spent > 0
+
+
+async def test_nodes_show_the_batch_that_the_chain_paid_though_it_was_withdrawn() -> None:
+    params = PricedParams(**{**asdict(PARAMS), "batch_ms": 5_000}, gas_price=100_000)
+    async with Platform(params=params) as platform:
+        chain, ue = platform.chain, await platform.funded_ue()
+        chain.gas = 10**9
+        tasks = [await ue.submit(price=2_000) for _ in range(2)]
+        await platform.until(lambda: len(list(platform.ledger.market.tasks(TaskState.CERTIFIED))) == len(tasks))
+        before, batch = (await platform.clients[0].get("/v1/batches/1")).json(), platform.ledger.market.batch().record
+        chain.cap = 50_000
+        await platform.until(lambda: platform.ledger.market.batch().record.lines == ())
+        chain.put(chain.dev.settle(1, batch.task_root, batch.payload, platform.clock.now_ms() // 1000))
+        await platform.until(lambda: all(platform.state(task) == "SETTLED" for task in tasks))
+        after = (await platform.clients[0].get("/v1/batches/1")).json()
+        assert (after["task_root"], after["lines"], after["state"]) == (before["task_root"], 2, "SETTLED")
+
+
 async def test_locks_are_refunded_to_their_ue(platform: Platform) -> None:
     ue = await platform.funded_ue()
     now_s = platform.clock.now_ms() // 1000
@@ -138,6 +200,11 @@ async def test_a_lock_is_refunded_even_if_the_first_validator_is_gone() -> None:
         await platform.until(lambda: not platform.chain.dev.locks)
 
 
+async def doctor_on_the_chain(platform: Platform) -> doctor.Finding:
+    findings = await doctor._check_node(platform.clients[0], platform.urls[0])
+    return next(finding for finding in findings if finding.name.startswith("chain of"))
+
+
 async def test_a_chain_that_is_away_is_waited_for() -> None:
     params = replace(PARAMS, margin_ms=50_000)
     async with Platform(params=params) as platform:
@@ -148,10 +215,20 @@ async def test_a_chain_that_is_away_is_waited_for() -> None:
         assert info["chain_seen"] is False
         status = (await platform.clients[0].get("/v1/status")).json()
         assert "have not seen the chain" in status["chain_sentence"]
+        await platform.until(lambda: bool(platform.duty(0, "chain_facts").unseen))
+        ready = await platform.clients[0].get("/readyz")
+        assert ready.status_code == 503
+        assert ready.json()["detail"].startswith("the chain is not seen: the chain is unreachable")
+        assert (await doctor_on_the_chain(platform)).verdict == "bad"
+        assert re.search(r"^edgora_chain_unseen\S* 1", (await platform.clients[0].get("/metrics")).text, re.MULTILINE)
         draft = ue.sealed()
         stored = (await draft.upload()).json()["stored"]
         posting = asyncio.ensure_future(draft.post(stored))
-        await platform.until(lambda: "unreachable" in platform.duty(0, "chain_facts").says)
+        await asyncio.sleep(3)  # of idle time, which passes at once
+        assert not posting.done()
         platform.chain.down = False
         answer = await posting
         assert answer.status_code == 202, answer.text
+        await platform.until(lambda: "attested" in platform.duty(0, "chain_facts").says)
+        assert (await platform.clients[0].get("/readyz")).status_code == 200
+        assert (await doctor_on_the_chain(platform)).verdict == "ok"

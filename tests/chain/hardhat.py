@@ -12,23 +12,30 @@ import httpx2
 from edgora.adapters.net.loopback import free_port
 
 FOLDER = Path(os.environ.get("EDGORA_HARDHAT", Path(__file__).parents[2] / "run" / "hardhat"))
-HARDHAT = FOLDER / "node_modules/hardhat/internal/cli/bootstrap.js"
-CONFIG = 'module.exports = {solidity: "0.8.37", networks: {hardhat: {hardfork: "cancun", loggingEnabled: false}}};\n'
+HARDHAT = FOLDER / "node_modules/hardhat/dist/src/cli.js"
+CONFIG = """export default {
+  networks: {node: {type: "edr-simulated", hardfork: "amsterdam", transactionGasCap: false, loggingEnabled: false}},
+};
+"""
+"""EIP-8037 frees the gas for new state from the cap on a transaction, and deploying needs that. Hardhat does not yet."""
 QUESTION = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
 
 
 @contextmanager
-def hardhat_node() -> Iterator[str | None]:
-    """Its URL; None where it is not installed."""
-    if not HARDHAT.exists():
-        yield None
-        return
+def hardhat_node() -> Iterator[str]:
+    """Its URL. Hardhat's Amsterdam is experimental, and the only one at hand with that fork's costs of gas."""
     (FOLDER / "hardhat.config.js").write_text(CONFIG)
+    (FOLDER / "package.json").write_text('{"type": "module", "private": true}\n')
     port = free_port()
-    command = ["node", str(HARDHAT), "node", "--hostname", "127.0.0.1", "--port", str(port)]
-    environment = os.environ | {"HARDHAT_DISABLE_TELEMETRY_PROMPT": "true"}
-    silent = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-    with subprocess.Popen(command, cwd=FOLDER, env=environment, **silent) as process:
+    own_node = FOLDER / "node/bin/node"  # where the machine's is too old
+    node = str(own_node) if own_node.exists() else "node"
+    command = [node, str(HARDHAT), "node", "--hostname", "127.0.0.1", "--port", str(port)]
+    environment = os.environ | {"HARDHAT_DISABLE_TELEMETRY": "true", "CI": "true"}
+    log = FOLDER / f"{port}.log"
+    with (
+        log.open("w") as errors,
+        subprocess.Popen(command, cwd=FOLDER, env=environment, stdout=subprocess.DEVNULL, stderr=errors) as process,
+    ):
         url = f"http://127.0.0.1:{port}"
         try:
             while process.poll() is None:
@@ -38,7 +45,8 @@ def hardhat_node() -> Iterator[str | None]:
                     time.sleep(0.1)
                 else:
                     break
-            assert process.returncode is None, "Hardhat's node has ended"
+            assert process.returncode is None, f"Hardhat's node has ended: {log.read_text()}"
             yield url
         finally:
             process.terminate()
+            log.unlink()

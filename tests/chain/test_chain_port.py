@@ -1,18 +1,21 @@
-"""One suite for every implementation of `ports.chain.Chain`, on three chains: anvil and Hardhat's node over JSON-RPC, py-evm in
-this process. Hardhat is tested where `make test-chains` has put it.
+"""One suite for every implementation of `ports.chain.Chain`, on anvil over JSON-RPC and on py-evm in this process.
+
+`make test-chains` runs it under the rules of `chain.other_chains` too.
 """
 
 import asyncio
 import socket
 import threading
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from chain.certify import certify, quorum_of
-from chain.hardhat import HARDHAT, hardhat_node
+from chain.other_chains import OTHER_CHAINS, other_chain
 from edgora.adapters.chain.anvil_chain import Anvil, find_anvil, start_anvil
 from edgora.adapters.chain.chain_deploy import check_deployment, deploy_settlement, read_deployment, write_deployment
 from edgora.adapters.chain.contract_chain import PAYOUT_GAS_LIMIT, ContractChain
@@ -35,7 +38,7 @@ from edgora.wire.chain.settlement import (
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused, Unavailable, WireError
+from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused, TooLarge, Unavailable, WireError
 from edgora.wire.ledger.blocks import Phase, Vote
 from edgora.wire.ledger.members import Handover, Member, members_hash
 from edgora.wire.ledger.pbft import SignedVote
@@ -65,9 +68,10 @@ class Clock:
 
 
 @pytest.fixture(scope="module")
-def hardhat():
-    with hardhat_node() as url:
-        yield url
+def other_url() -> Iterator[Callable[[str], str]]:
+    """Starts a chain when a test first asks for it."""
+    with ExitStack() as running:
+        yield cache(lambda name: running.enter_context(other_chain(name)))
 
 
 @pytest.fixture(scope="module")
@@ -96,8 +100,10 @@ class Bench:
             await self._remote.rpc("evm_mine")
 
 
-@pytest.fixture(params=["anvil", "evm", *(["hardhat"] if HARDHAT.exists() else [])])
-async def bench(request: pytest.FixtureRequest, anvil: Anvil | None, hardhat: str | None) -> AsyncIterator[Bench]:
+@pytest.fixture(params=["anvil", "evm", *OTHER_CHAINS])
+async def bench(
+    request: pytest.FixtureRequest, anvil: Anvil | None, other_url: Callable[[str], str]
+) -> AsyncIterator[Bench]:
     market = market_address(DEPLOYER.address)
     if request.param == "evm":
         from edgora.adapters.chain.evm_chain import (
@@ -110,7 +116,7 @@ async def bench(request: pytest.FixtureRequest, anvil: Anvil | None, hardhat: st
         yield Bench(inside, clock)
         await inside.close()
         return
-    url = hardhat if request.param == "hardhat" else anvil and anvil.url
+    url = (anvil and anvil.url) if request.param == "anvil" else other_url(request.param)
     if url is None:
         pytest.skip(f"no {request.param}")
     chain = RpcChain(url, market)
@@ -186,6 +192,18 @@ async def test_a_contract_that_burns_gas_when_it_is_paid_burns_little_of_ours(be
             await pay
     assert before - await chain.balance(RELAYER.address) <= 2 * PAYOUT_GAS_LIMIT * 2 * 10**9
     assert (await chain.lock_of(lock_key(burner, offer))).amount == (await chain.account(burner)).balance == 10**16
+
+
+async def test_a_node_pays_out_to_an_address_that_the_chain_has_never_seen(bench: Bench) -> None:
+    """A user without coins, whose new account costs 183,600 gas under Amsterdam's rules."""
+    chain, user = await deployed(bench), SigningKey.derived("a user without coins")
+    await chain.deposit_for(RELAYER, user.address, 10**16)
+    order = Exit(0, (await chain.latest()).time_s + 1_000)
+    signature = user.sign(order.digest(Domain.market(await chain.chain_id(), chain.market, GENESIS)))
+    await chain.request_exit_for(RELAYER, user.address, order.valid_until, signature)
+    await bench.pass_time(61)
+    await chain.finish_exit(RELAYER, user.address)
+    assert await chain.balance(user.address) == 10**16
 
 
 async def test_chain_facts_of_a_whole_life(bench: Bench) -> None:
@@ -327,6 +345,31 @@ async def test_a_ledgers_larger_certificate_is_cut_to_a_quorum(bench: Bench) -> 
     proof = type(batch.proof)(batch.proof.receipt, 0, (), batch.proof.headers, every)
     await chain.settle(RELAYER, 1, batch.task_root, batch.payload, proof)
     assert (await chain.head()).batch_id == 1
+
+
+async def test_the_chain_says_what_a_batch_takes_and_whether_it_fits(bench: Bench) -> None:
+    chain = await deployed(bench)
+    payload = Payload(tuple(ServerRow(server, 1, 1) for server in range(4)))
+    chain_id = await chain.chain_id()
+    first, second = (certify(QUORUM, chain_id, chain.market, number, payload) for number in (1, 2))
+    estimate = await chain.settle_gas(*first)
+    assert await chain.gas_cap() == 2**24
+    if not isinstance(chain, RpcChain):
+        assert estimate is None
+        return
+    mined = await chain.settle(RELAYER, *first)
+    assert estimate == pytest.approx(mined.gas_used, rel=0.03)
+    assert await chain.settle_gas(*first, mined.block_number - 1) == estimate
+    block_gas_limit = (await chain.rpc("eth_getBlockByNumber", "latest", False))["gasLimit"]
+    try:
+        await chain.rpc("evm_setBlockGasLimit", hex(60_000))
+        await chain.rpc("evm_mine")
+        assert await chain.gas_cap() == 60_000
+        with pytest.raises(Refused) as refused:
+            await chain.settle(RELAYER, *second)
+        assert isinstance(refused.value, TooLarge) or refused.value.rule == "OutOfGas"
+    finally:
+        await chain.rpc("evm_setBlockGasLimit", block_gas_limit)  # a snapshot does not restore it
 
 
 async def test_the_block_time_is_what_usually_passes(bench: Bench) -> None:

@@ -14,7 +14,7 @@ from chain.provider import Reply, error, provider, result
 from edgora.adapters.chain.json_rpc import NodeBehind, NonceTaken, RateLimited, Underpriced
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable
+from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge, Unavailable
 
 MARKET = b"\5" * 20
 
@@ -62,7 +62,8 @@ REPLIES = {
     "erigon, cheap": (SEND, error(-32000, "fee too low"), Underpriced),
     "geth, no money": (SEND, error(-32000, "insufficient funds for gas * price + value"), Refused),
     "besu, no money": (SEND, error(-32004, "Upfront cost exceeds account balance"), Refused),
-    "besu, much gas": (SEND, error(-32005, "Transaction gas limit exceeds block gas limit"), Refused),
+    "besu, much gas": (SEND, error(-32005, "Transaction gas limit exceeds block gas limit"), TooLarge),
+    "geth, many bytes": (SEND, error(-32000, "oversized data: transaction size 140000, limit 131072"), TooLarge),
     "geth, reverted": ("eth_call", error(3, "execution reverted", "0x" + TOO_SOON), RuleRefused),
     "besu, reverted": ("eth_call", error(3, "Execution reverted", "0x" + TOO_SOON), RuleRefused),
     "nethermind, reverted": ("eth_call", error(-32015, "VM execution error.", "Reverted 0x" + TOO_SOON), RuleRefused),

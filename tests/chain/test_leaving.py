@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from chain.hardhat import HARDHAT, hardhat_node
+from chain.other_chains import OTHER_CHAINS, other_chain
 from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.net.loopback import free_port
@@ -39,9 +39,9 @@ async def pass_time(url: str, seconds: int) -> None:
     await chain.close()
 
 
-@pytest.fixture(params=["anvil", *(["hardhat"] if HARDHAT.exists() else [])])
+@pytest.fixture(params=["anvil", *OTHER_CHAINS])
 def url(request: pytest.FixtureRequest) -> Iterator[str]:
-    with start_anvil() if request.param == "anvil" else hardhat_node() as running:
+    with start_anvil() if request.param == "anvil" else other_chain(request.param) as running:
         yield getattr(running, "url", running)
 
 

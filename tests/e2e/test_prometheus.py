@@ -14,6 +14,7 @@ IMAGE = "prom/prometheus:v2.42.0"
 ALERTS = {
     "EdgoraAlarm",
     "EdgoraChainTrouble",
+    "EdgoraChainUnseen",
     "EdgoraConsensusHalfAway",
     "EdgoraDiskNearlyFull",
     "EdgoraEngineTrouble",

@@ -33,6 +33,7 @@ from edgora.wire.ledger.application import Applied, Outcome, Writes
 from edgora.wire.ledger.blocks import BlockContext, Kind, LedgerCode, OrderedTx, first_version
 from edgora.wire.ledger.pbft import Evidence
 from edgora.wire.market import events
+from edgora.wire.market.gas import GasReport
 from edgora.wire.market.terms import AnyAdvert, LongAdvert, RaiseCredit, Terms
 from edgora.wire.market.transactions import (
     Absent,
@@ -84,6 +85,7 @@ class Market(MarketView):
             Kind.GRANTS: self._with_payload(GrantsPayload, self._grants),
             Kind.POOL: self._with_payload(VoucherPart, self._pool),
             Kind.RAISE: self._with_payload(RaiseCredit, self._raise),
+            Kind.GAS: self._with_payload(GasReport, self._gas),
         }
 
     @classmethod
@@ -307,6 +309,12 @@ class Market(MarketView):
 
     def _raise(self, sender: bytes, vote: RaiseCredit, dry: bool) -> bytes:
         stakes.vote_for_credit(self.execution, checks.sender_validator(self.execution, sender).id, vote, dry=dry)
+        return b""
+
+    def _gas(self, sender: bytes, report: GasReport, dry: bool) -> bytes:
+        server = checks.sender_validator(self.execution, sender)
+        if not dry:
+            self.execution.state.gas_reports.put(server.id, report)
         return b""
 
     # ---- time

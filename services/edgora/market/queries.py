@@ -21,6 +21,7 @@ from edgora.market.model.records import (
 from edgora.market.payments import facts, settlement, stakes
 from edgora.market.tasks import lifecycle, rounds
 from edgora.wire.chain.settlement import TaskLeaf, lock_key
+from edgora.wire.market.gas import GasReport
 from edgora.wire.market.terms import Terms
 from edgora.wire.market.transactions import ChainFact, MarketParams, Offer, RoundInstance, TaskState
 from edgora.wire.units import Digest
@@ -118,6 +119,14 @@ class MarketView:
     def engines(self) -> Mapping[str, str]:
         """The engine of each runtime for which one counts."""
         return self.execution.engines()
+
+    def agreed_gas(self) -> GasReport:
+        """What the validators agree on: how much gas the chain charges, and how large a batch it takes."""
+        return gas.agreed(self.execution)
+
+    def gas_report(self, server_id: int) -> GasReport:
+        """What this validator has reported last."""
+        return self.execution.state.gas_reports.get(server_id) or GasReport()
 
     def max_task_cost(self, offer: Offer) -> int:
         """The most that a task with this offer can cost its UE, including gas."""

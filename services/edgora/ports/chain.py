@@ -138,11 +138,17 @@ class Chain(Protocol):
     async def latest(self) -> ChainBlock: ...
 
     async def block(self, number: int) -> ChainBlock | None:
-        """The canonical block of that number; None if there is none yet."""
+        """The canonical block of that number; None if there is none yet.
+
+        For a block that the Ethereum node has dropped, some clients raise HistoryExpired and others give None.
+        """
         ...
 
     async def finalised_block(self) -> int | None:
-        """The number of the newest finalised block; None if the chain does not report finality."""
+        """The number of the newest finalised block; None if the chain says that it has none. Raises Unavailable.
+
+        An error that may pass is never None: the caller would trust blocks that can still be replaced.
+        """
         ...
 
     async def has_transient_storage(self) -> bool:
@@ -155,6 +161,19 @@ class Chain(Protocol):
 
     async def gas_price(self) -> int:
         """The current price of one unit of gas in wei; 0 on an in-process chain."""
+        ...
+
+    async def gas_cap(self) -> int:
+        """The most gas that one transaction can use now."""
+        ...
+
+    async def settle_gas(
+        self, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof, block: int | None = None
+    ) -> int | None:
+        """Estimate `settle` after `block`, by default the latest. None on an in-process chain, whose rules are fixed.
+
+        Raises RuleRefused as `settle` would. Its `rule` is "OutOfGas" if no transaction has enough gas.
+        """
         ...
 
     async def code_hash(self, address: bytes) -> bytes | None:

@@ -92,6 +92,7 @@ class NodeMetrics:
                 ("unsettled_age_seconds", "Age of the oldest unsettled receipt; 0 if there is none"),
                 ("chain_seen", "1 while a quorum of validators sees the chain"),
                 ("chain_trouble", "1 while this node distrusts its chain: /v1/status says why"),
+                ("chain_unseen", "1 while this node cannot read the chain: /v1/status says why"),
                 ("engine_trouble", "1 while an engine of this node is not the consortium's: /v1/status says which"),
                 ("disk_octets", "Size of the file system that this node writes to"),
                 ("disk_free_octets", "Free space on that file system"),

@@ -146,6 +146,7 @@ SENTENCES = {
     "EXPIRY": "the money behind one of {0:,} ended tasks was about to expire",
     "IDLE": "nothing else was under way, {0:,} ended tasks waited",
     "WORTH": "settling {0:,} ended tasks costs at most a tenth of what they pay",
+    "TOO_LARGE": "it is empty, and replaces a batch of {0:,} gas: the chain has room for {1:,}",
 }
 STANDING_SENTENCES = {
     "LATE": "one of its tasks was late",

@@ -31,6 +31,7 @@ VERSIONS: Mapping[int, str] = {
     "Memory is allocated, and long tasks leave room for short ones. "
     "A run that is slow for its fuel is paid by its time if auditors find the same. "
     "A running task can be cancelled, and a user can have a result verified. "
+    "Validators measure gas on the chain: fees and the size of batches follow it, and one too large is withdrawn. "
     "A quorum can raise the credit of servers as far as their stakes cover.",
 }
 """What each version changed."""

@@ -119,7 +119,7 @@ def diagnose(nodes: Sequence[StatusProbe]) -> Diagnosis:
         sentence = f"Blocks can be ordered, and nothing waits for it. {last_block}"
     else:
         sentence = f"Blocks can be ordered. Now: {sanitise(newest.sentence)}"
-    chain_problems = [problem for status in statuses for problem in (status.chain_trouble, status.chain_missing)]
+    chain_problems = [text for one in statuses for text in (one.chain_trouble, one.chain_unseen, one.chain_missing)]
     return Diagnosis(
         commits=len(voting) >= quorum and max_links >= quorum,
         sentence=sentence,

@@ -128,7 +128,7 @@ def sign_voucher(session: Session, offer: Offer, funds: rest.Account, node_time_
     trust, _ = session.known()
     params = trust.genesis.market
     owed = yield from _verify_owed(session, int(funds.spent) + int(funds.reserved))
-    cap = owed + offer.max_cost + max_settlement_fee(params, len(trust.genesis.validators))
+    cap = owed + offer.max_cost + max_settlement_fee(params, len(trust.genesis.validators), offer.flags)
     max_valid_until_s = (node_time_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000
     valid_until_s = max_valid_until_s - CLOCK_SLACK_S
     if funds.voucher is not None:  # the previous voucher

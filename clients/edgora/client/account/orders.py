@@ -23,7 +23,7 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market import times
-from edgora.wire.market.gas import max_settlement_fee, min_task_pay
+from edgora.wire.market.gas import MODEL_COST, gas_flags, max_settlement_fee, min_task_pay
 from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, FileRef, LongOffer, Offer, OfferFlag
 from edgora.wire.tasks.runtimes import CLASSIC
@@ -214,7 +214,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, max_faulty(validators))
     offer = draft_offer(order, price, run_ms, validators)
     takers, refusals = _find_takers(offer, live, price)
-    settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long)
+    settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long, gas_cost=info.gas_cost)
     if order.auditable:
         _check_auditable(offer, sellers, info, trust.genesis)
     now_ms = platform.to_node_time((yield UnixTime()))
@@ -367,8 +367,10 @@ def _check_deadline(patience_ms: int, min_ms: int, max_ms: int) -> None:
         )
 
 
-def settlement_fee(order: Order, price: int, genesis: Genesis, *, is_long: bool = False) -> Wei:
-    """Return the order's highest settlement fee, or 0 where gas is free.
+def settlement_fee(
+    order: Order, price: int, genesis: Genesis, *, is_long: bool = False, gas_cost: int = MODEL_COST
+) -> Wei:
+    """Return the order's highest settlement fee, or 0 where gas is free. `gas_cost` is that of `rest.Info`.
 
     Where gas has a price, raises RuleRefused for an order that pays by lock. So it does for one that pays less than the
     lowest fee at `price` whole gwei per Mfuel, unless it is to be a `LongOffer`, which may be that small.
@@ -390,7 +392,7 @@ def settlement_fee(order: Order, price: int, genesis: Genesis, *, is_long: bool 
             field="price",
             fix=f"offer at least {min_price} gwei/Mfuel, or put more work into one task",
         )
-    return max_settlement_fee(params, validator_count)
+    return max_settlement_fee(params, validator_count, gas_flags(params, gas_cost))
 
 
 def _check_limits(order: Order, limits: rest.Limits) -> None:

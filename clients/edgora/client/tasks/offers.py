@@ -34,7 +34,8 @@ from edgora.client.tasks.inputs import cache_input, upload_input
 from edgora.crypto.seal import ContentKey, Context, Envelope, seal
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused
-from edgora.wire.market.transactions import Offer
+from edgora.wire.market.gas import max_settlement_fee
+from edgora.wire.market.transactions import Offer, OfferFlag
 from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.runtimes import INSTALLED
 from edgora.wire.units import whole_price
@@ -212,6 +213,9 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
         key_commit=content_key.commit,
         source=bid.source,
     )
+    # The quote decides, not today's cost of gas: the user has agreed to its maximum.
+    if bid.settling > max_settlement_fee(trust.genesis.market, len(trust.genesis.validators)):
+        offer = structs.replace(offer, flags=offer.flags | OfferFlag.DEAR_GAS)
     return offer, envelope, content_key
 
 

@@ -143,7 +143,8 @@ def node_children(plan: LaunchConfig) -> list[Child]:
         environment["EDGORA_DEPLOYER_KEY_FILE"] = str(plan.faucet_key)
     if deployment.exists():
         contract = msgspec.json.decode(deployment.read_bytes())
-        environment |= {"EDGORA_CONTRACT_CODE_HASH": contract["code_hash"], "EDGORA_CONTRACT_BLOCK": contract["block"]}
+        first_block = os.environ.get("EDGORA_CONTRACT_BLOCK") or contract["block"]  # a later one skips expired history
+        environment |= {"EDGORA_CONTRACT_CODE_HASH": contract["code_hash"], "EDGORA_CONTRACT_BLOCK": first_block}
     return [
         Child(f"node{plan.index}.consensus", "edgora.node.consensus_app", ("--config", str(config_path))),
         Child(f"node{plan.index}.api", "edgora.node.app", ("api",), {k: str(v) for k, v in environment.items()}),

@@ -20,6 +20,7 @@ from edgora.adapters.net.loopback import describe_listener, is_port_free
 from edgora.compute.engine import ENGINE
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.fsync import sync
+from edgora.node.chain.facts import DEV_CHAINS
 from edgora.node.host.machine import this_machine
 from edgora.outbound.clients import async_http_client, describe
 from edgora.wire import rest
@@ -116,6 +117,17 @@ def _check_engines(url: str, info: rest.Info, status: rest.Status) -> Finding:
     return Finding(f"engines of {url}", "ok", counting or "that of the genesis document")
 
 
+def _check_chain_of(url: str, status: rest.Status) -> Finding:
+    """Ask a running node whether it reads and trusts the chain, and whether that can pay the batch."""
+    name, says = f"chain of {url}", status.duties["chain_facts"]
+    trouble, _, remedy = (status.chain_trouble or status.chain_unseen or status.batch_trouble).partition("; ")
+    if trouble:
+        return Finding(name, "bad", trouble, remedy or None)
+    if not says.startswith("attested"):  # its last poll failed. Nodes of earlier releases say no more than that
+        return Finding(name, "warn", says, "if this lasts, check the Ethereum node and the node's --rpc")
+    return Finding(name, "warn" if "made no block" in says else "ok", says)
+
+
 def _check_anvil() -> Finding:
     path = find_anvil()
     if path is None:
@@ -126,14 +138,14 @@ def _check_anvil() -> Finding:
 async def _check_chain(url: str) -> Finding:
     chain = RpcChain(url, bytes(20), call_timeout_s=3)  # reading the latest block needs no market address
     try:
-        head = await chain.latest()
+        head, chain_id = await chain.latest(), await chain.chain_id()
     except EdgoraError as error:
         return Finding("chain", "bad", error.detail, "start the chain, or give its URL with --rpc")
     finally:
         await chain.close()
     age_s = int(time.time()) - head.time_s
     verdict, fix = "ok", None
-    if abs(age_s) > _MAX_HEAD_AGE_S:
+    if abs(age_s) > _MAX_HEAD_AGE_S and chain_id not in DEV_CHAINS:  # those make blocks only for transactions
         verdict = "warn"
         fix = "look whether the chain makes blocks and has the right time: tasks wait while it is not seen"
     numbers = {"block": head.number, "behind_s": age_s}
@@ -169,9 +181,8 @@ async def _check_node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
     skew_ms = info.time_ms - midpoint_ms
     verdict, fix = ("ok", None) if abs(skew_ms) < _MAX_SKEW_MS else ("bad", "set both clocks by NTP")
     healthy = status.alarm is None and all(voter.connected for voter in status.voters)
-    trouble, _, remedy = status.chain_trouble.partition("; ")  # "problem; fix", or "" if all is well
     return [
-        Finding(f"chain of {url}", "bad" if trouble else "ok", trouble or status.duties["chain_facts"], remedy or None),
+        _check_chain_of(url, status),
         Finding(f"clock {url}", verdict, f"its clock is {skew_ms:+.0f} ms from ours", fix, {"skew_ms": round(skew_ms)}),
         Finding(f"consensus {url}", "ok" if healthy else "warn", status.sentence),
         _check_engines(url, info, status),

@@ -216,7 +216,7 @@ async def report_run(
     money = await reconcile_money(genesis, events, chain, [bytes.fromhex(a[2:]) for a in addresses])
     records = sorted(run.records, key=lambda r: r.number)
     settled = len(of_kind(events, TaskSettled))
-    frozen_batches = len(of_kind(events, BatchFrozen))
+    frozen_batches = len({batch.batch_id for _, batch in of_kind(events, BatchFrozen)})  # one may be replaced
     closed_batches = len(of_kind(events, BatchClosed))
     gas = {"batches": float(frozen_batches), "settled_batches": float(closed_batches), **settle_gas()}
     if settled:

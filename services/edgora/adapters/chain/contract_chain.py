@@ -6,7 +6,7 @@ The subclasses `RpcChain` and `EvmChain` supply the primitives: run a read-only 
 import asyncio
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -15,7 +15,7 @@ from edgora.adapters.chain.contract_abi import Log, facts_from_logs, interface
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import AccountView, ChainBlock, EarnedView, FoundFact, HeadView, LockView, Mined, ServerView
 from edgora.wire.chain.region import ContractParameters, shared_contract_of
-from edgora.wire.chain.settlement import certificate_arguments, epoch_arguments, exact_quorum
+from edgora.wire.chain.settlement import TX_GAS_CAP, certificate_arguments, epoch_arguments, exact_quorum
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import RuleRefused
 from edgora.wire.ledger.blocks import Certificate, Header, ReceiptProof
@@ -27,7 +27,7 @@ __all__ = ["PAYOUT_GAS_LIMIT", "ContractChain"]
 
 
 PAYOUT_GAS_LIMIT = 100_000
-"""The gas limit of a call that pays an address.
+"""The gas limit of a call that pays an address. Where a new account alone costs more, that is added.
 
 If the address has code, that code runs at the sender's expense. Even a user's own address can have code (EIP-7702).
 Paying a plain address needs 35,000 gas, and paying a contract wallet somewhat more.
@@ -97,6 +97,14 @@ class ContractChain(ABC):
     async def gas_price(self) -> int:
         return 0
 
+    async def gas_cap(self) -> int:
+        return TX_GAS_CAP
+
+    async def _estimate(self, call: Mapping[str, bytes | int], block: int | None = None) -> int | None:
+        """Return the gas that a transaction needs; None if the chain has Cancun's costs for certain."""
+        del call, block
+        return None
+
     # ---- shared
 
     async def _send(
@@ -116,6 +124,19 @@ class ContractChain(ABC):
     async def transact(self, key: SigningKey, function: str, *arguments: object, wei: int = 0) -> Mined:
         """Call any function of the contract in a transaction, by its Solidity name."""
         return await self._send(key, self.market, interface().call(function, *arguments), wei)
+
+    async def _pay_out(self, key: SigningKey, function: str, *arguments: object) -> Mined:
+        """Call a function that pays an address, with little gas beyond what a new account costs (EIP-8037)."""
+        data = interface().call(function, *arguments)
+        try:
+            return await self._send(key, self.market, data, most_gas=PAYOUT_GAS_LIMIT)
+        except RuleRefused as error:
+            if error.rule != "OutOfGas":
+                raise
+            creation_gas = await self._estimate({"from": key.address, "data": b"\0"})  # of an account without code
+            if creation_gas is None or creation_gas <= PAYOUT_GAS_LIMIT:  # the address itself is to blame
+                raise
+        return await self._send(key, self.market, data, most_gas=PAYOUT_GAS_LIMIT + creation_gas)
 
     async def _call_view(self, name: str, *arguments: object) -> tuple[Any, ...]:
         return interface().result(name, await self._call(interface().call(name, *arguments)))
@@ -146,7 +167,7 @@ class ContractChain(ABC):
         return await self.transact(key, "open", offer, deadline_s, wei=wei)
 
     async def refund(self, key: SigningKey, ue: bytes, offer: bytes) -> Mined:
-        return await self._send(key, self.market, interface().call("refund", ue, offer), most_gas=PAYOUT_GAS_LIMIT)
+        return await self._pay_out(key, "refund", ue, offer)
 
     async def request_exit_for(self, key: SigningKey, ue: bytes, valid_until_s: int, signature: bytes) -> Mined:
         return await self.transact(key, "requestExitFor", ue, valid_until_s, signature)
@@ -157,7 +178,7 @@ class ContractChain(ABC):
         return await self.transact(key, "requestMoveFor", ue, region, valid_until_s, signature)
 
     async def finish_exit(self, key: SigningKey, ue: bytes) -> Mined:
-        return await self._send(key, self.market, interface().call("finishExit", ue), most_gas=PAYOUT_GAS_LIMIT)
+        return await self._pay_out(key, "finishExit", ue)
 
     async def register(self, key: SigningKey, owner: bytes, meta_hash: bytes, stake: int) -> Mined:
         return await self.transact(key, "register", owner, meta_hash, wei=stake)
@@ -168,9 +189,18 @@ class ContractChain(ABC):
     async def settle(
         self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof
     ) -> Mined:
+        return await self._send(key, self.market, await self._settle_call(batch_id, task_root, payload, proof))
+
+    async def settle_gas(
+        self, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof, block: int | None = None
+    ) -> int | None:
+        data = await self._settle_call(batch_id, task_root, payload, proof)
+        return await self._estimate({"from": ZERO_ADDRESS, "to": self.market, "data": data}, block)
+
+    async def _settle_call(self, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof) -> bytes:
         quorum = exact_quorum(proof.certificate, len(await self.validators()))  # the contract refuses extra signatures
         quorum_proof = msgspec.structs.replace(proof, certificate=quorum)
-        return await self.transact(key, "settle", batch_id, task_root, payload, certificate_arguments(quorum_proof))
+        return interface().call("settle", batch_id, task_root, payload, certificate_arguments(quorum_proof))
 
     async def _slash(
         self,

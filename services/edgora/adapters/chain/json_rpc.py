@@ -13,7 +13,7 @@ from typing import Any
 
 from edgora.adapters.chain.contract_abi import interface
 from edgora.ports.chain import HistoryExpired
-from edgora.wire.errors import EdgoraError, Refused, Unavailable, Unknown
+from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, Unknown
 
 __all__ = [
     "DEFAULT_TRIES",
@@ -94,6 +94,8 @@ _NO_FUNDS = _any_of("insufficient ?funds", "upfront cost", "up-front cost", "eno
 _TOO_MUCH_GAS = _any_of(
     "gas required exceeds", "out ?of ?gas", "exceeds (the )?block gas limit", "gas (limit )?too high", "gas cap"
 )
+_TOO_LARGE = _any_of("oversized data", "exceeds the configured cap")
+"""The pool's limits on the bytes of a transaction and on its whole fee."""
 _INVALID = _any_of(
     "invalid opcode",
     "invalid instruction",
@@ -104,8 +106,6 @@ _INVALID = _any_of(
     "chain ?id",
     "type not supported",
     "invalid transaction type",
-    "oversized data",
-    "exceeds the configured cap",
     "not authorized to send",
     "method .*(not (found|supported|enabled|available)|does not exist)",
     "unsupported method",
@@ -153,8 +153,11 @@ def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200) -> E
     for pattern, kind in _ERROR_PATTERNS:
         if pattern.search(message):
             return kind(detail)
-    is_bad_request = code in _BAD_REQUEST_CODES or status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+    if _TOO_LARGE.search(message) or _TOO_MUCH_GAS.search(message):
+        return TooLarge(detail)
+    if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and method != _SEND:
+        return TooLarge(detail)
     # Gateways use these codes for their own failures too, so for a send only the words count.
-    if (is_bad_request and method != _SEND) or _INVALID.search(message) or _TOO_MUCH_GAS.search(message):
+    if (code in _BAD_REQUEST_CODES and method != _SEND) or _INVALID.search(message):
         return Refused(detail)
     return Unclassified(f"the chain answers {method} with error {code}: {message}")

@@ -6,6 +6,7 @@ Transactions are signed locally, so the Ethereum node holds no key. `adapters.ch
 import asyncio
 import math
 import operator
+import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -15,11 +16,12 @@ from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.chain import fees, history
 from edgora.adapters.chain.contract_abi import Log, interface
 from edgora.adapters.chain.contract_chain import ContractChain
-from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NodeBehind, NonceLost, NonceTaken, Unclassified
+from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Unclassified
 from edgora.adapters.chain.transactions import TxFields
 from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, HistoryExpired, Mined
+from edgora.wire.chain.settlement import TX_GAS_CAP
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
 from edgora.wire.units import ZERO_ADDRESS
@@ -28,8 +30,11 @@ __all__ = ["MAX_GAS_PRICE_GWEI", "RpcChain"]
 
 MAX_GAS_PRICE_GWEI = 200
 """The default cap on the gas price, in gwei, where no person sees the cost first."""
-_MAX_TX_GAS = 2**24
-"""The most gas that a transaction may ask for (EIP-7825)."""
+_NO_FINALITY = re.compile(
+    r"finali[sz]ed block not found|no finali[sz]ed|unknown block|invalid (argument|param|block)|tag\b.*not supported",
+    re.IGNORECASE,
+)
+"""How clients say that they have no finalised block, or do not know the tag. Any other error may pass."""
 _MAX_LOST_NONCES = 16
 """How often a transaction is signed anew because another program with the same key was faster."""
 _MAX_LOG_WINDOW = 10_000
@@ -120,8 +125,11 @@ class RpcChain(ContractChain):
     async def finalised_block(self) -> int | None:
         try:
             block = await self._block("finalized", tries=1)
-        except (NodeBehind, Refused):  # geth says "finalized block not found"; old clients lack the tag
-            return None
+        except EdgoraError as error:
+            if _NO_FINALITY.search(error.detail):
+                return None
+            fix = "if this lasts and the chain has no finality, set EDGORA_CONFIRMATIONS"
+            raise Unavailable(f"no finalised block: {error.detail}", fix=error.fix or fix) from error
         return block.number if block and block.number > 0 else None
 
     async def _block(self, tag: str, tries: int = DEFAULT_TRIES) -> ChainBlock | None:
@@ -250,11 +258,20 @@ class RpcChain(ContractChain):
         # would sign identical bytes, and each would take the one mined transaction for its own.
         gas = estimate * 9 // 8 + secrets.randbelow(1_000)
         # What fits must not fail for its margin. From Amsterdam on, gas for new state does not count towards the cap.
-        for cap in (_MAX_TX_GAS, terms.block_gas_limit, max_gas):
+        for cap in (TX_GAS_CAP, terms.block_gas_limit, max_gas):
             if cap is not None and estimate <= cap:
                 gas = min(gas, cap)
         fields = {"chainId": await self.chain_id(), "nonce": nonce, "to": to, "value": wei, "data": data, "gas": gas}
         return fields | terms.fee_fields(self.max_gas_price_wei)
+
+    async def _estimate(self, call: Mapping[str, bytes | int], block: int | None = None) -> int:
+        return await self._number(lambda: self._eth.estimate_gas(dict(call), "latest" if block is None else block))
+
+    async def gas_cap(self) -> int:
+        async def read() -> int:
+            return _int((await self.rpc("eth_getBlockByNumber", "latest", False, tries=1))["gasLimit"])
+
+        return min(await self._ask(read), TX_GAS_CAP)
 
     async def gas_price(self) -> int:
         return (await fees.current_terms(self.provider)).price

@@ -3,21 +3,26 @@
 The tasks of a batch share its gas equally. The money goes to the settler: the winner of the work round (a race by proof
 of work), or else the validator whose turn it is. It is paid through ordinary lines of the batch, like auditors' pay, so
 the contract needs no rule for it. Where gas is free, nothing is charged.
+
+How much gas a batch takes, and how much fits into a transaction, follows the median of the validators' reports.
 """
 
 from collections.abc import Sequence
+from statistics import median_low
 
 from edgora.market.model.costs import gwei_down, gwei_up, is_paid_by_lock, max_fuel_cost
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Settler
 from edgora.market.model.rules import ceil_div, require
-from edgora.wire.chain.settlement import GAS_LINE, Line, Payload, payload_gas
-from edgora.wire.market.gas import max_settlement_fee, min_task_pay, task_gas
-from edgora.wire.market.transactions import Code, LongOffer, Offer
+from edgora.wire.chain.settlement import GAS_LINE, MAX_GAS, Line, Payload, payload_gas
+from edgora.wire.market.gas import MODEL_COST, GasReport, max_settlement_fee, min_task_pay, reserved_gas
+from edgora.wire.market.transactions import Code, LongOffer, Offer, OfferFlag
 from edgora.wire.units import Wei, cost_wei
 
 __all__ = [
     "add_gas_lines",
+    "agreed",
+    "batch_limit",
     "check_offer",
     "fee_per_task",
     "is_priced",
@@ -37,9 +42,28 @@ def is_priced(execution: Execution) -> bool:
     return execution.params.gas_price > 0
 
 
+def agreed(execution: Execution) -> GasReport:
+    """The median of each figure over all validators.
+
+    Fewer than half of them are faulty, so each figure lies between those of two correct ones.
+    """
+    filed = execution.state.gas_reports
+    reports = [filed[server] for server in filed.ordered() if execution.validator_index(server) is not None]
+    reports += [GasReport()] * (execution.validators - len(reports))
+    return GasReport(median_low(report.cost for report in reports), median_low(report.room for report in reports))
+
+
+def batch_limit(execution: Execution) -> int:
+    """The most gas of a new batch, by the model.
+
+    An eighth of the room stays free, for the certificate's headers and so that a small change withdraws no batch.
+    """
+    return min(MAX_GAS, agreed(execution).room * 7 // 8)
+
+
 def max_task_cost(execution: Execution, offer: Offer) -> Wei:
     """The most that a task can cost its UE: all runs of its reserve, plus the gas of a batch that holds only this task."""
-    return Wei(offer.max_cost + max_settlement_fee(execution.params, execution.genesis_validators))
+    return Wei(offer.max_cost + max_settlement_fee(execution.params, execution.genesis_validators, offer.flags))
 
 
 def check_offer(execution: Execution, offer: Offer) -> None:
@@ -70,30 +94,41 @@ def settler_in_turn(execution: Execution, batch_id: int) -> int:
 
 
 def add_gas_lines(
-    execution: Execution, payload: Payload, task_counts: Sequence[int], server: int
+    execution: Execution,
+    payload: Payload,
+    task_counts: Sequence[int],
+    server: int,
+    dear_counts: Sequence[int] | None = None,
 ) -> tuple[Payload, Settler]:
     """Append a line to each UE's section that pays `server` the UE's share of the gas.
 
-    A section holds one UE's payments, and `task_counts` gives the number of tasks in each. `server` must be in the
-    payload's server table.
+    A section holds one UE's payments, and `task_counts` gives the number of tasks in each. `dear_counts` says how many
+    of them have the flag DEAR_GAS. `server` must be in the payload's server table.
     """
-    total_tasks = sum(task_counts)
+    dear_counts = dear_counts or [0] * len(task_counts)
     batch_gas = payload_gas(payload, execution.validators, links=_CERTIFICATE_LINKS) + GAS_LINE * len(task_counts)
-    reserved_gas = task_gas(tasks=1, validators=execution.genesis_validators)  # the gas in `max_task_cost`
-    gas_per_task = min(ceil_div(batch_gas, total_tasks), reserved_gas)
+    share = ceil_div(batch_gas * agreed(execution).cost, MODEL_COST * sum(task_counts))
+    plain_gas = min(share, reserved_gas(execution.genesis_validators, 0))
+    dear_gas = min(share, reserved_gas(execution.genesis_validators, OfferFlag.DEAR_GAS))
+    section_gas = [
+        plain_gas * (count - dear) + dear_gas * dear for count, dear in zip(task_counts, dear_counts, strict=True)
+    ]
     row = next(index for index, server_row in enumerate(payload.servers) if server_row.id == server)
     # In these lines `server` is both source and executor, and gas takes the place of fuel.
     sections = tuple(
-        section._replace(lines=(*section.lines, Line(row, row, gas_per_task * count, execution.params.gas_price)))
-        for section, count in zip(payload.sections, task_counts, strict=True)
+        section._replace(lines=(*section.lines, Line(row, row, gas, execution.params.gas_price)))
+        for section, gas in zip(payload.sections, section_gas, strict=True)
     )
-    return payload._replace(sections=sections), Settler(server, gas_per_task)
+    return payload._replace(sections=sections), Settler(server, dear_gas if any(dear_counts) else plain_gas)
 
 
-def fee_per_task(execution: Execution) -> Wei:
-    """The wei that each task pays for gas in the frozen batch, the one that is being settled."""
+def fee_per_task(execution: Execution, flags: int = 0) -> Wei:
+    """The wei that a task with these flags pays for gas in the frozen batch, the one that is being settled."""
     settling = execution.state.settler
-    return Wei(0) if settling is None else cost_wei(settling.gas_per_task, execution.params.gas_price)
+    if settling is None:
+        return Wei(0)
+    gas = min(settling.gas_per_task, reserved_gas(execution.genesis_validators, flags))
+    return cost_wei(gas, execution.params.gas_price)
 
 
 def is_worth_settling(execution: Execution, settling: Settler, task_costs: Sequence[int]) -> bool:

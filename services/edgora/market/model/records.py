@@ -400,7 +400,7 @@ class Settler(_Record, frozen=True):
 
     server: U16
     gas_per_task: U32
-    """The gas that each task of the batch pays for."""
+    """Each task's share of the batch's gas. A task that has reserved less pays only that."""
 
 
 # ---- rounds ----------------------------------------------------------------------------------------------------------

@@ -37,5 +37,7 @@ ENGINE_CHANGES = 3
 """Nobody is blamed for work that another engine made impossible."""
 EXACT_POOL = 3
 """The reward shares a section with the deployer's tasks, and can leave the pool with a shortfall."""
+MEASURED_GAS = 3
+"""Fees and the size of batches follow what validators measure, and a batch that is too large is withdrawn."""
 POLICY_BYTES = 3
 """The name of a refused policy is cut by bytes, and not by characters."""

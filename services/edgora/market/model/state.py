@@ -12,6 +12,7 @@ The tables by letter, with the record's key in parentheses (`records` and `work_
     d dispute (offer id)    e validator set    g conviction (signer)    p proof of a run (offer id)    c settler
     i absence (server id)   w work round    n proposed grants (id)    y miner (id)   u publisher
     o terms (id)     j dropped engines (id)    l vote for more credit (id)    z raised credit
+    G gas report (id)    B withdrawn batch
 
 An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
 position in the chain's log.
@@ -29,6 +30,7 @@ from edgora.market.model.timers import Timers
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.application import Writes
+from edgora.wire.market.gas import GasReport
 from edgora.wire.market.state_records import account_key, server_key
 from edgora.wire.market.terms import RaiseCredit, Terms, memory_mib
 from edgora.wire.market.transactions import TaskState
@@ -100,6 +102,8 @@ class State:
         self.dropped_engines = int_keyed_table("j", 2, records.DroppedEngines)
         self.credit_votes = int_keyed_table("l", 2, RaiseCredit)
         self._raised_credit = bytes_keyed_table("z", RaiseCredit)
+        self.gas_reports = int_keyed_table("G", 2, GasReport)
+        self._withdrawn = bytes_keyed_table("B", records.BatchRecord)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -155,6 +159,15 @@ class State:
     @batch.setter
     def batch(self, batch: records.BatchRecord | None) -> None:
         self._batch.put(b"", batch)
+
+    @property
+    def withdrawn(self) -> records.BatchRecord | None:
+        """The certified batch that the empty `batch` of the same id replaces. The chain can still pay either."""
+        return self._withdrawn.get(b"")
+
+    @withdrawn.setter
+    def withdrawn(self, batch: records.BatchRecord | None) -> None:
+        self._withdrawn.put(b"", batch)
 
     @property
     def settler(self) -> records.Settler | None:

@@ -2,16 +2,17 @@
 
 No validator proposes a batch: it is derived from the state. To freeze it is to fix its content. A SETTLEMENT
 transaction names the batch's hash, so all validators certify the same batch. Only one batch is unsettled at a time. It
-takes as much of the queue as the contract's limits allow. Its payload has a table of servers, a section for each UE
-that pays by voucher (a signed running total), and a line for each payment. Other tasks are paid by a lock, money set
-aside for one task. A line names servers by their row in the table (`row_of`).
+takes as much of the queue as the contract's limits and the chain's room allow. Its payload has a table of servers, a
+section for each UE that pays by voucher (a signed running total), and a line for each payment. Other tasks are paid by
+a lock, money set aside for one task. A line names servers by their row in the table (`row_of`).
 
 A batch is frozen when 100 entries wait (FULL), when the oldest has waited for `batch_ms` (AGE), when a task's voucher
 or lock is about to expire (EXPIRY), or when no task is OPEN, ASSIGNED or DONE (IDLE). Where users pay for gas
 (`market.model.gas`), WORTH replaces IDLE: a batch is frozen once its gas costs little compared with what its tasks pay.
 In that case every batch needs at least one paying task.
 
-A task that the chain skipped is queued again, as long as its UE's money can still pay it.
+A task that the chain skipped is queued again, as long as its UE's money can still pay it. For a batch that has
+become too large for the chain, see `withdrawal`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,6 +26,7 @@ from edgora.market.model.costs import is_paid_by_lock
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import BatchRecord, Entry, Settler, Task
 from edgora.market.model.rules import Refusal
+from edgora.market.payments import withdrawal
 from edgora.market.tasks import lifecycle
 from edgora.wire.chain.settlement import (
     BURN,
@@ -49,7 +51,7 @@ from edgora.wire.chain.settlement import (
 from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market import events
 from edgora.wire.market.gas import FULL_BATCH_TASKS, max_settlement_fee
-from edgora.wire.market.transactions import BatchSettled, Code, Reason, TaskState
+from edgora.wire.market.transactions import BatchSettled, Code, OfferFlag, Reason, TaskState
 
 __all__ = ["batch_leaves", "certify_batch", "close_batch", "freeze", "freeze_at_ms", "task_leaf"]
 
@@ -103,7 +105,7 @@ def _first_entries(execution: Execution, count: int) -> list[Entry]:
 
 
 def _draft_batch(execution: Execution, count: int) -> BatchDraft | None:
-    """Draft a batch from the first `count` entries of the queue; None if they exceed the contract's limits."""
+    """Draft a batch from the first `count` entries of the queue; None if they exceed a limit."""
     entries = _first_entries(execution, count)  # each updates a reputation; one with `line` set also pays a task
     paid_tasks = [execution.state.tasks[entry.offer_id] for entry in entries if entry.line]
     lock_tasks = [task for task in paid_tasks if is_paid_by_lock(task.offer)]
@@ -134,14 +136,16 @@ def _draft_batch(execution: Execution, count: int) -> BatchDraft | None:
     )
     settler_record = None
     if settler is not None:
-        payload, settler_record = gas.add_gas_lines(
-            execution, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler
-        )
+        counts = [len(tasks) for tasks in tasks_by_ue.values()]
+        dear = [sum(1 for task in tasks if task.offer.flags & OfferFlag.DEAR_GAS) for tasks in tasks_by_ue.values()]
+        payload, settler_record = gas.add_gas_lines(execution, payload, counts, settler, dear)
     if reward is not None:
         sections = rewards.add_reward(execution, payload.sections, reward, row_of[reward.server])
         payload = payload._replace(sections=sections)
     if any(len(section.lines) > MAX_LINES for section in payload.sections) or not fits(payload, execution.validators):
         return None
+    if count > 1 and payload_gas(payload, execution.validators) > gas.batch_limit(execution):
+        return None  # a single entry is tried on any chain
     return BatchDraft(payload, tuple(paid_tasks), settler_record, 0 if reward is None else reward.wei)
 
 
@@ -237,6 +241,7 @@ def _freeze_reason(execution: Execution, timeouts: Sequence[tuple[int, str]]) ->
 
 def freeze(execution: Execution) -> int | None:
     """Freeze a batch if one is due. Otherwise return the time when a timeout will freeze one, if any."""
+    withdrawal.withdraw_if_too_large(execution)
     timeouts = _freeze_timeouts(execution)
     reason = _freeze_reason(execution, timeouts)
     if reason is None:
@@ -294,13 +299,20 @@ def certify_batch(execution: Execution) -> bytes:
 
 
 def close_batch(execution: Execution, fact: BatchSettled) -> None:
-    """Apply the fact that the chain settled a batch. Raises Refusal unless that is the currently certified batch."""
-    batch = execution.state.batch
+    """Apply the fact that the chain settled a batch. Raises Refusal unless it is certified and not yet settled."""
+    batch, withdrawn = execution.state.batch, execution.state.withdrawn
+    if withdrawn is not None and fact.task_root == withdrawn.task_root:  # the chain has paid it after all
+        batch, withdrawn = withdrawn, None
     if batch is None or batch.id != fact.batch_id or batch.certified_epoch is None or fact.task_root != batch.task_root:
         raise Refusal(Code.FACT_UNFIT)
+    execution.state.batch = execution.state.withdrawn = None
+    if withdrawn is not None:
+        withdrawal.requeue_content(execution, withdrawn)
+        execution.emit(events.BatchClosed(batch.id, fact.paid, 0))
+        return
     skipped_ues, skipped_locks = frozenset(fact.skipped_ues), frozenset(fact.skipped_locks)
-    execution.state.batch = None
     skipped = []
+    fees = 0
     for offer_id in batch.lines:
         task = execution.state.tasks[offer_id]
         ue = task.offer.ue
@@ -309,6 +321,7 @@ def close_batch(execution: Execution, fact: BatchSettled) -> None:
             skipped.append(task)
         else:
             lifecycle.settle(execution, task, batch.id)
+            fees += gas.fee_per_task(execution, task.offer.flags)
     for task in _still_payable(execution, skipped):
         lifecycle.requeue(execution, task, batch.id)
     for task in skipped:
@@ -317,8 +330,7 @@ def close_batch(execution: Execution, fact: BatchSettled) -> None:
                 execution, task, TaskState.UNPAYABLE, Reason("UNPAYABLE", task.offer_id.hex(), (batch.id,))
             )
     if execution.state.settler is not None:
-        paid = gas.fee_per_task(execution) * (len(batch.lines) - len(skipped))
-        execution.emit(events.SettlerPaid(batch.id, execution.state.settler.server, to_u96(paid)))
+        execution.emit(events.SettlerPaid(batch.id, execution.state.settler.server, to_u96(fees)))
         execution.state.settler = None
     rewards.book_payment(execution, batch.id, skipped_ues)
     execution.emit(events.BatchClosed(batch.id, fact.paid, len(skipped)))
@@ -330,7 +342,8 @@ def _still_payable(execution: Execution, skipped: list[Task]) -> list[Task]:
     needed: dict[bytes, int] = {}  # for each UE, the cost of its tasks in `payable`
     payable = []
     for task in skipped:
-        cost = lifecycle.task_cost(execution, task) + max_settlement_fee(execution.params, execution.genesis_validators)
+        max_fee = max_settlement_fee(execution.params, execution.genesis_validators, task.offer.flags)
+        cost = lifecycle.task_cost(execution, task) + max_fee
         if _expiry_ms(execution, task) < min_expiry_ms:
             continue
         if is_paid_by_lock(task.offer):

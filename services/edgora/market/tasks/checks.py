@@ -138,7 +138,8 @@ def _check_limits(execution: Execution, offer: Offer) -> None:
     else:
         require(offer.output_octets <= MAX_OUTPUT, Code.OUTPUT_SIZE, offer.output_octets)
         require(offer.memory_pages <= MAX_PAGES, Code.MEMORY, offer.memory_pages)
-        require(not offer.flags & ~_ALL_FLAGS, Code.FLAGS, offer.flags)
+        dear_gas = int(OfferFlag.DEAR_GAS) if execution.version >= since.MEASURED_GAS else 0
+        require(not offer.flags & ~(_ALL_FLAGS | dear_gas), Code.FLAGS, offer.flags)
     if offer.deadline_ms > execution.now_ms + MAX_DEADLINE_MS:
         raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, execution.now_ms + MAX_DEADLINE_MS)
     earliest_ms = execution.now_ms + execution.params.slack_ms + execution.quickest_ms(offer)
@@ -156,7 +157,7 @@ def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
     require(offer.file_bytes <= limits.file_bytes, Code.FILES_SIZE, min(offer.file_bytes, 2**63), limits.file_bytes)
     require(1 <= offer.run_ms <= MAX_RUN_MS, Code.RUN_TIME, offer.run_ms, MAX_RUN_MS)
     require(offer.price == whole_price(offer.fine_price), Code.PRICE_FORM, offer.price, whole_price(offer.fine_price))
-    require(not offer.flags & ~(_ALL_FLAGS | int(OfferFlag.VERIFY)), Code.FLAGS, offer.flags)
+    require(not offer.flags & ~(_ALL_FLAGS | int(OfferFlag.VERIFY | OfferFlag.DEAR_GAS)), Code.FLAGS, offer.flags)
     pays_auditors = auditable(offer) and not is_paid_by_lock(offer)
     require(pays_auditors or not offer.flags & OfferFlag.VERIFY, Code.VERIFY_FLAGS)
     # Any run may turn out slow and is then audited. With a smaller reserve, a UE could have auditors work for nothing.

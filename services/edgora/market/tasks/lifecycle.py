@@ -415,7 +415,7 @@ def certify(execution: Execution, task: Task) -> None:
 
 def settle(execution: Execution, task: Task, batch_id: int) -> None:
     """CERTIFIED -> SETTLED: the chain paid the task."""
-    paid = Wei(task_cost(execution, task) + gas.fee_per_task(execution))
+    paid = Wei(task_cost(execution, task) + gas.fee_per_task(execution, task.offer.flags))
     if is_paid_by_lock(task.offer):
         _pay_from_lock(execution, task, paid)
     else:
@@ -429,7 +429,7 @@ def settle(execution: Execution, task: Task, batch_id: int) -> None:
 
 
 def requeue(execution: Execution, task: Task, batch_id: int) -> None:
-    """CERTIFIED -> FINAL: the chain skipped the task, and a later batch can pay it."""
+    """CERTIFIED -> FINAL: the chain skipped the task or its batch was withdrawn, and a later batch can pay it."""
     assert task.executor is not None
     entry = Entry(task.offer_id, task.executor, desired_ms=0, actual_ms=0, line=True, queued_ms=execution.now_ms)
     execution.state.put_entry(execution.state.next_order(), entry)

@@ -2,9 +2,10 @@
 
 Rule 1: facts are attested in chain order and in one lane (a numbered sequence of our transactions), once their block is
         deep enough. Deep enough means that `confirmations` blocks follow it. Without that setting the block must be
-        final, or 12 blocks deep if the chain does not report finality. On a development chain the block must have been
-        seen two seconds ago and still be canonical, by when the chain has saved it. Only deposits do not wait there if
-        the faucet or another validator announces them: a user waits for those, and a lost one is retracted (rule 5).
+        final, or 12 blocks deep if the chain has never reported finality. On a development chain the block must have
+        been seen two seconds ago and still be canonical, by when the chain has saved it. Only deposits do not wait
+        there if the faucet or another validator announces them: a user waits for those, and a lost one is retracted
+        (rule 5).
 Rule 2: the read cursor advances only after the attestations have their receipts. A fact that the ledger already has
         from us is not attested again.
 Rule 3: a Head is a heartbeat that says that we see the chain. We file one at once when a task waits for one, and
@@ -23,11 +24,11 @@ from edgora.node.chain.memory import ChainMemory
 from edgora.node.chain.rollback import cancelling_fact, describe_fatal_loss
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member, wait_at_most
-from edgora.ports.chain import Chain, ChainBlock, FoundFact
+from edgora.ports.chain import Chain, ChainBlock, FoundFact, HistoryExpired
 from edgora.ports.journal import Journal
 from edgora.wire.encoding.codec import decode
-from edgora.wire.errors import EdgoraError
-from edgora.wire.ledger.blocks import Kind, LedgerCode
+from edgora.wire.errors import EdgoraError, Unavailable
+from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt
 from edgora.wire.market.transactions import ChainFact, Code, Deposited, Head, code_name
 
 __all__ = ["ChainFacts"]
@@ -41,8 +42,14 @@ DEFAULT_CONFIRMATIONS = 12
 """The default number of confirmations on a chain that does not report finality."""
 BLOCK_S = 2.0
 """The polling interval, equal to a development chain's block interval. A slower chain is polled twice per block."""
-MAX_BACKOFF_S = 60.0
-"""The cap of the exponential backoff while the chain is unreachable."""
+MAX_BACKOFF_S = 15.0
+"""The cap of the exponential backoff while the chain is unreachable. The node is not ready until its next poll."""
+PASSING_FAILURES = 2
+"""So many polls in a row may fail before the chain counts as not seen."""
+STALLED_S = 60
+"""A chain has stalled if its newest block is older than this plus ten block intervals."""
+RECENT_BLOCKS = 128
+"""No Ethereum client lets blocks this young expire."""
 TASK_WAIT_MS = 15_000
 """Roughly how long a task waits for Heads. We may have to file several Heads in that time."""
 MIN_HEAD_GAP_MS = 1_000
@@ -53,6 +60,10 @@ BLOCKS_PER_QUERY = 1_000
 """The maximum number of blocks in one query for events."""
 MAX_IN_FLIGHT = 32
 """The maximum number of attestations in flight. It is smaller than the gap that the ledger allows in a lane."""
+
+
+class _LedgerFailed(EdgoraError):
+    """A fact could not be filed, which says nothing about the chain."""
 
 
 class ChainFacts:
@@ -69,6 +80,10 @@ class ChainFacts:
         """The duty's status line in /v1/status."""
         self.latest: ChainBlock | None = None
         """The chain's newest block; None before the first poll, and while the chain is not trusted (rule 4)."""
+        self.unseen = ""
+        """Why this node does not see the chain, then "; " and what to do. Empty while it does."""
+        self._failures = 0
+        """The number of polls in a row that the chain has failed."""
         self._first_seen: dict[int, tuple[bytes, int]] = {}
         """For each block number, the block's hash and when we first saw it. Used on development chains only."""
         self._head_requested_ms = 0
@@ -108,13 +123,33 @@ class ChainFacts:
         delay_s = BLOCK_S
         while True:
             self._wake.clear()
-            try:
-                await self.poll_once()
-                delay_s = self._poll_delay_s()
-            except EdgoraError as error:
-                self.says = f"the chain is unreachable: {error.detail}"
-                delay_s = min(2 * delay_s, MAX_BACKOFF_S)
+            delay_s = self._poll_delay_s() if await self.try_poll() else min(2 * delay_s, MAX_BACKOFF_S)
             await wait_at_most(delay_s, self._wake.wait())
+
+    async def try_poll(self) -> bool:
+        """Poll once, and return whether that worked. If not, `says` has the cause, and so has `unseen` if it lasts."""
+        try:
+            await self.poll_once()
+        except _LedgerFailed as error:
+            self.says = f"the ledger takes no facts: {error.detail}"
+            return False
+        except HistoryExpired:
+            first = self.memory.last_read_block + 1
+            self.unseen = self.says = (
+                f"the Ethereum node has dropped the history from block {first} on, which this node has yet to read; "
+                "give it an --rpc that has those blocks. If other validators have attested them, you can set "
+                "EDGORA_CONTRACT_BLOCK to a later block instead"
+            )
+            return False
+        except EdgoraError as error:
+            self._failures += 1
+            self.says = f"the chain is unreachable: {error.detail}"
+            if self._failures > PASSING_FAILURES or self.latest is None:
+                fix = error.fix or "check the Ethereum node, and the --rpc that this node was given"
+                self.unseen = f"{self.says.replace('; ', ', ')}; {fix}"
+            return False
+        self._failures, self.unseen = 0, ""
+        return True
 
     async def poll_once(self) -> None:
         """Poll the chain once and attest new facts. Raises Unavailable if the chain is unreachable."""
@@ -132,8 +167,8 @@ class ChainFacts:
         await self._attest_new_facts(latest, expects_deposit=expects_deposit)
         self.says = f"attested up to chain block {self.memory.last_read_block} of {latest.number}"
         age_s = self._member.clock.now_ms() // 1000 - latest.time_s
-        stalled_after_s = MAX_BACKOFF_S + 10 * self._chain.block_ms // 1000
-        if age_s > stalled_after_s:
+        is_idle = self._member.genesis.chain_id in DEV_CHAINS  # such a chain makes blocks only for transactions
+        if not is_idle and age_s > STALLED_S + 10 * self._chain.block_ms // 1000:
             self.says += f"; the chain has made no block for {age_s} s, and tasks wait until it does"
         if missing := self.memory.fact_log.lost_deposits_message:
             self.says += f"; {missing}"
@@ -159,7 +194,13 @@ class ChainFacts:
         if urgent or head_due(member.market, member.index, now, posted_ms=self._head_requested_ms):
             # A Head is no event of the chain, so its two indices are placeholders.
             fact = ChainFact(latest.hash, tx_index=0, log_index=0, fact=Head(latest.number, latest.time_s))
-            await member.submit_tx(Kind.CHAIN_FACT, fact)
+            await self._file(fact)
+
+    async def _file(self, fact: ChainFact) -> Receipt:
+        try:
+            return await self._member.submit_tx(Kind.CHAIN_FACT, fact)
+        except EdgoraError as error:
+            raise _LedgerFailed(error.detail) from error
 
     # ---- facts
 
@@ -198,10 +239,22 @@ class ChainFacts:
         while self.memory.last_read_block < confirmed:
             last = min(self.memory.last_read_block + BLOCKS_PER_QUERY, confirmed)
             facts = await self._chain.events(self.memory.last_read_block + 1, last)
+            await self._require_history(self.memory.last_read_block + 1, latest)
             await self._attest_unknown(facts)
             await self.memory.mark_read(self._chain, last, facts)
         if expects_deposit and self.memory.last_read_block < latest.number:
             await self._attest_deposits(latest)
+
+    async def _require_history(self, number: int, latest: ChainBlock) -> None:
+        """Raise HistoryExpired if the Ethereum node silently lacks an old block. It then lists no events for it either."""
+        if self._confirms_by_age or latest.number - number < RECENT_BLOCKS:
+            return
+        try:
+            if await self._chain.block(number) is not None:
+                return
+        except HistoryExpired:
+            return  # a client that says so would have said it of the events, too
+        raise HistoryExpired(f"block {number} is gone")
 
     async def _attest_deposits(self, latest: ChainBlock) -> None:
         """Attest the deposits of young blocks, up to the first block with any other fact."""
@@ -221,7 +274,7 @@ class ChainFacts:
             await asyncio.gather(*(self._attest(fact) for fact in facts[first : first + MAX_IN_FLIGHT]))
 
     async def _attest(self, fact: ChainFact) -> None:
-        receipt = await self._member.submit_tx(Kind.CHAIN_FACT, fact)
+        receipt = await self._file(fact)
         if receipt.code not in {LedgerCode.OK, Code.FACT_GIVEN}:  # FACT_GIVEN: we have attested it before
             extra = {"fact": type(fact.fact).__name__, "rule": code_name(receipt.code), "block": fact.block_hash}
             _log.warning("fact refused", extra=extra)
@@ -233,7 +286,13 @@ class ChainFacts:
         if self._confirmations is not None:
             return latest.number - self._confirmations
         final = await self._chain.finalised_block()
-        return latest.number - DEFAULT_CONFIRMATIONS if final is None else final
+        if final is not None:
+            self.memory.remember_finality()
+            return final
+        if self.memory.has_finality:  # geth names no finalised block for a while after it has started
+            fix = "wait for its consensus client; if it will never report finality again, set EDGORA_CONFIRMATIONS"
+            raise Unavailable("the Ethereum node names no finalised block, as it did before", fix=fix)
+        return latest.number - DEFAULT_CONFIRMATIONS
 
     async def _old_enough(self, latest: ChainBlock) -> int:
         """Return the number of the highest block that we saw at least CONFIRM_AGE_MS ago and is still canonical."""

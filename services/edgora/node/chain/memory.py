@@ -11,7 +11,7 @@ attests a fact by reporting it to the ledger.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from edgora.node.chain.rollback import FactLog, Rollback
+from edgora.node.chain.rollback import FactLog, Rollback, kept_block, still_has
 from edgora.ports.chain import Chain, ChainBlock, FoundFact
 from edgora.ports.journal import Journal
 
@@ -23,6 +23,8 @@ _FIRST_KEY = "chain.first"
 """The journal key of the hash of the chain's block 0."""
 _FACT_KEY = "chain.fact"
 """The journal key of the newest block with an attested fact."""
+_FINALITY_KEY = "chain.finality"
+"""The journal key that is set once the chain has named a finalised block."""
 
 
 class _BlockRef(NamedTuple):
@@ -54,11 +56,13 @@ class ChainMemory:
         self._before_deployment = _BlockRef(max(0, first_block - 1), hash=b"")
         read_entry = journal.get(_READ_KEY) or b""
         fact_entry = journal.get(_FACT_KEY) or b""
-        self._last_read = _decode_ref(read_entry) if read_entry else self._before_deployment
+        self._last_read = self._not_before_deployment(_decode_ref(read_entry))
         self._last_fact = _decode_ref(fact_entry) if fact_entry else self._before_deployment
         self.fact_log = FactLog(journal, self._before_deployment.number, self._last_fact)
         self._head_hash = b""
         """The hash of the chain's newest block at the last `check_chain`."""
+        self.has_finality = journal.get(_FINALITY_KEY) is not None
+        """Whether this chain is known to finalise blocks."""
         self.trouble = ""
         self.fix = ""
         self.lost_fact_block = 0
@@ -68,6 +72,15 @@ class ChainMemory:
     def last_read_block(self) -> int:
         """The number of the last block whose facts were read."""
         return self._last_read.number
+
+    def _not_before_deployment(self, ref: _BlockRef) -> _BlockRef:
+        """An operator can name a later `first_block`, to skip history that the Ethereum node no longer has."""
+        return ref if ref.number >= self._before_deployment.number else self._before_deployment
+
+    def remember_finality(self) -> None:
+        if not self.has_finality:
+            self._journal.put(_FINALITY_KEY, b"\1")
+            self.has_finality = True
 
     async def mark_read(self, chain: Chain, number: int, facts: Sequence[FoundFact]) -> None:
         """Record that all blocks up to `number` were read, and that the `facts` in them were attested."""
@@ -92,7 +105,7 @@ class ChainMemory:
         self.lost_fact_block = 0
 
     async def _remember_block(self, chain: Chain, key: str, number: int) -> _BlockRef:
-        block = await chain.block(number)
+        block = await kept_block(chain, number)
         ref = _BlockRef(number, b"" if block is None else block.hash)
         self._store_ref(key, ref)
         return ref
@@ -111,10 +124,10 @@ class ChainMemory:
             return
         self.lost_fact_block = 0
         self.trouble, self.fix = await self._diagnose(chain, latest)
-        self._head_hash = latest.hash
         if not self.trouble and not await self._is_on_chain(chain, self._last_read):
             # Only blocks without facts were lost, but their replacements may have some.
-            self._last_read = self._last_fact
+            self._last_read = self._not_before_deployment(self._last_fact)
+        self._head_hash = latest.hash  # last, so that a check that an error has cut short is repeated
 
     async def _diagnose(self, chain: Chain, latest: ChainBlock) -> tuple[str, str]:
         """Return (trouble, fix), both empty if the node can go on. Set `lost_fact_block` if a rollback is found."""
@@ -145,16 +158,16 @@ class ChainMemory:
         )
 
     async def _first_block_hash(self, chain: Chain) -> bytes | None:
-        """Return the hash of block 0, preferably as block 1 names it: anvil may recreate block 0 when it starts."""
-        second = await chain.block(1)
+        """Return the hash of block 0, preferably as block 1 names it: anvil may recreate block 0 when it starts.
+
+        None if both have expired. The block of the last fact then identifies the chain.
+        """
+        second = await kept_block(chain, 1)
         if second is not None and second.parent:
             return second.parent
-        first = await chain.block(0)
+        first = await kept_block(chain, 0)
         return None if first is None else first.hash
 
     async def _is_on_chain(self, chain: Chain, ref: _BlockRef) -> bool:
         """Return whether the chain still has this block. A block whose hash is unknown counts as present."""
-        if not ref.hash:
-            return True
-        block = await chain.block(ref.number)
-        return block is not None and block.hash == ref.hash
+        return not ref.hash or await still_has(chain, ref.number, ref.hash)

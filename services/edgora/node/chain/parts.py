@@ -4,6 +4,7 @@ from edgora.node.chain.epochs import EpochDuty
 from edgora.node.chain.evidence import EvidenceDuty
 from edgora.node.chain.exits import MIN_DEPOSIT_WEI, ExitRelay
 from edgora.node.chain.facts import DEV_CHAINS, ChainFacts
+from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.registration import Registration
 from edgora.node.chain.reward_pool import RewardPool
 from edgora.node.chain.settling import Settle
@@ -46,6 +47,7 @@ class ChainParts:
             self.registration,
             self.facts,
             self.settle,
+            GasMeter(member, chain, Proofs(member.follower), self.facts, self.settle),
             EvidenceDuty(member, consensus, chain),
             EpochDuty(member, chain),
         ]

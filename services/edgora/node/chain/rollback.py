@@ -10,7 +10,7 @@ tasks of all other users can still be paid. A transaction that is mined again in
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from edgora.ports.chain import Chain, FoundFact
+from edgora.ports.chain import Chain, ChainBlock, FoundFact, HistoryExpired
 from edgora.ports.journal import Journal
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.encoding.codec import decode, encode, from_u96
@@ -28,7 +28,7 @@ from edgora.wire.market.transactions import (
     ServerRegistered,
 )
 
-__all__ = ["FactLog", "Rollback", "cancelling_fact", "describe_fatal_loss"]
+__all__ = ["FactLog", "Rollback", "cancelling_fact", "describe_fatal_loss", "kept_block", "still_has"]
 
 MAX_FACTS = 256
 """The number of recent facts in the log. A rollback that loses more facts cannot be reported to the ledger."""
@@ -38,6 +38,27 @@ _ENTRY_KEY = "chain.facts.{}"
 """The journal key of one entry in the ring buffer of facts: the block number in 8 bytes, then the encoded fact."""
 _MISSING_KEY = "chain.missing"
 """The journal key of the lost deposits."""
+
+
+async def kept_block(chain: Chain, number: int) -> ChainBlock | None:
+    """Return the block; None if there is none yet, or if the Ethereum node has dropped it as old history."""
+    try:
+        return await chain.block(number)
+    except HistoryExpired:
+        return None
+
+
+async def still_has(chain: Chain, number: int, block_hash: bytes) -> bool:
+    """Return whether a block is still part of the chain.
+
+    A rollback leaves another block at that number, or a shorter chain. A gap below the newest block is expired history,
+    which some clients report as an error and others as no block at all.
+    """
+    block = await kept_block(chain, number)
+    if block is None and number <= (await chain.latest()).number:
+        block = await kept_block(chain, number)  # the chain may have grown between the two calls
+        return block is None or block.hash == block_hash
+    return block is not None and block.hash == block_hash
 
 
 def cancelling_fact(lost: ChainFact) -> ChainFact | None:
@@ -127,8 +148,7 @@ class FactLog:
             if not entry:  # a newer fact overwrote this one, and `remove_lost` erased it
                 return None
             number, fact = int.from_bytes(entry[:8], "big"), decode(entry[8:], ChainFact)
-            block = await chain.block(number)
-            if block is not None and block.hash == fact.block_hash:
+            if await still_has(chain, number, fact.block_hash):
                 return Rollback(lost, number, fact.block_hash)
             if isinstance(fact.fact, Head):  # the placeholder from `__init__`: the log knows nothing older
                 return None

@@ -27,7 +27,7 @@ from edgora.node.view.proofs import Proofs
 from edgora.ports.chain import Chain
 from edgora.ports.tracing import Stage
 from edgora.wire.chain.settlement import lock_key
-from edgora.wire.errors import EdgoraError, NotFound, RuleRefused, Unavailable, Unknown
+from edgora.wire.errors import EdgoraError, NotFound, RuleRefused, TooLarge, Unavailable, Unknown
 from edgora.wire.ledger.blocks import Kind, ReceiptProof
 from edgora.wire.market.events import BatchCertified, BatchClosed, BatchFrozen
 from edgora.wire.market.transactions import code_name
@@ -59,6 +59,8 @@ class Settle:
         self._alarm = member.follower.wakeup_on(BatchFrozen, BatchCertified, BatchClosed)
         self.gas_used = BoundedMap[int, int](CACHED_RECORDS)
         """The gas used by each recent settlement that this node sent, by batch id."""
+        self.too_large = b""
+        """The hash of the last batch that the Ethereum node refused to take for its size. `GasMeter` acts on it."""
         self._turns = Turns(member, TURN_MS)
         self._refund_turns = Turns(member, TURN_MS)
         """Separate from the turns for batches, which restart whenever no batch waits."""
@@ -92,7 +94,7 @@ class Settle:
     async def _certify(self, duty: SettlementDuty) -> None:
         batch_id = duty.payload.batch_id
         self.says = f"batch {batch_id} is frozen and waits for its SETTLEMENT"
-        if not self._turns.is_our_turn((batch_id, "frozen"), duty.first):
+        if not self._turns.is_our_turn((duty.payload.batch_hash, "frozen"), duty.first):
             return
         receipt = await self._member.submit_tx(Kind.SETTLEMENT, duty.payload)
         _log.info("settlement filed", extra={"batch": batch_id, "rule": code_name(receipt.code)})
@@ -109,7 +111,7 @@ class Settle:
         if await self._gas_too_expensive(record, now):
             self._turns.clear()  # restart the turns once gas is cheaper, or all validators would settle at once
             return
-        our_turn = self._turns.is_our_turn((record.id, "certified"), duty.first, self._chain.block_ms)
+        our_turn = self._turns.is_our_turn((record.hash, "certified"), duty.first, self._chain.block_ms)
         if not our_turn or now - self._sent_ms.get(record.id, 0) < RESEND_MS:
             return
         archived = member.follower.archive.batches.get(record.id)
@@ -133,6 +135,9 @@ class Settle:
                 self._last_paid_id = record.id  # another validator was faster
             else:
                 _log.warning("settle reverted", extra={"batch": record.id, "rule": error.rule})
+        except TooLarge as error:
+            self.too_large = record.hash
+            _log.warning("settle refused", extra={"batch": record.id, "detail": error.detail})
         except Unknown as error:
             _log.warning("settle outcome unknown", extra={"batch": record.id, "detail": error.detail})
         except Unavailable as error:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from edgora.market.reasons import reason_sentence
 from edgora.node.chain.facts import ChainFacts
+from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.duties.duty import Duty
 from edgora.node.view import resources
@@ -48,8 +49,10 @@ class Health:
             follower_height=follower.height,
             chain_seen=chain_seen,
             chain_sentence=trouble or missing_deposits or seen_text,
+            chain_unseen=self._chain_unseen(),
             chain_trouble=trouble,
             chain_missing=missing_deposits,
+            batch_trouble=next((duty.trouble for duty in self._duties if isinstance(duty, GasMeter)), ""),
             open_tasks=len(market.execution.state.open),
             running=self._count_running(),
             round=None if round_ is None else round_.instance.round,
@@ -70,6 +73,10 @@ class Health:
         """Return how the chain differs from the one that the ledger knows and what to do, or "" if it does not."""
         return next((f"{memory.trouble}; {memory.fix}" for memory in self._chain_memories() if memory.trouble), "")
 
+    def _chain_unseen(self) -> str:
+        """Return why this node cannot read the chain and what to do, or "" if it can."""
+        return next((duty.unseen for duty in self._duties if isinstance(duty, ChainFacts)), "")
+
     def _missing_deposits(self) -> str:
         """Return a message that lists the deposits still lost to a rollback of the chain, or "" if there are none."""
         return next((memory.fact_log.lost_deposits_message for memory in self._chain_memories()), "")
@@ -86,15 +93,17 @@ class Health:
             "unsettled_age_seconds": max(0, now - min(unpaid_since, default=now)) / 1000,
             "chain_seen": float(self._member.follower.chain_seen(now)),
             "chain_trouble": float(bool(self._chain_trouble())),
+            "chain_unseen": float(bool(self._chain_unseen())),
             "engine_trouble": float(bool(engine_trouble(self._member))),
         }
 
     async def ready(self) -> rest.Health:
         """Return the body of /readyz.
 
-        The node is ready if it has an active view, no alarm and a connected quorum, is not syncing, and the API half
-        lags by at most one consensus window of blocks. Another engine than the consortium's is only mentioned: the node
-        still votes and answers, and nodes that move to a new engine one by one wait for each other's readiness.
+        The node is ready if it has an active view, no alarm and a connected quorum, is not syncing, sees and trusts
+        the chain, and the API half lags by at most one consensus window of blocks. Another engine than the consortium's
+        is only mentioned: the node still votes and answers, and nodes that move to a new engine one by one wait for
+        each other's readiness.
         """
         try:
             status = await self._consensus.status()
@@ -108,5 +117,7 @@ class Health:
             return rest.Health(ok=False, detail=consensus_sentence(status))
         if status.waiting in {"SYNCING", "NO_QUORUM"} or behind > self._member.genesis.consensus.window:
             return rest.Health(ok=False, detail=f"{behind} blocks behind; {consensus_sentence(status)}")
+        if unseen := self._chain_trouble() or self._chain_unseen():
+            return rest.Health(ok=False, detail=f"the chain is not seen: {unseen}")
         trouble = engine_trouble(self._member)
         return rest.Health(ok=True, detail=f"height {height}; {trouble}" if trouble else f"height {height}")

@@ -262,7 +262,8 @@ class Archive:
             case events.RewardPaid() | events.SettlerPaid():
                 self.earned[event.server] = self.earned.get(event.server, 0) + from_u96(event.wei)
             case events.BatchFrozen():
-                self.batches[event.batch_id] = BatchRecord(event, item.height, item.time_ms)
+                withdrawn = self.batches.get(event.batch_id) if event.reason.code == "TOO_LARGE" else None
+                self.batches[event.batch_id] = BatchRecord(event, item.height, item.time_ms, withdrawn=withdrawn)
             case events.BatchCertified() if event.batch_id in self.batches:
                 self.batches[event.batch_id].certified = True
             case events.BatchClosed() if event.batch_id in self.batches:
@@ -270,9 +271,17 @@ class Archive:
             case events.FactConflict():
                 self.evidence.append(EvidenceRecord("CHAIN_FACT", item.height, event.server, payload=event.block_hash))
             case events.FactApplied(fact=BatchSettled() as fact) if fact.batch_id in self.batches:
-                self.batches[fact.batch_id].fact = fact
+                self._record_payment(fact)
             case _:
                 pass
+
+    def _record_payment(self, fact: BatchSettled) -> None:
+        record = self.batches[fact.batch_id]
+        withdrawn, record.withdrawn = record.withdrawn, None
+        if withdrawn is not None and withdrawn.frozen.task_root == fact.task_root:
+            withdrawn.settled_ms, withdrawn.tasks = record.settled_ms, withdrawn.tasks or record.tasks
+            record = self.batches[fact.batch_id] = withdrawn
+        record.fact = fact
 
     def _add_task(self, offer_id: bytes, offer: Offer, opened_ms: int, maximum: int) -> TaskRecord:
         self.opened += 1

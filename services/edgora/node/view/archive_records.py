@@ -127,6 +127,8 @@ class BatchRecord:
     """None unless this node saw the batch while it was frozen."""
     tasks: list[bytes] = field(default_factory=list)
     """The offer ids of the batch's tasks. If this node missed the frozen batch, only the paid tasks are listed."""
+    withdrawn: "BatchRecord | None" = None
+    """The batch that this empty one replaces, until the chain has paid one of the two."""
 
 
 @dataclass(slots=True)

@@ -204,7 +204,8 @@ def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     """Every FINAL task is in the settlement queue or in the batch, and a batch is frozen (fixed) when it is time."""
     waiting = [entry.offer_id for entry in market.queue() if entry.line]  # `line`: the task is to be paid
     batch = market.batch()
-    frozen = list(batch.record.lines) if batch is not None else []
+    payable = market.execution.state.withdrawn or (batch and batch.record)  # its replacement is empty
+    frozen = list(payable.lines) if payable else []
     pending = sorted(waiting + frozen)
     to_pay = sorted(task.offer_id for task in tasks if task.state in {S.FINAL, S.CERTIFIED})
     if pending != to_pay:
@@ -236,7 +237,9 @@ def _check_settler_pay(market: Market, data: bytes, tasks: int) -> Iterator[str]
     # A section holds one UE's payments, and its last line pays for gas.
     paid = sum(section.lines[-1].fuel * section.lines[-1].price * 1000 for section in payload.sections)
     gas_cost = payload_gas(payload, market.execution.validators) * market.params.gas_price * 1000
-    if paid < min(gas_cost, tasks * max_gas_cost(market)):
+    gas_cost = gas_cost * market.agreed_gas().cost // 1000
+    is_new = market.execution.state.batch and market.execution.state.batch.frozen_ms == market.now_ms  # costs change
+    if is_new and paid < min(gas_cost, tasks * max_gas_cost(market)):
         yield f"J4: users pay {paid} wei for settling, which takes {gas_cost}"
 
 
@@ -456,7 +459,7 @@ class Watch:
     # ---- batches
 
     def _check_batch(self) -> Iterator[str]:
-        """A frozen batch does not change until the chain has settled it, and batch ids are consecutive."""
+        """A frozen batch changes only by being withdrawn for an empty one, and batch ids are consecutive."""
         view = self._market.batch()
         after = (view.record.id, view.record.payload) if view is not None else None
         before = self._frozen_batch
@@ -464,7 +467,9 @@ class Watch:
         if before is None or after is None:
             return
         (old_id, old_payload), (new_id, new_payload) = before, after
-        if new_id == old_id and new_payload != old_payload:
+        withdrawn = self._market.execution.state.withdrawn
+        is_withdrawn = withdrawn is not None and withdrawn.payload == old_payload and not any(new_payload)
+        if new_id == old_id and new_payload != old_payload and not is_withdrawn:
             yield f"J4: batch {new_id} changed after it was frozen"
         if new_id not in {old_id, old_id + 1}:
             yield f"J4: batch {new_id} follows batch {old_id}"

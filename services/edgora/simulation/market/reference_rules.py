@@ -36,7 +36,7 @@ def max_fuel_cost(task: Task) -> int:
 
 def reserve(market: Market, offer: Offer) -> int:
     """The most that a task can cost its UE."""
-    return offer.runs * fuel_cost(offer, offer.fuel_limit) + max_gas_cost(market)
+    return offer.runs * fuel_cost(offer, offer.fuel_limit) + max_gas_cost(market) * (2 if offer.flags & 8 else 1)
 
 
 def run_mib(offer: Offer) -> int:

@@ -35,6 +35,7 @@ __all__ = [
     "MAX_SERVERS",
     "MAX_VALIDATORS",
     "MIN_VALIDATORS",
+    "TX_GAS_CAP",
     "BadPayload",
     "Batch",
     "CertificateArguments",
@@ -75,8 +76,10 @@ MAX_LINES = 255
 MAX_PENALTIES = 255
 MAX_PAYLOAD = 120 * 1024
 """The largest payload, in bytes. Nodes of the chain refuse transactions above 128 KiB."""
+TX_GAS_CAP = 2**24
+"""The most gas that one transaction may execute since Osaka (EIP-7825), however large blocks are."""
 MAX_GAS = 14_000_000
-"""The most gas for one batch. It is below the limit of 2^24 for a transaction (EIP-7825)."""
+"""The most gas for one batch by `payload_gas`. It leaves a margin to TX_GAS_CAP. A chain may have less room."""
 BURN = 255
 """The beneficiary index that means nobody: such a penalty is burnt."""
 
@@ -373,7 +376,10 @@ GAS_LINK = 4_200
 
 
 def payload_gas(payload: Payload, validators: int = MIN_VALIDATORS, links: int = 0) -> int:
-    """Estimate the gas for settling `payload`, within a few per cent. `links` counts the headers after the first."""
+    """Estimate the gas for settling `payload`. `links` counts the headers after the first.
+
+    From Cancun to Osaka this is right within a few per cent. For other rules see `wire.market.gas.GasReport`.
+    """
     lines = sum(len(section.lines) for section in payload.sections)
     return (
         GAS_BASE

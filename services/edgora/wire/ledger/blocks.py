@@ -70,6 +70,8 @@ class Kind(IntEnum):
     """A report that a server with assigned tasks is unreachable."""
     RAISE = 17
     """A validator's vote for more credit."""
+    GAS = 18
+    """What a validator has measured of the chain's gas."""
 
 
 def first_version(kind: int) -> int:

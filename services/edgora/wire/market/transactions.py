@@ -249,6 +249,8 @@ class OfferFlag(IntFlag):
     """The task is paid from money locked for it alone. Otherwise a signed voucher pays it from the UE's deposit."""
     VERIFY = 4
     """The result is always audited, at once, and the UE pays the auditors. Only a `LongOffer` can ask for that."""
+    DEAR_GAS = 8
+    """The UE reserves more for settling, because the chain charges more gas than the model says (since version 3)."""
 
 
 # ---- signed structures -----------------------------------------------------------------------------------------------

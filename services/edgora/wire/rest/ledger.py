@@ -360,6 +360,10 @@ class Status:
     """This node's engine for each runtime."""
     engine_trouble: str = ""
     """Which of these engines is not the consortium's, and what to do. Empty if all of them are."""
+    chain_unseen: str = ""
+    """Why this node cannot read the chain, and what to do. Empty if it can."""
+    batch_trouble: str = ""
+    """Why the chain cannot pay the certified batch, and what to do. Empty if nothing is known against it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -225,6 +225,8 @@ class Info:
     """The most to which a quorum can raise `params.credit0` with the servers' stakes. Null before version 3."""
     credit_votes: dict[str, int] = field(default_factory=dict)
     """By server id, the votes of validators for a higher `params.credit0`."""
+    gas_cost: int = 1_000
+    """The gas that the chain charges for 1,000 gas of the settlement model, as the validators have measured it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

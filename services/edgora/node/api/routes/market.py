@@ -109,6 +109,7 @@ def router(
             chain_lag_s=health.chain_lag_s(),
             runtimes=_runtimes(member.market.engines()) if has_runtimes else [],
             max_credit=member.market.max_raise() if has_runtimes else None,
+            gas_cost=member.market.agreed_gas().cost,
             credit_votes={str(server): credit for server, credit in member.market.credit_votes().items()},
         )
 

@@ -33,7 +33,7 @@ def router(
 
     @routes.get("/readyz", responses={503: {"model": rest.Health, "description": "not ready"}})
     async def readyz(response: Response) -> rest.Health:
-        """Whether this node is ready: it has an active view and no alarm, and lags by at most a window of blocks."""
+        """Whether this node is ready: it has an active view and no alarm, sees the chain, and lags by few blocks."""
         health = await check_readiness()
         response.status_code = 200 if health.ok else 503
         return health
