@@ -14,7 +14,8 @@ import sys
 import typing
 from collections import deque
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, is_dataclass
+from datetime import date
 from enum import Enum
 from importlib import import_module
 from importlib.util import resolve_name
@@ -35,8 +36,6 @@ PROTOCOL = 5
 _CACHED = type(functools.cache(print))
 _SIMPLE = (type(None), int, float, str, bytes, FunctionType)
 """Global variables that go with their function. Others follow later: they might lead to a class that is half made."""
-_HASHED_BY_CHANCE = (str, bytes, tuple, frozenset, Enum, type(None))
-"""A set of these has another order in each process."""
 _IMPORTED = "_edgora"
 """A variable that nobody reads. A module is sent under this name so that the guest has it in `sys.modules`."""
 _OF_THE_PROCESS = ((os, "environ"), (sys, "stdin"), (sys, "stdout"), (sys, "stderr"))
@@ -85,6 +84,7 @@ class Capture(pickle.Pickler):
         self._sent: _Sent = earlier._sent.copy() if earlier else _Sent()  # noqa: SLF001 - of this class
         self._earlier_keys, self._is_item = len(self._sent.keys), is_item
         self._pending: deque[tuple[object, str, object]] = deque()
+        self._frozen: dict[int, tuple[object, tuple[object, ...]]] = {}
         self._user = ""
 
     def whole(self, value: object, label: str) -> bytes:
@@ -111,10 +111,12 @@ class Capture(pickle.Pickler):
 
     def persistent_id(self, value: Any) -> Any:
         """Sort a set. Pickle has no other hook for one."""
-        if type(value) not in {set, frozenset} or not any(isinstance(each, _HASHED_BY_CHANCE) for each in value):
+        if type(value) not in {set, frozenset} or not any(map(_is_hashed_by_chance, value)):
             return None
         if isinstance(value, frozenset):
-            return None, sorted(value, key=repr)
+            if id(value) not in self._frozen:  # pickle sends the same tuple only once
+                self._frozen[id(value)] = value, tuple(sorted(value, key=repr))
+            return None, self._frozen[id(value)][1]
         is_new = id(value) not in self._sent.keys
         return self._key(value), sorted(value, key=repr) if is_new else ()
 
@@ -311,6 +313,11 @@ class Capture(pickle.Pickler):
             self.classes[self._key(kind)] = kind
             return classes.imported, (self._key(kind), kind.__module__, kind.__qualname__)
         return NotImplemented
+
+
+def _is_hashed_by_chance(value: object) -> bool:
+    """Whether a set of such values has another order in each process, and can be sorted by their text."""
+    return value is None or isinstance(value, str | bytes | tuple | frozenset | Enum | PurePath | date) or is_dataclass(value)
 
 
 def _reduce_array(value: Any) -> Any:

@@ -119,7 +119,7 @@ def test_another_process_makes_the_same_task() -> None:
     script = (
         "from edgora.client.functions.calls import Function\nimport specimens as s\n"
         "f = Function(lambda x: (s.case_helpers_and_constants, s.case_dataclasses))\n"
-        "print(f.batch([f.encode(({'a', 'b', 'c', 'd'}, s.Pair(1), frozenset(s.Colour)))]).program.fingerprint())"
+        "print(f.batch([f.encode(({'a', 'b', 'c', 'd'}, s.Pair(1), frozenset(s.Colour), set(map(s.Point, 'abcd'))))]).program.fingerprint())"
     )
     envs = [os.environ | {"PYTHONHASHSEED": seed} for seed in "12"]
     here = Path(__file__).parent
