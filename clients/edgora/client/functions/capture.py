@@ -317,7 +317,8 @@ class Capture(pickle.Pickler):
 
 def _is_hashed_by_chance(value: object) -> bool:
     """Whether a set of such values has another order in each process, and can be sorted by their text."""
-    return value is None or isinstance(value, str | bytes | tuple | frozenset | Enum | PurePath | date) or is_dataclass(value)
+    kinds = str, bytes, tuple, frozenset, Enum, PurePath, date, type(None)
+    return isinstance(value, kinds) or is_dataclass(value)
 
 
 def _reduce_array(value: Any) -> Any:

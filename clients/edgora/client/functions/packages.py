@@ -23,6 +23,8 @@ FOLDER = "site-packages"
 _BINARY = (*EXTENSION_SUFFIXES, ".so", ".pyd", ".dll", ".dylib")
 _MAX_UPLOADS = 16
 """Each package is an upload of its own, which other functions can use too. Beyond this many, the rest share one."""
+_STAND_INS = {"sympy": {"ctypes.py": b"from struct import calcsize as sizeof\n\nc_long = 'l'\n"}}
+"""Files that a package gets for what the servers' Python lacks. sympy imports ctypes only for the size of a C long."""
 _PROBE_TIMEOUT_S = 60
 _PROBE = """
 import sys, importlib.machinery as machinery
@@ -40,7 +42,7 @@ class _Package(NamedTuple):
     name: str
     modules: tuple[str, ...]
     """Its top-level modules."""
-    files: Mapping[str, Path]
+    files: Mapping[str, Path | bytes]
     requires: tuple[str, ...]
     has_extensions: bool
 
@@ -207,4 +209,5 @@ def _package(name: str, files: Mapping[str, Path], requires: tuple[str, ...]) ->
     }
     # The module that is named like the package comes first, because it stands for the package in `_add`.
     namesake = name.lower().replace("-", "_")
-    return _Package(name, tuple(sorted(modules, key=lambda top: top != namesake)), kept, requires, has_extensions)
+    ordered = tuple(sorted(modules, key=lambda top: top != namesake))
+    return _Package(name, ordered, {**kept, **_STAND_INS.get(namesake, {})}, requires, has_extensions)
