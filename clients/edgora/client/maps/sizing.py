@@ -1,0 +1,177 @@
+"""How many units go into one task, and which limits that task gets."""
+
+from collections import deque
+from collections.abc import Hashable, Sequence
+from typing import Any, NamedTuple, Protocol
+
+from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
+from edgora.wire.tasks.packs import MAX_RUNS, START_FUEL
+
+__all__ = ["PACK_BYTES", "Declared", "Measured", "Place", "Sizer", "Unit"]
+
+PACK_BYTES = 2**20
+"""The most input of a pack. Tasks are uploaded one at a time, so a larger one would only delay the next."""
+_PACK_OUTPUT = 4 * 2**20
+_PACK_MS = 1_000
+"""A pack's work: ten times what the ledger adds to a task, and little to wait for at a map's end."""
+_LONGEST_PACK_MS = 20_000
+_FIRST_MS = 1_200
+"""The work that an unmeasured unit is allowed. With the ladder's margin, such a task is still a short one."""
+_GROWTH = 16
+"""A pack has at most this many times the units of the largest one that was measured."""
+_MARGIN = 3
+"""A task may use this many times what is expected of it."""
+_START_SHARE = 4
+"""Where starting is dear, as with large imports, a pack works this many times as long as it starts."""
+_SAMPLES = 8
+_FRAME_BYTES = 64
+"""What a pack's output adds to that of each run."""
+
+
+class Place(NamedTuple):
+    """Which part of which item a unit is. Only a picture has several parts."""
+
+    item: int
+    part: int = 0
+    parts: int = 1
+
+
+class Unit(NamedTuple):
+    """The smallest piece of work."""
+
+    place: Place
+    payload: Any
+    """What its `Work` makes a task of, or the exception that its item has raised."""
+    size: int
+    digest: bytes
+    """Equal for equal work, also in another process."""
+    group: Hashable = ""
+    """Only units of one group share a task. With None, it has a task to itself."""
+    kind: str = ""
+    """Units of one kind are expected to cost alike."""
+    limits: Rung | None = None
+    """What it needs at most, if that is known beforehand."""
+
+
+class Sizer(Protocol):
+    def count(self, unit: Unit, *, is_plenty: bool) -> int:
+        """Return how many units like this one a task should have. `is_plenty`: more wait than servers could take."""
+
+    def rung(self, units: Sequence[Unit]) -> Rung:
+        """Return the limits of a task with these units."""
+
+    def least_fuel(self, unit: Unit) -> int:
+        """Return the fuel below which a task is not expected to finish even this unit."""
+
+    def learn(self, count: int, needs: Needs) -> None:
+        """Record what a task needed for so many units."""
+
+    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+        """Return the limits to try after one was met, or None if there are no higher ones."""
+
+
+class _Sample(NamedTuple):
+    units: int
+    fuel: int
+    memory_bytes: int
+    output_bytes: int
+
+
+class Measured:
+    """For work of unknown cost. A task is taken to cost a fixed start, and the same for each of its units."""
+
+    def __init__(self, ladder: Ladder) -> None:
+        self._ladder = ladder
+        self._recent = deque[_Sample](maxlen=_SAMPLES)
+        self._packs = deque[_Sample](maxlen=_SAMPLES)
+        """The latest samples with several units. Only they tell the start from the units."""
+        self._cheapest = 0
+        self._largest = 0
+
+    def learn(self, count: int, needs: Needs) -> None:
+        fuel = max(1, needs.fuel, self._fuel_of(needs.run_ms) // 4)  # a run is stopped once its time is worth its fuel
+        sample = _Sample(count, fuel, needs.memory_bytes, needs.output_bytes)
+        self._recent.append(sample)
+        if count > 1:
+            self._packs.append(sample)
+        self._cheapest = min(fuel, self._cheapest or fuel)
+        self._largest = max(count, self._largest)
+
+    def count(self, unit: Unit, *, is_plenty: bool) -> int:
+        if not self._recent:
+            return 1
+        work = min(max(self._fuel_of(_PACK_MS), _START_SHARE * self._start()), self._fuel_of(_LONGEST_PACK_MS))
+        by_fuel = min(work, self._ladder.top.fuel // _MARGIN) // self._per_unit()
+        if is_plenty and not self._packs:  # the cost of a single unit may be all start
+            by_fuel = max(by_fuel, 2)
+        by_output = min(_PACK_OUTPUT, self._ladder.top.output_bytes // _MARGIN) // self._output_per_unit()
+        return max(1, min(by_fuel, by_output, _GROWTH * self._largest, MAX_RUNS))
+
+    def rung(self, units: Sequence[Unit]) -> Rung:
+        needs = Needs(self._fuel_of(_FIRST_MS), 0, 0, 0)
+        if self._recent:
+            dearest = max(sample.fuel // sample.units for sample in self._recent)
+            fuel = _MARGIN * (self._start() + len(units) * self._per_unit()) + dearest
+            memory = 2 * max(sample.memory_bytes for sample in self._recent)
+            needs = Needs(fuel, memory, _MARGIN * len(units) * self._output_per_unit(), 0)
+        return self._ladder.first(needs, same_input=True)
+
+    def least_fuel(self, unit: Unit) -> int:
+        return self._cheapest or 1
+
+    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+        return self._ladder.above(rung, met, needs)
+
+    def _fuel_of(self, ms: int) -> int:
+        return ms * self._ladder.speed // 1000
+
+    def _start(self) -> int:
+        """The cheapest task is the start and at least one unit."""
+        if not self._packs:
+            return 0
+        further = sum(s.fuel - self._cheapest for s in self._packs) // sum(s.units - 1 for s in self._packs)
+        return max(0, self._cheapest - further)
+
+    def _per_unit(self) -> int:
+        """The mean, or the latest if that is more: items often get dearer as a map goes on."""
+        start, latest = self._start(), self._recent[-1]
+        mean = sum(s.fuel - start for s in self._recent) // sum(s.units for s in self._recent)
+        return max(1, mean, (latest.fuel - start) // latest.units)
+
+    def _output_per_unit(self) -> int:
+        latest = self._recent[-1]
+        mean = sum(s.output_bytes for s in self._recent) // sum(s.units for s in self._recent)
+        return max(1, mean, latest.output_bytes // latest.units)
+
+
+class Declared:
+    """For units that come with their limits, as the calls of a bundled kernel do."""
+
+    def __init__(self, speed: int) -> None:
+        self._pack_fuel = _PACK_MS * speed // 1000
+
+    def count(self, unit: Unit, *, is_plenty: bool) -> int:
+        if unit.limits is None:
+            return 1
+        by_output = _PACK_OUTPUT // (unit.limits.output_bytes + _FRAME_BYTES)
+        return max(1, min(self._pack_fuel // self.least_fuel(unit), by_output, MAX_RUNS))
+
+    def rung(self, units: Sequence[Unit]) -> Rung:
+        limits = [unit.limits or Rung(1, 0, 0) for unit in units]
+        if len(limits) == 1:
+            return limits[0]
+        return Rung(
+            sum(map(self.least_fuel, units)),
+            max(limit.memory_pages for limit in limits),
+            sum(limit.output_bytes + _FRAME_BYTES for limit in limits),
+        )
+
+    def least_fuel(self, unit: Unit) -> int:
+        """A run in a pack pays for its start, and a little for growing its memory."""
+        return (unit.limits.fuel if unit.limits else 0) + 2 * START_FUEL
+
+    def learn(self, count: int, needs: Needs) -> None:
+        pass
+
+    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+        return None

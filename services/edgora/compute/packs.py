@@ -1,0 +1,101 @@
+"""Runs a pack (`wire.tasks.packs`): the same module on one input after another.
+
+A run that ends OK or TRAP is recorded in the pack's output. Any other ending is that of the whole task, with the fuel
+of all runs so far. A pack can also be stopped between two runs. Each start is charged first, so that no two places at
+which it can stop have the same fuel, and `Limits.stop_fuel` leads an auditor to the very same one.
+"""
+
+import hashlib
+import time
+from collections.abc import Callable
+from dataclasses import replace
+
+from msgspec import structs
+
+from edgora.compute.limits import Limits, Progress, RunResult
+from edgora.compute.stop import Stop, Stopped
+from edgora.wire.errors import WireError
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.packs import START_FUEL, PackedRun, PackInput, PackOutput
+from edgora.wire.units import Fuel, Millis, Octets
+
+__all__ = ["run_pack"]
+
+
+class _RunProgress(Progress):
+    """The progress of one run, which it passes on as that of its pack."""
+
+    def __init__(self, pack: Progress, fuel: int, cpu_ms: int) -> None:
+        super().__init__()
+        self._pack, self._before = pack, (fuel, cpu_ms)
+
+    def advance(self, fuel: int, cpu_ms: int) -> None:
+        self._pack.stage = "running"
+        self._pack.advance(self._before[0] + fuel, self._before[1] + cpu_ms)
+
+
+def run_pack(
+    run: Callable[[bytes, Limits, Progress], RunResult], plaintext: bytes, limits: Limits, stop: Stop, progress: Progress
+) -> RunResult:
+    """`run` runs the module, which is compiled already, on one input. Raises what that raises."""
+    try:
+        pack = PackInput.unpack(plaintext)
+    except WireError:
+        return RunResult(ResultCode.BAD_INPUT, reason="the plaintext is not a canonical pack")
+    runs: list[PackedRun] = []
+    fuel = size = cpu_us = peak_memory = pages = 0
+    trace, started_s = hashlib.sha256(), time.monotonic()
+
+    def ending(code: ResultCode, log: RunLog, output: bytes = b"") -> RunResult:
+        cpu_ms = Millis(cpu_us // 1000)
+        log = structs.replace(log, peak_memory=peak_memory, cpu_ms=cpu_ms)
+        used = Fuel(min(fuel, limits.fuel))
+        return RunResult(code, output, used, Millis(0), log.reason, pages, log, trace.digest(), cpu_ms)
+
+    def too_much_output(wanted: int) -> RunResult:
+        reason = f"{wanted:,} bytes of output or more; the limit is {limits.output_octets:,}"
+        return ending(ResultCode.OUTPUT, RunLog(reason, output_wanted=wanted))
+
+    for one_input in pack.inputs:
+        if runs and (fuel >= pack.enough_fuel or size >= pack.enough_bytes):
+            break
+        fuel += START_FUEL
+        wall_ms = limits.wall_ms - int(1000 * (time.monotonic() - started_s))
+        cpu_ms = None if limits.cpu_ms is None else limits.cpu_ms - cpu_us // 1000
+        stop_fuel = None if limits.stop_fuel is None else limits.stop_fuel - fuel
+        if fuel >= limits.fuel:
+            return ending(ResultCode.OUT_OF_FUEL, RunLog(f"out of fuel: the limit is {limits.fuel:,}"))
+        if stop.asked:
+            if not stop.wants_result:
+                raise Stopped
+            return ending(ResultCode.CANCELLED, RunLog("cancelled"))
+        if any(left is not None and left <= 0 for left in (stop_fuel, cpu_ms)):
+            return ending(ResultCode.SLOW, RunLog(f"stopped at {fuel:,} fuel"))
+        if wall_ms <= 0:
+            return ending(ResultCode.WALL, RunLog(f"not done after {limits.wall_ms:,} ms"))
+        room = Octets(limits.output_octets - size)
+        left = Limits(Fuel(limits.fuel - fuel), limits.memory_pages, room, Millis(wall_ms), cpu_ms, stop_fuel)
+        began_s = time.thread_time()
+        result = run(one_input, left, _RunProgress(progress, fuel, cpu_us // 1000))
+        # A run reports whole milliseconds, which a short one does not reach. A long one is in another process.
+        cpu_us += max(1000 * result.cpu_ms, int(10**6 * (time.thread_time() - began_s)))
+        fuel += result.fuel_used
+        peak_memory, pages = max(peak_memory, result.log.peak_memory), max(pages, result.memory_pages)
+        trace.update(result.trace)
+        progress.advance(fuel, cpu_us // 1000)
+        if result.code in {ResultCode.BAD_INPUT, ResultCode.BAD_MODULE, ResultCode.UNAVAILABLE}:
+            return replace(result, fuel_used=Fuel(0))
+        if result.code is ResultCode.OUTPUT:
+            return too_much_output(size + result.log.output_wanted)
+        if result.code not in {ResultCode.OK, ResultCode.TRAP}:
+            return ending(result.code, result.log)
+        if result.log.memory_wanted:  # it may have given up, and would get more as a task by itself
+            return ending(ResultCode.MEMORY, result.log)
+        is_ok, log = result.code is ResultCode.OK, result.log
+        runs.append(PackedRun(is_ok, START_FUEL + result.fuel_used, result.output, log.exit_status, log.stderr))
+        size += len(result.output) + len(log.stderr)
+        if size > limits.output_octets:
+            return too_much_output(size)
+    output = PackOutput(tuple(runs)).pack()
+    return ending(ResultCode.OK, RunLog(), output) if len(output) <= limits.output_octets else too_much_output(len(output))

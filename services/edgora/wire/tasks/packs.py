@@ -1,0 +1,75 @@
+"""Several runs of one module in one task, so that small items of a map do not cost a task each (protocol.md 2).
+
+A pack is a third form of plaintext, beside those of `inputs`. The classic runtime does not take it. Each run starts
+from a fresh instance, and all share the task's files and limits.
+"""
+
+from typing import Annotated, Final
+
+import msgspec
+
+from edgora.wire.encoding.codec import U32, U64, WireStruct, decode, encode
+from edgora.wire.tasks.inputs import ProgramInput
+
+__all__ = ["MAX_RUNS", "START_FUEL", "PackInput", "PackOutput", "PackedRun", "file_keys", "is_pack"]
+
+MAX_RUNS: Final = 10_000
+"""With this many, even the smallest runs take far longer than the ledger does for their task."""
+START_FUEL: Final = 2_000_000
+"""The charge for each run's instance: what ordinary code uses in the half millisecond that making one takes."""
+_ARRAY_OF_THREE: Final = b"\x93"
+"""How MessagePack begins a PackInput."""
+
+
+class PackInput(WireStruct, frozen=True):
+    """No run but the first begins once the pack has used `enough_fuel`, or has `enough_bytes` of output."""
+
+    inputs: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1, max_length=MAX_RUNS)]
+    """Each a packed TaskInput or ProgramInput."""
+    enough_fuel: U64
+    enough_bytes: U64
+
+    def pack(self) -> bytes:
+        return encode(self)
+
+    @classmethod
+    def unpack(cls, plaintext: bytes) -> "PackInput":
+        """Raises WireError, whose message does not reveal the content."""
+        return decode(plaintext, cls)
+
+    def __repr__(self) -> str:
+        return f"PackInput({len(self.inputs)} inputs, hidden)"
+
+
+class PackedRun(WireStruct, frozen=True):
+    """A run that came to its own end, which a task by itself would file as OK or TRAP."""
+
+    is_ok: bool
+    fuel: U64
+    output: bytes
+    exit_status: U32 | None
+    stderr: bytes
+
+
+class PackOutput(WireStruct, frozen=True):
+    runs: tuple[PackedRun, ...]
+
+    def pack(self) -> bytes:
+        return encode(self)
+
+    @classmethod
+    def unpack(cls, output: bytes) -> "PackOutput":
+        """Raises WireError."""
+        return decode(output, cls)
+
+    def __repr__(self) -> str:
+        return f"PackOutput({len(self.runs)} runs, hidden)"
+
+
+def is_pack(plaintext: bytes) -> bool:
+    return plaintext.startswith(_ARRAY_OF_THREE)
+
+
+def file_keys(plaintext: bytes) -> tuple[bytes, ...]:
+    """Return the keys of a task's files: those of its ProgramInput, or of a pack's first. Raises WireError."""
+    return ProgramInput.unpack(PackInput.unpack(plaintext).inputs[0] if is_pack(plaintext) else plaintext).keys
