@@ -39,7 +39,8 @@ VARIABLE_COLUMNS = ("variable", "default", "what")
 
 INTERNAL_MEMBERS = {
     edgora.Plan: {"first", "ladder", "order", "reserve", "affordable_fuel"},
-    edgora.Program: {"has_files", "stdin_bytes", "plaintext", "fingerprint"},
+    edgora.Client: {"quote_kernel"},
+    edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint"},
 }
 """What only the SDK uses of these classes. Whatever the reference lists has to keep working."""
 

@@ -27,6 +27,7 @@ __all__ = ["COMMAND_MODULES", "app", "main"]
 COMMAND_MODULES = {
     "submit": "use.submit",
     "quote": "use.submit",
+    "map": "use.maps",
     "verify": "use.tasks",
     "tasks": "use.tasks",
     "kernel": "use.kernel",

@@ -13,6 +13,11 @@ from edgora.client.aio import AsyncClient
 from edgora.client.functions.values import RemoteError
 from edgora.client.keys.trust import Trust, Untrusted
 from edgora.client.keys.wallet import Wallet
+from edgora.client.maps.asynchronous import AsyncMap
+from edgora.client.maps.blocking import Map
+from edgora.client.maps.executor import Executor
+from edgora.client.maps.kernels import KernelResult
+from edgora.client.maps.progress import MapProgress
 from edgora.client.network.steps import Done, Tell
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
@@ -23,7 +28,12 @@ from edgora.client.tasks.journal import Journal, MemoryJournal
 
 __all__ = [
     "AsyncClient",
+    "AsyncMap",
     "Client",
+    "Executor",
+    "KernelResult",
+    "Map",
+    "MapProgress",
     "Delivery",
     "Done",
     "Journal",

@@ -4,9 +4,11 @@ A flow is a generator that yields steps, such as "send this request", and is sen
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+import os
+from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from functools import cached_property
 from types import TracebackType
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
 import httpx2
 import msgspec
@@ -15,6 +17,10 @@ from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import fix_shown, single_call
+from edgora.client.maps import kernels
+from edgora.client.maps.arguments import Mappable, ProofPath, ShowsProgress, kernel_driver, map_driver
+from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
+from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
@@ -40,6 +46,7 @@ from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
+from edgora.wire.errors import Refused
 
 __all__ = ["AsyncClient", "node_urls"]
 
@@ -67,6 +74,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
 
     connect = _client_method(session.connect)
     quote = _client_method(orders.quote)
+    quote_kernel = _client_method(kernels.quote_kernel)
     plan = _client_method(plans.plan)
     submit = _client_method(flow.submit)
     deliver = _client_method(flow.deliver)
@@ -93,6 +101,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         ticket = await self.submit(order, patience_ms=patience_ms)
         return await self.deliver(ticket, patience_ms)
 
+    @overload
     async def run(
         self,
         program: Program,
@@ -102,19 +111,50 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         detach: bool = False,
         remark: Mapping[str, str] | None = None,
         on_result: Callable[[Result], None] | None = None,
-    ) -> Result:
+    ) -> Result: ...
+
+    @overload
+    async def run(
+        self, program: str | KernelWork, agreed: os.PathLike[str] | bytes | KernelInput = b"", **options: Any
+    ) -> KernelResult: ...
+
+    async def run(
+        self,
+        program: Program | str | KernelWork,
+        agreed: Plan | os.PathLike[str] | bytes | KernelInput | None = None,
+        *,
+        patience_ms: int | None = None,
+        detach: bool = False,
+        remark: Mapping[str, str] | None = None,
+        on_result: Callable[[Any], None] | None = None,
+        **options: Any,
+    ) -> Result | KernelResult:
         """Run your own program to its end, and return what it wrote. A program that fails is a result too: see `check`.
 
         Limits that you did not set start small. An attempt that meets one is paid, and the next gets more, within the
         plan's `maximum`. With a `Journal`, later runs start with what the module needed, and an equal call takes up a
         run whose client was killed. Cancelling the call cancels the task, for the price of what it has used.
 
-        agreed: A plan that the user has accepted. None makes one.
+        `run("sobel", Path("photo.jpg"))` runs a bundled kernel on a file of any size, and returns a `KernelResult`.
+
+        agreed: A plan that the user has accepted. None makes one. After a kernel's name: its file, as a Path or bytes.
         patience_ms: The timeout for each wait. None waits as long as an attempt may take.
         detach: Leave the task running when interrupted.
         remark: Your own fields for the journal.
         on_result: Stores the result. Until it has returned, an equal call gets this result and pays nothing.
+        options: For a kernel: its own as `options={...}`, and `max_cost`, `max_price`, `verify` and `deadline`.
         """
+        if not isinstance(program, Program):
+            driver = kernel_driver(
+                self.session, self.journal, program, patience_ms=patience_ms, detach=detach, remark=remark, **options
+            )
+            async with AsyncMap[KernelResult](self._maps, driver, [agreed or b""]) as results:
+                async for result in results:
+                    if on_result is not None:
+                        await asyncio.to_thread(on_result, result)
+            return result
+        if options or not isinstance(agreed, Plan | None):
+            raise Refused("a Program has its input and its options already", field="program", fix="give them to it")
         state = runs.Run()
         try:
             return await self._run(runs.run(self.session, state, program, agreed, remark or {}, patience_ms, on_result))
@@ -141,8 +181,40 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         value: T = outcome.unwrap()
         return value
 
+    def map(
+        self,
+        what: Mappable,
+        /,
+        *iterables: Iterable[Any] | AsyncIterable[Any],
+        ordered: bool = True,
+        return_exceptions: bool = False,
+        max_cost: int | str | None = None,
+        progress: ShowsProgress = None,
+        proof: ProofPath = None,
+        **options: Any,
+    ) -> AsyncMap[Any]:
+        """Like `Client.map`, for `async for`. The iterables may be asynchronous too. Cancelling the loop cancels the map."""
+        driver, items = map_driver(
+            self.session,
+            self.journal,
+            what,
+            iterables,
+            ordered=ordered,
+            return_exceptions=return_exceptions,
+            max_cost=max_cost,
+            progress=progress,
+            proof=proof,
+            options=options,
+        )
+        return AsyncMap(self._maps, driver, items)
+
+    @cached_property
+    def _maps(self) -> AsyncMaps:
+        return AsyncMaps(self._run)
+
     async def aclose(self) -> None:
-        """Close the connections. An HTTP client that you passed as `http` stays open."""
+        """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""
+        await self._maps.close()
         if self._owns_http:
             await self._http.aclose()
 
@@ -152,7 +224,10 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self.aclose()
+        try:
+            await self._maps.close(is_interrupted=kind is not None)
+        finally:
+            await self.aclose()
 
     async def _run(self, steps: Flow[T]) -> T:
         """Perform each step that the flow yields, send it the answer, and return the flow's result."""

@@ -4,14 +4,16 @@ A flow is a generator that yields steps, such as "send this request", and is sen
 `client.network.steps`).
 """
 
+import os
 import threading
 import time
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import AsyncIterable, Callable, Generator, Iterable, Mapping, Sequence
 from concurrent.futures import Future
+from functools import cached_property, partial
 from itertools import takewhile
 from queue import Empty, SimpleQueue
 from types import TracebackType
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
 import httpx2
 import msgspec
@@ -20,6 +22,11 @@ from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import fix_shown, single_call
+from edgora.client.maps import kernels
+from edgora.client.maps.arguments import Mappable, ProofPath, ShowsProgress, budget_of, kernel_driver, map_driver
+from edgora.client.maps.blocking import Map, Maps, pull_from
+from edgora.client.maps.executor import Executor
+from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
@@ -38,18 +45,21 @@ from edgora.client.network.steps import (
 )
 from edgora.client.programs import plans, runs
 from edgora.client.programs.plans import Plan
-from edgora.client.programs.program import Program
+from edgora.client.programs.program import Files, Program
 from edgora.client.programs.results import Result
 from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
 from edgora.outbound.clients import http_client
 from edgora.wire import rest
+from edgora.wire.errors import Refused
 
 __all__ = ["Client"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+_TURN = threading.RLock()
+"""Flows in different threads share a session. They take turns between their steps, as under asyncio."""
 
 
 def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callable[Concatenate["Client", P], T]:
@@ -69,6 +79,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
 
     connect = _client_method(session.connect)
     quote = _client_method(orders.quote)
+    quote_kernel = _client_method(kernels.quote_kernel)
     plan = _client_method(plans.plan)
     submit = _client_method(flow.submit)
     deliver = _client_method(flow.deliver)
@@ -95,6 +106,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         ticket = self.submit(order, patience_ms=patience_ms)
         return self.deliver(ticket, patience_ms)
 
+    @overload
     def run(
         self,
         program: Program,
@@ -104,19 +116,49 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         detach: bool = False,
         remark: Mapping[str, str] | None = None,
         on_result: Callable[[Result], None] | None = None,
-    ) -> Result:
+    ) -> Result: ...
+
+    @overload
+    def run(
+        self, program: str | KernelWork, agreed: os.PathLike[str] | bytes | KernelInput = b"", **options: Any
+    ) -> KernelResult: ...
+
+    def run(
+        self,
+        program: Program | str | KernelWork,
+        agreed: Plan | os.PathLike[str] | bytes | KernelInput | None = None,
+        *,
+        patience_ms: int | None = None,
+        detach: bool = False,
+        remark: Mapping[str, str] | None = None,
+        on_result: Callable[[Any], None] | None = None,
+        **options: Any,
+    ) -> Result | KernelResult:
         """Run your own program to its end, and return what it wrote. A program that fails is a result too: see `check`.
 
         Limits that you did not set start small. An attempt that meets one is paid, and the next gets more, within the
         plan's `maximum`. With a `Journal`, later runs start with what the module needed, and an equal call takes up a
         run whose client was killed. Ctrl-C cancels the task, for the price of what it has used.
 
-        agreed: A plan that the user has accepted. None makes one.
+        `run("sobel", Path("photo.jpg"))` runs a bundled kernel on a file of any size, and returns a `KernelResult`.
+
+        agreed: A plan that the user has accepted. None makes one. After a kernel's name: its file, as a Path or bytes.
         patience_ms: The timeout for each wait. None waits as long as an attempt may take.
         detach: Leave the task running when interrupted.
         remark: Your own fields for the journal.
         on_result: Stores the result. Until it has returned, an equal call gets this result and pays nothing.
+        options: For a kernel: its own as `options={...}`, and `max_cost`, `max_price`, `verify` and `deadline`.
         """
+        if not isinstance(program, Program):
+            driver = kernel_driver(
+                self.session, self.journal, program, patience_ms=patience_ms, detach=detach, remark=remark, **options
+            )
+            for result in Map[KernelResult](self._maps, driver, partial(pull_from, iter([agreed or b""]))):
+                if on_result is not None:
+                    on_result(result)
+            return result
+        if options or not isinstance(agreed, Plan | None):
+            raise Refused("a Program has its input and its options already", field="program", fix="give them to it")
         state = runs.Run()
         try:
             return self._run(runs.run(self.session, state, program, agreed, remark or {}, patience_ms, on_result))
@@ -143,8 +185,70 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         value: T = outcome.unwrap()
         return value
 
+    def map(
+        self,
+        what: Mappable,
+        /,
+        *iterables: Iterable[Any],
+        ordered: bool = True,
+        return_exceptions: bool = False,
+        max_cost: int | str | None = None,
+        progress: ShowsProgress = None,
+        proof: ProofPath = None,
+        **options: Any,
+    ) -> Map[Any]:
+        """Apply a function, a program or a kernel to each item, on many servers at once. Return an iterator of results.
+
+        Items are read only a little ahead, and small ones share a task. A task that a server loses or delays is run
+        elsewhere. Ctrl-C cancels. With a `Journal`, an equal call goes on where this one was interrupted.
+
+        what: A function; a `Program` or its module's path, whose results are `Result`s; or the name of a bundled
+        kernel, whose results are `KernelResult`s.
+        iterables: For a function, one for each argument. For a program: bytes or Paths for its standard input, or
+        words or lists of words as further arguments. For a kernel: bytes or Paths, or dicts of options.
+        ordered: With False, results come as they complete; `indexed()` gives each with its item's index.
+        return_exceptions: Yield an item's exception in place of its result, instead of raising it.
+        max_cost: The most to pay for the whole map, in wei or as "0.001 ether". Repeated work counts.
+        progress: Whether to show a bar on stderr, or a callback for each `MapProgress`. None: on a terminal only.
+        proof: The file for the proof of the whole map, which `edgora verify` checks. It holds the results too.
+        options: For a function `kwargs`, `packages` and `files`; for a kernel `options`; for a path, what `Program`
+        takes. For all: `seconds`, `max_price`, `price` and `verify`, and but for kernels `memory`.
+        """
+        driver, items = map_driver(
+            self.session,
+            self.journal,
+            what,
+            iterables,
+            ordered=ordered,
+            return_exceptions=return_exceptions,
+            max_cost=max_cost,
+            progress=progress,
+            proof=proof,
+            options=options,
+        )
+        if isinstance(items, AsyncIterable):
+            raise Refused("the items are an asynchronous iterable", field="items", fix="use AsyncClient")
+        return Map(self._maps, driver, partial(pull_from, iter(items)))
+
+    def executor(
+        self, *, packages: str | Iterable[str] = (), files: Files = (), max_cost: int | str | None = None, **limits: Any
+    ) -> Executor:
+        """Return a `concurrent.futures.Executor` whose calls run on the servers, for asyncio, Dask and the like.
+
+        packages: Packages to send with every function, besides those that it is seen to use.
+        files: Files and folders that every function may read.
+        max_cost: The most to pay for all its calls, in wei or as "0.001 ether".
+        limits: `seconds`, `memory`, `max_price` and `verify`, as for a `Program`.
+        """
+        return Executor(self.session, self._maps, packages, files, budget_of(max_cost), limits)
+
+    @cached_property
+    def _maps(self) -> Maps:
+        return Maps(self._run)
+
     def close(self) -> None:
-        """Close the connections. An HTTP client that you passed as `http` stays open."""
+        """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""
+        self._maps.close()
         if self._owns_http:
             self._http.close()
 
@@ -154,7 +258,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self.close()
+        try:
+            self._maps.close(is_interrupted=kind is not None)
+        finally:
+            self.close()
 
     def _run(self, steps: Flow[T]) -> T:
         """Perform each step that the flow yields, send it the answer, and return the flow's result."""
@@ -164,7 +271,8 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         try:
             while True:
                 try:
-                    step = steps.send(answer)
+                    with _TURN:
+                        step = steps.send(answer)
                 except StopIteration as end:
                     result: T = end.value
                     return result

@@ -1,9 +1,6 @@
 """Split a picture that is too large for one task into tiles, with one task per tile.
 
-    tiles = Tiles("sobel", photo, {}, client.most_fuel())
-    result = tiles.merge([client.compute(order).output for order in tiles])
-
-A tile is a horizontal strip. Its halo is the extra rows above and below it, which the kernel reads too.
+`maps.kernels` runs them. A tile is a horizontal strip. Its halo is the extra rows above and below it, which the kernel reads too.
 """
 
 from collections.abc import Iterator, Sequence

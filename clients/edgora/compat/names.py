@@ -281,6 +281,10 @@ NAMES: dict[str, dict[str, str]] = {
     "edgora.cli.output": {"show": "print_json", "table": "print_table"},
     "edgora.cli.research.allocate": {"Json": "edgora.cli.options:Json"},
     "edgora.cli.research.papers": {"one_thread": "limit_to_one_thread"},
+    "edgora.cli.use.orders": {
+        "Orders": "edgora.compat.restored.cli_orders:Orders",
+        "build_orders": "edgora.compat.restored.cli_orders:build_orders",
+    },
     "edgora.cli.use.pins": {"edgora_home": "edgora.client.keys.home:edgora_home"},
     "edgora.client.account.orders": {"reach": "server_url"},
     "edgora.client.account.session": {"answers": "edgora.client.network.nodes:is_reachable"},

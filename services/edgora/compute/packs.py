@@ -36,7 +36,11 @@ class _RunProgress(Progress):
 
 
 def run_pack(
-    run: Callable[[bytes, Limits, Progress], RunResult], plaintext: bytes, limits: Limits, stop: Stop, progress: Progress
+    run: Callable[[bytes, Limits, Progress], RunResult],
+    plaintext: bytes,
+    limits: Limits,
+    stop: Stop,
+    progress: Progress,
 ) -> RunResult:
     """`run` runs the module, which is compiled already, on one input. Raises what that raises."""
     try:
@@ -98,4 +102,6 @@ def run_pack(
         if size > limits.output_octets:
             return too_much_output(size)
     output = PackOutput(tuple(runs)).pack()
-    return ending(ResultCode.OK, RunLog(), output) if len(output) <= limits.output_octets else too_much_output(len(output))
+    return (
+        ending(ResultCode.OK, RunLog(), output) if len(output) <= limits.output_octets else too_much_output(len(output))
+    )

@@ -17,11 +17,13 @@ from edgora.compute.classic import ClassicRuntime
 from edgora.compute.compiler import compile_bounded
 from edgora.compute.engine import compile_module
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.packs import run_pack
 from edgora.compute.runtimes import Runtime, open_runtime
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
+from edgora.wire.tasks.packs import is_pack
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import Millis, ModuleDigest
 
@@ -102,8 +104,16 @@ class Sandbox:
         start = self._clock()
         stop, progress = stop or Stop(), progress or Progress()
         progress.stage = "compiling"
+
+        def run_once(one_input: bytes, own_limits: Limits, own_progress: Progress) -> RunResult:
+            return self._runtime(runtime).run(digest, wasm, one_input, files, own_limits, stop, own_progress)
+
         try:
-            result = self._runtime(runtime).run(digest, wasm, plaintext, files, limits, stop, progress)
+            if runtime != CLASSIC and is_pack(plaintext):
+                self._runtime(runtime).prepare(digest, wasm, stop)
+                result = run_pack(run_once, plaintext, limits, stop, progress)
+            else:
+                result = run_once(plaintext, limits, progress)
         except BadModule as error:
             return RunResult(ResultCode.BAD_MODULE, reason=error.detail)
         except Unavailable as error:

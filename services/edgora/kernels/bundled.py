@@ -18,6 +18,7 @@ __all__ = [
     "demo_input",
     "from_kernel_output",
     "parse_options",
+    "result_suffix",
     "to_kernel_input",
     "to_kernel_output",
     "verify_output",
@@ -90,6 +91,11 @@ def from_kernel_output(kernel: str, output: bytes) -> tuple[bytes, str]:
         return _FOLDERS[kernel].to_file(output), _FOLDERS[kernel].SUFFIX
     except struct.error:
         raise WireError(f"{len(output)} octets are not a result of {kernel}") from None
+
+
+def result_suffix(kernel: str) -> str:
+    """Return the suffix of the files that `from_kernel_output` makes."""
+    return _FOLDERS[kernel].SUFFIX
 
 
 def to_kernel_output(kernel: str, file: bytes) -> bytes:

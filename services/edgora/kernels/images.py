@@ -32,6 +32,7 @@ _GRAY_MODES: Final = frozenset(("1", "L", "LA", "I", "F"))
 """Pillow's gray modes: 1 bit, 8 bits, 8 bits with alpha, 32-bit integers and floats. "I;16..." means 16 bits."""
 _MAX_OPTIMIZED_SAMPLES: Final = 4_000_000
 """PNG size optimization is slow, so it is used only below this many samples."""
+_BAND_PIXELS: Final = 2**20
 _TIFF_SAMPLE_FORMAT_TAG: Final = 339
 _TIFF_SIGNED: Final = 2
 _HEADER: Final = struct.Struct("<III")
@@ -63,9 +64,10 @@ class Raster:
                     raise TooLarge(
                         f"the picture is {opened.width} x {opened.height}: {count} samples; at most {max_samples} fit",
                         field="FILE",
-                        fix="scale it down first" if max_samples > MAX_SAMPLES else "send it in tiles (client.tiles)",
+                        fix="scale it down first" if max_samples > MAX_SAMPLES else "use Client.run(kernel, file)",
                     )
-                image = _flat(ImageOps.exif_transpose(opened), gray, signed=_is_signed(opened))
+                ImageOps.exif_transpose(opened, in_place=True)
+                samples = _flat_samples(opened, gray)
         except Image.DecompressionBombError:
             raise TooLarge(
                 f"the picture has far more than the {max_samples} samples that fit",
@@ -78,7 +80,7 @@ class Raster:
                     "the picture is truncated: its file ends early", field="FILE", fix="copy or download it again"
                 ) from None
             raise Refused(f"not a picture that can be read; {', '.join(_FORMATS)} and HEIC can", field="FILE") from None
-        return cls(image.width, image.height, channels, image.tobytes())
+        return cls(opened.width, opened.height, channels, samples)
 
     @classmethod
     def from_octets(cls, octets: bytes) -> "Raster":
@@ -155,10 +157,13 @@ class Strips:
         """Join the strips' outputs, given in order. Raises WireError if their number or sizes are wrong."""
         if len(outputs) != len(self):
             raise WireError(f"{len(outputs)} results for {len(self)} parts")
-        results = (self.split_output(number, output) for number, output in enumerate(outputs))
-        parts = [own_rows for _above, own_rows, _below in results]
-        samples = b"".join(part.samples for part in parts)
-        return Raster(self._picture.width, self._picture.height, parts[0].channels, samples).to_octets()
+        merged = io.BytesIO()
+        for number, output in enumerate(outputs):
+            _above, own_rows, _below = self.split_output(number, output)
+            if not number:
+                merged.write(_HEADER.pack(self._picture.width, self._picture.height, own_rows.channels))
+            merged.write(own_rows.samples)
+        return merged.getvalue()
 
 
 def photo() -> bytes:
@@ -202,6 +207,18 @@ def _is_truncated(file: bytes, error: str) -> bool:
 def _is_signed(image: Image.Image) -> bool:
     """Return whether the image is a TIFF with signed integers."""
     return _TIFF_SIGNED in getattr(image, "tag_v2", {}).get(_TIFF_SAMPLE_FORMAT_TAG, ())
+
+
+def _flat_samples(image: Image.Image, gray: bool) -> bytes:
+    """Convert a band of rows at a time, because each step of a conversion copies what it is given."""
+    rows = max(1, _BAND_PIXELS // image.width)
+    if image.mode in {"I", "F"}:  # their scale follows from all samples
+        rows = image.height
+    samples = io.BytesIO()
+    for top in range(0, image.height, rows):
+        band = image if rows >= image.height else image.crop((0, top, image.width, min(top + rows, image.height)))
+        samples.write(_flat(band, gray, signed=_is_signed(image)).tobytes())
+    return samples.getvalue()
 
 
 def _flat(image: Image.Image, gray: bool, *, signed: bool) -> Image.Image:

@@ -52,6 +52,7 @@ from edgora.wire.market.events import RoundOpened
 from edgora.wire.market.transactions import Allocation, ResultCode, RoundInstance, code_name
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput, unpack_input
 from edgora.wire.tasks.module import ModuleInfo
+from edgora.wire.tasks.packs import is_pack
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import Millis, ModuleDigest
 
@@ -301,7 +302,11 @@ class FalsifyingRunner:
             return replace(outcome, cpu_ms=Millis(job.limits.cpu_ms))
         if outcome.code is not ResultCode.OK or lie is not Lie.FALSE_RESULT:
             return outcome
-        if job.runtime != CLASSIC and isinstance(unpack_input(job.plaintext), ProgramInput):
+        if (
+            job.runtime != CLASSIC
+            and not is_pack(job.plaintext)
+            and isinstance(unpack_input(job.plaintext), ProgramInput)
+        ):
             honest = ProgramOutput.unpack(outcome.output)
             falsified = msgspec.structs.replace(honest, stdout=_falsified(honest.stdout)).pack()
         else:

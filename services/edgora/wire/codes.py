@@ -94,7 +94,7 @@ class Code(_ReceiptCode):
     DEADLINE_TOO_FAR = 40, "deadlineMs {0} is more than an hour after ledger time; choose at most {1}"
     FLAGS = (
         41,
-        "flags {0} has unknown bits; 1 (may be audited), 2 (by lock), 8 (dear gas, since version 3) and, in a long offer, 4 (verify) exist",
+        "flags {0} has unknown bits; 1 (may be audited), 2 (by lock), 8 (dear gas, since version 3) and, in a long offer, 4 (verify) and 16 (at the source) exist",
     )
     SOURCE_UNKNOWN = 42, "no registered server has id {0}; name the server that the input was uploaded to"
     STORED_INVALID = 43, "server {0} did not sign the Stored for this offer; upload the input there and use its answer"

@@ -1,14 +1,10 @@
-"""`edgora quote` shows what a computation would cost. `edgora submit` runs it on the platform.
-
-A picture that is too large for one task is cut into tiles. Each tile is a task, and their results are merged.
-"""
+"""`edgora quote` shows what a computation would cost. `edgora submit` runs it on the platform."""
 
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
-from secrets import token_hex
 from typing import Annotated, Any, Literal
 
 import msgspec
@@ -16,10 +12,10 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
-from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, KeyFile, NodeUrls, RpcUrl
+from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, KeyFile, NodeUrls, RpcUrl, parse_pairs
 from edgora.cli.output import CommandResult, build_table, cli_command, console, print_json, progress
 from edgora.cli.use.jobs import Job, OutDir, ProgramCommand, takes_job
-from edgora.cli.use.orders import Orders, build_orders
+from edgora.cli.use.orders import read_input
 from edgora.cli.use.programs import (
     STDOUT,
     build_program,
@@ -32,13 +28,14 @@ from edgora.cli.use.programs import (
     write_stdout,
 )
 from edgora.cli.use.ue_client import end_progress, open_client
-from edgora.client import Client, Delivery, Order, Program, Quote, Result, Ticket
-from edgora.client.amounts import format_money, format_ms, parse_seconds
+from edgora.client import Client, Delivery, Program, Quote, Result, Ticket
+from edgora.client.amounts import format_money, format_ms
 from edgora.client.kernels import from_kernel_output
 from edgora.client.keys.trust import hex0x
+from edgora.client.maps.arguments import budget_of
+from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork, largest_file
 from edgora.client.proofs import ProofDocument, document_of
 from edgora.client.tiles import TileResults
-from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -49,14 +46,13 @@ __all__ = [
     "WaitTimeout",
     "app_commands",
     "check_writable",
+    "kernel_work",
     "print_log",
     "print_result",
     "timeout_options",
     "write_results",
 ]
 
-_RESULT_WAIT_MS = 600_000
-"""How long after a kernel's deadline its result is awaited. It may have to be audited first."""
 
 ResultFile = Annotated[
     Path | None,
@@ -90,11 +86,11 @@ def quote(job: Job, node: NodeUrls = None, key: KeyFile = None, genesis_id: Gene
     """
     job = job.checked()
     if job.kernel is not None:
-        orders = _kernel_orders(job)
+        work, given = _read_kernel_job(job)
         with open_client(node, key, genesis_id) as client:
-            total = orders.total_quote(_kernel_quotes(client, job, orders))
-        document = {"label": job.kernel, "tasks": 1 if orders.tiles is None else len(orders.tiles)}
-        return CommandResult(document | _quote_document(total), _quote_table(job, orders, total))
+            total = _kernel_quote(client, job, work, given)
+        document = {"label": job.kernel, "tasks": len(given)}
+        return CommandResult(document | _quote_document(total), _quote_table(job, len(given), total))
     program = build_program(job)
     with open_client(node, key, genesis_id) as client:
         plan = client.plan(program)
@@ -110,24 +106,32 @@ def quote(job: Job, node: NodeUrls = None, key: KeyFile = None, genesis_id: Gene
     return CommandResult({"label": "", "tasks": 1} | _quote_document(plan.quote) | limits, plan_table(program, plan))
 
 
-def _kernel_orders(job: Job) -> Orders:
-    return build_orders(job.file, job.kernel, None, job.arg, job.fuel_limit, job.price_limit, job.deadline, 0, None)
+def kernel_work(job: Job, *, lock: bool = False) -> KernelWork:
+    assert job.kernel is not None
+    return KernelWork(
+        job.kernel,
+        parse_pairs(job.arg, "arg", field="arg"),
+        seconds=job.seconds,
+        max_price=job.price_limit,
+        verify=job.verify,
+        deadline=job.deadline,
+        fuel_limit=job.fuel_limit,
+        lock=lock,
+    )
 
 
-def _limited(order: Order, job: Job) -> Order:
-    run_ms = None if job.seconds is None else parse_seconds(job.seconds, "seconds")
-    return replace(order, verify=job.verify, run_ms=run_ms)
+def _read_kernel_job(job: Job, *, lock: bool = False) -> tuple[KernelWork, KernelInput]:
+    work = kernel_work(job, lock=lock)
+    return work, work.read(b"" if job.file is None else read_input(job.file, "FILE", largest_file(work.name)))
 
 
-def _kernel_quotes(client: Client, job: Job, orders: Orders) -> list[Quote]:
-    max_cost = None if job.max_cost is None else parse_wei(job.max_cost, "max_cost")
-    orders.fit_tiles(client)
-    quotes = [client.quote(_limited(order, job)) for order in orders]
-    maximum = orders.total_quote(quotes).maximum
-    if max_cost is not None and maximum > max_cost:
-        detail = f"{format_money(max_cost)} are allowed, and it can cost {format_money(maximum)}"
+def _kernel_quote(client: Client, job: Job, work: KernelWork, given: KernelInput) -> Quote:
+    max_cost = budget_of(job.max_cost)
+    total = client.quote_kernel(work, given)
+    if max_cost is not None and total.maximum > max_cost:
+        detail = f"{format_money(max_cost)} are allowed, and it can cost {format_money(total.maximum)}"
         raise Refused(detail, field="max_cost", fix="allow more")
-    return quotes
+    return total
 
 
 def _quote_document(total: Quote) -> dict[str, Any]:
@@ -147,8 +151,8 @@ def _quote_document(total: Quote) -> dict[str, Any]:
     }
 
 
-def _quote_table(job: Job, orders: Orders, total: Quote) -> Table:
-    rows = [] if orders.tiles is None else [("tasks", f"{len(orders.tiles)} tiles of one picture")]
+def _quote_table(job: Job, tasks: int, total: Quote) -> Table:
+    rows = [] if tasks == 1 else [("tasks", f"{tasks} tiles of one picture")]
     rows += [
         ("fuel limit", f"{total.fuel_limit:,}"),
         ("price", f"{total.price} gwei/Mfuel, never above {total.max_price}"),
@@ -266,7 +270,7 @@ def submit(
     outputs = Outputs(out=out, out_dir=out_dir, proof=proof, raw=raw, as_json=as_json, passes_on=passes_on)
     outputs.check()
     lock, waits = pay == "lock", timeout_options(timeout)
-    work = build_program(job, lock=lock) if job.kernel is None else _kernel_orders(job)
+    work = build_program(job, lock=lock) if job.kernel is None else _read_kernel_job(job, lock=lock)
 
     def confirm(table: Table) -> None:
         end_progress()
@@ -279,7 +283,7 @@ def submit(
         if isinstance(work, Program):
             document, tasks = _run_program(client, work, outputs, confirm, waits)
         else:
-            document, tasks = _run_kernel(client, job, work, outputs, confirm, waits, lock=lock)
+            document, tasks = _run_kernel(client, job, *work, outputs, confirm, waits)
         if wait_settled:
             final_tasks = [client.finish(task, **waits) for task in tasks]
             document |= {
@@ -316,46 +320,43 @@ def _run_program(
 def _run_kernel(
     client: Client,
     job: Job,
-    orders: Orders,
+    work: KernelWork,
+    given: KernelInput,
     outputs: Outputs,
     confirm: Callable[[Table], None],
     waits: Mapping[str, int],
-    *,
-    lock: bool,
 ) -> tuple[dict[str, Any], Sequence[bytes]]:
-    quotes = _kernel_quotes(client, job, orders)
-    total = orders.total_quote(quotes)
-    confirm(_quote_table(job, orders, total))
-    tickets: list[Ticket] = []
-    picture_id = token_hex(8)
-    with _told_if_interrupted(tickets):
-        for number, order in enumerate(orders):
-            # A single task uses the quote that was shown. Tiles may have to wait, so they keep only the quoted price.
-            agreed_quote = quotes[0] if orders.tiles is None else None
-            remark = outputs.remark()
-            if orders.tiles is not None:
-                remark["tile"] = msgspec.json.encode(orders.tiles.position(picture_id, number)).decode()
-            priced_order = replace(_limited(order, job), max_price=total.price, lock=lock)
-            tickets.append(client.submit(priced_order, agreed_quote, remark, **waits))
-            progress.print(f"{'task':>12}  ", style="cyan", end="")  # aligned with the client's progress lines
-            progress.print(hex0x(tickets[-1].task))
-        patience_ms = waits.get("patience_ms", _RESULT_WAIT_MS + total.patience_ms)
-        deliveries = [client.deliver(ticket, patience_ms) for ticket in tickets]
-    document = write_results(
-        client, tickets, deliveries, outputs.out, outputs.proof, raw=outputs.raw, tiles=orders.tiles
-    )
-    return document, [ticket.task for ticket in tickets]
+    total = _kernel_quote(client, job, work, given)
+    confirm(_quote_table(job, len(given), total))
+    work.keep_to(total)
+    document: dict[str, Any] = {}
+
+    def write(result: KernelResult) -> None:
+        tickets, deliveries = [part.ticket for part in result.parts], [part.delivery for part in result.parts]
+        document.update(
+            write_results(client, tickets, deliveries, outputs.out, outputs.proof, raw=outputs.raw, tiles=result.tiles)
+        )
+
+    with _told_if_interrupted(client, is_tiled=len(given) > 1):
+        budget = job.max_cost or total.maximum
+        result = client.run(
+            work, given, max_cost=budget, detach=True, remark=outputs.remark(), on_result=write, **waits
+        )
+    return document, result.tasks
 
 
 @contextmanager
-def _told_if_interrupted(tickets: Sequence[Ticket]) -> Iterator[None]:
+def _told_if_interrupted(client: Client, *, is_tiled: bool) -> Iterator[None]:
+    earlier = client.journal.tasks()
     try:
         yield
     except KeyboardInterrupt:
         end_progress()
-        if tickets:
-            task = hex0x(tickets[0].task)[:14]
-            progress.print(f"the task goes on: `edgora tasks fetch {task}`, or `edgora tasks cancel {task}`")
+        if task := next((hex0x(task)[:14] for task in client.journal.tasks() if task not in earlier), None):
+            goes_on = f"the task goes on: `edgora tasks fetch {task}`, or `edgora tasks cancel {task}`"
+            progress.print(
+                "the tiles that were sent go on: run the same again for the picture" if is_tiled else goes_on
+            )
         raise
 
 

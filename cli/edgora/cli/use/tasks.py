@@ -15,6 +15,7 @@ import typer
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, build_table, cli_command
 from edgora.cli.use.jobs import OutDir
+from edgora.cli.use.maps import differing_files
 from edgora.cli.use.orders import read_input
 from edgora.cli.use.submit import Outputs, ProofFile, RawFlag, ResultFile, WaitTimeout, timeout_options, write_results
 from edgora.cli.use.ue_client import open_client
@@ -22,6 +23,8 @@ from edgora.client import Client, Ticket
 from edgora.client.amounts import format_money
 from edgora.client.kernels import to_kernel_output
 from edgora.client.keys.trust import hex0x, unhex
+from edgora.client.maps.memory import is_dropped
+from edgora.client.maps.proof import check_map_proof, is_map_proof
 from edgora.client.proofs import Check, ProofDocument, check_document, read_documents
 from edgora.client.tasks.flow import ticket_of
 from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
@@ -146,6 +149,8 @@ def tasks_fetch(
         fields = client.journal.task(task_id)
         if fields is None:
             raise Refused(f"{task} is not in this key's journal: its result cannot be opened here", field="task")
+        if "packed" in fields:
+            raise Refused(f"{task} has several items of a map", field="task", fix="run that map again; it goes on")
         client.resume()  # resends unconfirmed submissions, and notes a refusal in `fields`
         if fields["stage"] == "refused":
             raise Refused(f"the ledger refused it: {fields['why']}", field="task", fix="submit it again")
@@ -180,9 +185,10 @@ def _tickets_and_tiles(
     place = _tile_place(fields)
     tickets: dict[int, Ticket] = {}
     for other, other_fields in client.journal.tasks().items():
-        if "tile" in other_fields and other_fields["stage"] != "refused":
+        if "tile" in other_fields and other_fields["stage"] != "refused" and not is_dropped(other_fields):
             other_place = _tile_place(other_fields)
-            if other_place.picture == place.picture:
+            rival = tickets.get(other_place.number)  # a tile that was repeated has several tasks
+            if other_place.picture == place.picture and (rival is None or rival.fields["stage"] != "delivered"):
                 tickets[other_place.number] = ticket_of(other, other_fields)
     tiles = TileResults(place)
     if len(tickets) < len(tiles):
@@ -200,22 +206,32 @@ def _tile_place(fields: dict[str, Any]) -> TilePosition:
 
 @cli_command()
 def verify(
-    proof: Annotated[Path, typer.Argument(help="Proof file written by `edgora submit --proof`.")],
+    proof: Annotated[Path, typer.Argument(help="Proof file written by `edgora submit --proof`, or for a map.")],
     genesis_id: GenesisId = None,
     output: Annotated[
         Path | None,
         typer.Option("--output", help="Also check that this file is the proven result, or a program's stdout."),
     ] = None,
     out_dir: Annotated[
-        Path | None, typer.Option("--out-dir", help="Also check that this folder has the files that the program wrote.")
+        Path | None,
+        typer.Option(
+            "--out-dir",
+            help="Also check that this folder has the files that the program wrote, or that `edgora map` saved.",
+        ),
     ] = None,
 ) -> CommandResult:
     """Verify the proof of a result, offline.
 
-    Checks that a quorum of the consortium certified this result for this task.
+    Checks that a quorum of the consortium certified this result for this task, or every result of a map.
     """
-    documents = read_documents(read_input(proof, "proof"))
     pinned = None if genesis_id is None else unhex(genesis_id)
+    if proof.is_file():
+        with proof.open("rb") as file:
+            if is_map_proof(file.peek()):
+                if output is not None:
+                    raise Refused("the proof of a map has many results", field="output", fix="use --out-dir")
+                return _verdict(check_map_proof(file, pinned, None if out_dir is None else differing_files(out_dir)))
+    documents = read_documents(read_input(proof, "proof"))
     # A reading is one way to interpret the --output file: an output for each document, or None to compare nothing.
     readings: Sequence[Sequence[bytes | None]] = [[None] * len(documents)]
     if output is not None or out_dir is not None:
@@ -229,10 +245,14 @@ def verify(
         (_check_documents(documents, pinned, outputs) for outputs in readings),
         key=lambda checks: all(c.ok for c in checks),
     )
-    good = all(check.ok for check in best_checks)
-    rows = [(c.name, "yes" if c.ok else "NO", c.sentence) for c in best_checks]
+    return _verdict(best_checks)
+
+
+def _verdict(checks: Sequence[Check]) -> CommandResult:
+    good = all(check.ok for check in checks)
+    rows = [(c.name, "yes" if c.ok else "NO", c.sentence) for c in checks]
     table = build_table("proof holds" if good else "proof does NOT hold", "check | holds | what", rows)
-    return CommandResult({"ok": good, "checks": best_checks}, table, success=good)
+    return CommandResult({"ok": good, "checks": checks}, table, success=good)
 
 
 def _program_output(document: ProofDocument, stdout: bytes, folder: Path | None) -> bytes:

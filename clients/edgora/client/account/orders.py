@@ -103,6 +103,10 @@ class Order:
     runtime: str = CLASSIC
     """The runtime that runs the module. `run` sets it, and `files`, for a `Program`."""
     files: tuple[FileRef, ...] = ()
+    spread: bool = False
+    """Whether the client picks a price that every server within `max_price` accepts, for many tasks at once."""
+    at_source: bool = False
+    """Whether only the `source` may compute the task."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -153,6 +157,7 @@ def quoted_price(fine: int) -> float:
 def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
     """Return the order's offer as far as prices and limits go. It is a `LongOffer` unless `run_ms` is 0."""
     flags = OfferFlag.AUDITABLE * order.auditable | OfferFlag.BY_LOCK * order.lock | OfferFlag.VERIFY * order.verify
+    flags |= OfferFlag.AT_SOURCE * order.at_source
     offer = Offer(
         ue=bytes(20),
         nonce=0,
@@ -278,6 +283,7 @@ def _is_long(order: Order, platform: Listing) -> bool:
         raise Refused(detail, field="verify", fix="leave out the lock")
     needs = (
         ("a verified result", "verify", order.verify),
+        ("a task for one server", "at_source", order.at_source),
         ("a limit on processor time", "seconds", order.run_ms is not None),
         ("a task with files", "files", order.files),
         (f"the runtime {order.runtime}", "runtime", order.runtime),
@@ -333,7 +339,7 @@ def _choose_price(
         if s.objection(offer) is None
         and (order.patience_ms is None or s.expected_ms(offer, source) + slack_ms <= order.patience_ms)
     )
-    allowed = [price for price in costs[: max_faulty + 1] if price <= ceiling]
+    allowed = [price for price in (costs if order.spread else costs[: max_faulty + 1]) if price <= ceiling]
     return (allowed[-1] if allowed else ceiling), ceiling
 
 

@@ -131,9 +131,13 @@ class Schedule:
         budget: int | None = None,
         repeats: bool = True,
         recalled: Sequence[Recalled] = (),
-        spent: int = 0,
+        cost: int = 0,
+        committed: int = 0,
     ) -> None:
-        """`window` is the most packs under way. Spans of `recalled` are equal or disjoint. `spent` is on other tasks."""
+        """`window` is the most packs under way.
+
+        The spans of `recalled` are equal or disjoint. `cost` and `committed` are for an earlier run's other tasks.
+        """
         self._new_sizer, self._sizers = new_sizer, dict[str, Sizer]()
         self._window, self._ordered, self._budget = window, ordered, budget
         self._repeats = _REPEATS if repeats else 0
@@ -155,9 +159,9 @@ class Schedule:
         self._awaits_money = False
         self._times = deque[tuple[int, int]](maxlen=_SAMPLES)
         """The milliseconds and the fuel of the latest tasks."""
-        self.committed = spent + sum(task.reserve for task in recalled)
+        self.committed = committed + sum(task.reserve for task in recalled)
         """The most that ended attempts can have cost, and the reserves of the others."""
-        self.cost = self.wasted = spent
+        self.cost = self.wasted = cost
         self.tasks = self.repeated = 0
         self.error: Exception | None = None
         """Why the map cannot go on. What is ready can still be taken."""
@@ -173,7 +177,9 @@ class Schedule:
         if self._latest is None:
             return 1
         waiting = sum(span.end - span.start for span in self._waiting)
-        if self._input_bytes >= _HELD_BYTES or (waiting > self._window and waiting * self._latest.size > 2 * PACK_BYTES):
+        if self._input_bytes >= _HELD_BYTES or (
+            waiting > self._window and waiting * self._latest.size > 2 * PACK_BYTES
+        ):
             return 0
         count = 1 if self._latest.group is None else self._sizer(self._latest).count(self._latest, is_plenty=True)
         count = min(count, PACK_BYTES // max(1, self._latest.size) + 1)

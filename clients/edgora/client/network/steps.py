@@ -153,7 +153,7 @@ class Work(NamedTuple):
 class Together(NamedTuple):
     """Run several flows at once. Answer: the list of their results. An exception in one ends the flow, as for `Work`.
 
-    The blocking client runs them in threads, so they must not change what they share.
+    The blocking client runs them in threads, which take turns between steps.
     """
 
     flows: Sequence[Generator[Any, Any, Any]]

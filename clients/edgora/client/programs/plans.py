@@ -23,7 +23,7 @@ from edgora.wire.tasks.module import inspect
 from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, PAGE, WASI, host_bytes
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, fine_cost
 
-__all__ = ["Plan", "plan"]
+__all__ = ["Plan", "affordable_fuel", "plan"]
 
 _FASTEST_CODE = 4
 """Tight loops use fuel up to this many times faster than a server advertises. So much is allowed for each second."""
@@ -73,7 +73,7 @@ class Plan:
 
     def affordable_fuel(self, wei: int) -> int:
         """Return the most fuel of an attempt that cannot cost more than `wei`."""
-        return _affordable_fuel(self.quote, wei)
+        return affordable_fuel(self.quote, wei)
 
 
 def plan(session: Session, program: Program, patience_ms: int = 30_000) -> Flow[Plan]:
@@ -118,7 +118,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         quote = yield from _sent_to_taker(session, quote, takers)
     ladder, run_ms = _ladder(program, takers or sellers)
     if program.max_cost is not None:
-        fuel = _affordable_fuel(quote, program.max_cost)
+        fuel = affordable_fuel(quote, program.max_cost)
         if not fuel:
             raise _too_dear(program.max_cost, _reserve(quote, 1))
         ladder = replace(ladder, top=ladder.top._replace(fuel=min(ladder.top.fuel, fuel)))
@@ -252,7 +252,7 @@ def _reserve(quote: Quote, fuel: int) -> Wei:
     return Wei(quote.runs * fine_cost(fuel, exact_price(quote.price, "price")) + quote.settling)
 
 
-def _affordable_fuel(quote: Quote, wei: int) -> int:
+def affordable_fuel(quote: Quote, wei: int) -> int:
     """Fuel is paid in whole thousands."""
     return FINE_PER_WHOLE * (max(0, wei - quote.settling) // (_reserve(quote, 1) - quote.settling))
 

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from copy import copy
 from hashlib import sha256
 from importlib.util import decode_source
 from pathlib import Path, PurePath, PurePosixPath
@@ -166,6 +167,18 @@ class Program:
             self._named += [(("",), upload) for upload in uploads]
             self._check_files()
             self.plaintext()  # raises Refused for a name that is taken
+
+    def given(self, stdin: os.PathLike[str] | bytes | None = None, args: Sequence[object] = ()) -> "Program":
+        """Return this program with another standard input, or with further arguments. Raises Refused."""
+        other = copy(self)
+        other.args += tuple(map(str, args))
+        if stdin is not None:
+            other.stdin = _open_stdin(stdin)
+            other.files = tuple(file for _, file in self._named)
+            if isinstance(other.stdin, LocalFile):
+                other.files += (other.stdin,)
+            other._check_files()  # noqa: SLF001 - of the same class
+        return other
 
     def stdin_bytes(self) -> bytes:
         """Read all of stdin, for a consortium that takes no files."""

@@ -12,7 +12,7 @@ from hashlib import sha256
 from edgora.client.account.orders import Order, Quote, compute_quote, server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, Vigil, account, retry_unavailable
 from edgora.client.amounts import format_bytes, format_money, format_ms
-from edgora.client.files import Uploaded, upload_files
+from edgora.client.files import LocalFile, Uploaded, upload_files
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import connect, demote_node
 from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, UnixTime, Work, WriteJournal
@@ -21,7 +21,7 @@ from edgora.client.programs.ladder import Limit, Rung
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result, limit_met, needs_of, result_of
-from edgora.client.tasks.delivery import Delivery, NoResult, deliver, slow_cost
+from edgora.client.tasks.delivery import Delivery, NoResult, deliver, most_cost
 from edgora.client.tasks.flow import RETENTION_MS, cancel, resend, submit_with_files
 from edgora.client.tasks.offers import ensure_funds, upload_module
 from edgora.client.tasks.ticket import Ticket, ticket_of
@@ -31,9 +31,9 @@ from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import Wei
 
-__all__ = ["Run", "abandon", "fetch_result", "run"]
+__all__ = ["SUBMIT_PATIENCE_MS", "Run", "abandon", "bring_files", "fetch_result", "limit_fix", "longest_wait_ms", "run"]
 
-_SUBMIT_PATIENCE_MS = 120_000
+SUBMIT_PATIENCE_MS = 120_000
 _AFTER_DEADLINE_MS = 120_000
 """How long after an attempt's deadline its end is still awaited."""
 _LARGE_MODULE_BYTES = 2**20
@@ -172,9 +172,7 @@ def _climb(
                 session.repeatable.pop(hex0x(ticket.task), None)
         (ticket, delivery), ended = ended, None
         offer, met, needs = ticket.offer, limit_met(delivery), needs_of(ticket.offer, delivery)
-        may_be_slow = delivery.certified.spent > 2 * delivery.fuel_used  # whatever speed its server had
-        most = max(delivery.cost, slow_cost(offer, delivery.certified) if may_be_slow else 0)
-        state.spent += most + agreed.quote.settling
+        state.spent += most_cost(offer, delivery) + agreed.quote.settling
         cost += delivery.cost
         result = replace(result_of(ticket, delivery), cost=Wei(cost), attempts=state.attempts)
         if delivery.code in _MEASURED_CODES:
@@ -189,7 +187,7 @@ def _climb(
         is_out_of_time = delivery.code is ResultCode.SLOW and offer.run_ms >= round(1000 * (agreed.seconds or 0))
         above = None if is_out_of_time else agreed.ladder.above(tried, met, needs)
         if above is None:
-            return replace(result, fix=_limit_fix(program, agreed, met, delivery.code))
+            return replace(result, fix=limit_fix(program, agreed, met, delivery.code))
         rung, is_repeat = above, False
 
 
@@ -252,7 +250,7 @@ def _afford(session: Session, state: Run, program: Program, agreed: Plan, rung: 
         funds = yield from account(session)
         order, whole = agreed.order(program, rung), replace(agreed.quote, maximum=Wei(left))
         try:
-            yield from ensure_funds(session, order, whole, funds, _SUBMIT_PATIENCE_MS)
+            yield from ensure_funds(session, order, whole, funds, SUBMIT_PATIENCE_MS)
         except Refused as error:
             if error.field == "balance":  # there is no faucet; one that gives less is asked again for each attempt
                 free = int(funds.free)
@@ -270,8 +268,8 @@ def _submit(
     fields: Mapping[str, str],
     patience_ms: int | None,
 ) -> Flow[Ticket]:
-    patience_ms = _SUBMIT_PATIENCE_MS if patience_ms is None else patience_ms
-    quote, uploaded = yield from _bring_files(session, state, program, agreed.order(program, rung), patience_ms)
+    patience_ms = SUBMIT_PATIENCE_MS if patience_ms is None else patience_ms
+    quote, uploaded = yield from bring_files(session, state, program.files, agreed.order(program, rung), patience_ms)
     order = agreed.order(program, rung, uploaded if agreed.seconds else None)
     state.attempts += 1
     sums = {"run": state.id, "attempt": str(state.attempts), "total": str(state.total), "spent": str(state.spent)}
@@ -282,8 +280,8 @@ def _submit(
     return ticket
 
 
-def _bring_files(
-    session: Session, state: Run, program: Program, order: Order, patience_ms: int
+def bring_files(
+    session: Session, state: Run, files: Sequence[LocalFile], order: Order, patience_ms: int
 ) -> Flow[tuple[Quote, Sequence[Uploaded]]]:
     """Choose the source, and upload the files and a large module. If the source fails or is full, try another."""
 
@@ -301,7 +299,7 @@ def _bring_files(
         try:
             if order.runtime and len(order.module) > _LARGE_MODULE_BYTES:
                 yield from upload_module(session, order, quote, is_retry=False)
-            uploaded = yield from upload_files(session, program.files if order.files else (), quote.source_url)
+            uploaded = yield from upload_files(session, files if order.files else (), quote.source_url)
         except Unavailable as error:
             if not tries_left or order.source is not None:
                 raise
@@ -316,10 +314,16 @@ def _bring_files(
 
 def _deliver(session: Session, ticket: Ticket, patience_ms: int | None) -> Flow[Delivery]:
     if patience_ms is None:
-        trust, _ = session.known()
-        audit_ms = audit_max_ms(trust.genesis.market, ticket.offer.run_ms, ticket.offer.file_bytes)
-        patience_ms = max(0, ticket.offer.deadline_ms - (yield UnixTime())) + 2 * audit_ms + _AFTER_DEADLINE_MS
+        patience_ms = yield from longest_wait_ms(session, ticket)
     return (yield from deliver(session, ticket, patience_ms))
+
+
+def longest_wait_ms(session: Session, ticket: Ticket) -> Flow[int]:
+    """Return for how long a task may yet end with a result."""
+    trust, _ = session.known()
+    audit_ms = audit_max_ms(trust.genesis.market, ticket.offer.run_ms, ticket.offer.file_bytes)
+    now_ms: int = yield UnixTime()
+    return max(0, ticket.offer.deadline_ms - now_ms) + 2 * audit_ms + _AFTER_DEADLINE_MS
 
 
 def _describe(agreed: Plan, rung: Rung, last: Result) -> str:
@@ -341,7 +345,7 @@ def _money_fix(state: Run, *, is_short_of_deposit: bool) -> str:
     )
 
 
-def _limit_fix(program: Program, agreed: Plan, met: Limit, code: ResultCode) -> str:
+def limit_fix(program: Program, agreed: Plan, met: Limit, code: ResultCode) -> str:
     """Say whose limit ended the run, and how to raise it."""
     if met == "memory" and (program.memory_pages is not None or agreed.seconds is None):
         return "allow more with --memory (memory=)"

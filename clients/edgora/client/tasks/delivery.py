@@ -41,7 +41,7 @@ from edgora.wire.market.transactions import STOPPED_CODES, Dispute, Offer, Offer
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.units import OfferId, Wei
 
-__all__ = ["Delivery", "NoResult", "deliver", "slow_cost"]
+__all__ = ["Delivery", "NoResult", "await_delivery", "deliver", "most_cost"]
 
 _DISPUTE_LANE = 2
 """The lane (numbered sequence of transactions) for disputes. By default, tasks use lane 0 and cancellations lane 1."""
@@ -84,6 +84,7 @@ class NoResult(Refused):
         fix = "nothing was charged; submit it again"
         super().__init__(f"the task ended without a result: {state.why}", field="task", fix=fix)
         self.reason = None if state.reason is None else state.reason.code
+        self.executor = state.executor
 
 
 class _ExecutorLied(Untrusted):
@@ -103,9 +104,14 @@ def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flo
     Raises Refused with the reason if the task ends without a result, Untrusted if the nodes' answers fail verification,
     and Unknown if there is no result after `patience_ms`.
     """
+    return (yield from await_delivery(session, ticket, patience_ms, follows=True))
+
+
+def await_delivery(session: Session, ticket: Ticket, patience_ms: int, *, follows: bool) -> Flow[Delivery]:
+    """Like `deliver`. Without `follows`, no requests are made only to report progress."""
     began_ms = yield UnixTime()
     try:
-        delivery = yield from _deliver(session, ticket, patience_ms)
+        delivery = yield from _deliver(session, ticket, patience_ms, follows=follows)
     except EdgoraError as error:
         yield Done("deliver", ticket.task, began_ms, (yield UnixTime()), error.detail)
         raise
@@ -113,10 +119,10 @@ def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flo
     return delivery
 
 
-def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Delivery]:
+def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: bool) -> Flow[Delivery]:
     start_ms = yield Now()
     last_why = ""
-    if session.reports_progress:  # follow the task's events first, to report them as progress
+    if follows and session.reports_progress:  # follow the task's events first, to report them as progress
         last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
     end_reports = EndReports(session)
@@ -297,15 +303,21 @@ def _was_slow(session: Session, offer: Offer, result: CertifiedResult) -> Flow[b
     return is_slow(result.fuel_used, result.spent, speed)
 
 
-def slow_cost(offer: Offer, result: CertifiedResult) -> Wei:
+def _slow_cost(offer: Offer, result: CertifiedResult) -> Wei:
     """Return the most that a run costs if auditors find it slow. Nobody gets more than the executor claimed."""
     fuel = charged_fuel(result.fuel_used, result.spent, speed=0)  # a server's speed only lowers it
     return Wei(offer.runs * offer.cost(min(offer.fuel_limit, fuel)))
 
 
+def most_cost(offer: Offer, delivery: Delivery) -> Wei:
+    """Return the most that a delivered task can cost, without its settlement fee."""
+    may_be_slow = delivery.certified.spent > 2 * delivery.fuel_used  # whatever speed its server had
+    return max(delivery.cost, _slow_cost(offer, delivery.certified) if may_be_slow else Wei(0))
+
+
 def _cost(offer: Offer, result: CertifiedResult, confirmed_by: Sequence[int], *, was_slow: bool) -> Wei:
     if was_slow:
-        return slow_cost(offer, result)
+        return _slow_cost(offer, result)
     return Wei(min(offer.runs, 1 + len(confirmed_by)) * offer.cost(result.fuel_used))
 
 

@@ -319,13 +319,13 @@ def post_submission(
     yield Tell("ordered", f"on the ledger at height {accepted.height}" + ("" if is_running else f": {state.why}"))
 
 
-def resend(session: Session, task: bytes, body: bytes) -> Flow[bool]:
+def resend(session: Session, task: bytes, body: bytes, patience_ms: int = 120_000) -> Flow[bool]:
     """Resend a submission that may already have arrived. Return True if it is on the ledger, False if it is refused.
 
     A refusal is final, and is recorded in the journal.
     """
     try:
-        yield from post_submission(session, task, body)
+        yield from post_submission(session, task, body, patience_ms)
     except RuleRefused as refusal:
         yield WriteJournal(task, "refused", {"rule": refusal.rule, "why": refusal.detail})
         return False

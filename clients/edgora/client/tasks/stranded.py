@@ -17,7 +17,7 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Cancel
 
-__all__ = ["cancel_if_stranded"]
+__all__ = ["cancel_if_stranded", "post_cancel"]
 
 _PROBE_EVERY_MS = 3_000
 _PROBE_TIMEOUT_MS = 10_000
@@ -55,13 +55,14 @@ def cancel_if_stranded(session: Session, state: rest.Task) -> Flow[None]:
         if now_ms - watched.silent_since_ms < _SILENCE_MS:
             return
         if (yield from get(session, path, rest.TaskProgress)).stage in {"unknown", "waiting"}:
-            yield from _cancel(session, unhex(state.id))
+            yield from post_cancel(session, unhex(state.id))
             watched.is_given_up = True
             why = "no other server may take the task over" if is_unwanted else f"server {server} is gone"
             yield Tell("stranded", f"{why}; the task is cancelled, to be run elsewhere")
 
 
-def _cancel(session: Session, task: bytes) -> Flow[None]:
+def post_cancel(session: Session, task: bytes) -> Flow[None]:
+    """Cancel a task, without waiting for its executor to stop."""
     yield AcquireMutex()
     try:
         yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), _CANCEL_LANE)

@@ -24,7 +24,7 @@ from edgora.wire.ledger.blocks import max_faulty, quorum
 from edgora.wire.market import events, times
 from edgora.wire.market.instances import LongLiveServer, LongOpenTask
 from edgora.wire.market.terms import Terms, counting_engine, memory_mib
-from edgora.wire.market.transactions import LiveServer, LongOffer, MarketParams, Offer, OpenTask, TaskState
+from edgora.wire.market.transactions import LiveServer, LongOffer, MarketParams, Offer, OfferFlag, OpenTask, TaskState
 from edgora.wire.market.work import WorkParams
 from edgora.wire.tasks.runtimes import CLASSIC
 
@@ -259,6 +259,8 @@ class Execution:
             return OpenTask(*leading, tuple(sorted(excluded)))
         engine = self.engines().get(offer.runtime)
         excluded.update(server.id for server in self.live() if not self.can_run(server, offer, engine))
+        if offer.flags & OfferFlag.AT_SOURCE.value:
+            excluded.update(server.id for server in self.live() if server.id != offer.source)
         return LongOpenTask(
             *leading, tuple(sorted(excluded)), offer.fine_price, offer.run_ms, memory_mib(offer), offer.file_bytes
         )

@@ -157,7 +157,8 @@ def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
     require(offer.file_bytes <= limits.file_bytes, Code.FILES_SIZE, min(offer.file_bytes, 2**63), limits.file_bytes)
     require(1 <= offer.run_ms <= MAX_RUN_MS, Code.RUN_TIME, offer.run_ms, MAX_RUN_MS)
     require(offer.price == whole_price(offer.fine_price), Code.PRICE_FORM, offer.price, whole_price(offer.fine_price))
-    require(not offer.flags & ~(_ALL_FLAGS | int(OfferFlag.VERIFY | OfferFlag.DEAR_GAS)), Code.FLAGS, offer.flags)
+    long_flags = OfferFlag.VERIFY | OfferFlag.DEAR_GAS | OfferFlag.AT_SOURCE
+    require(not offer.flags & ~(_ALL_FLAGS | int(long_flags)), Code.FLAGS, offer.flags)
     pays_auditors = auditable(offer) and not is_paid_by_lock(offer)
     require(pays_auditors or not offer.flags & OfferFlag.VERIFY, Code.VERIFY_FLAGS)
     # Any run may turn out slow and is then audited. With a smaller reserve, a UE could have auditors work for nothing.

@@ -24,7 +24,8 @@ from edgora.ports.runner import Job, Runner
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable, WireError
 from edgora.wire.market.transactions import SEALED_CODES, STOPPED_CODES, ResultCode, filed_code
-from edgora.wire.tasks.inputs import ProgramInput, RunLog
+from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.packs import file_keys
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
@@ -53,7 +54,7 @@ class RunOutcome:
 
 
 def _readers(files: HeldFiles, plaintext: bytes) -> Sequence[Readable]:
-    return files.readers(ProgramInput.unpack(plaintext).keys)
+    return files.readers(file_keys(plaintext))
 
 
 def _unpaid(key: ContentKey, code: ResultCode, detail: str, log: RunLog | None = None) -> RunOutcome:

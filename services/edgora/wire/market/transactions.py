@@ -251,6 +251,8 @@ class OfferFlag(IntFlag):
     """The result is always audited, at once, and the UE pays the auditors. Only a `LongOffer` can ask for that."""
     DEAR_GAS = 8
     """The UE reserves more for settling, because the chain charges more gas than the model says (since version 3)."""
+    AT_SOURCE = 16
+    """Only the source may run the task, as when it repeats one that another server delays. Only for a `LongOffer`."""
 
 
 # ---- signed structures -----------------------------------------------------------------------------------------------

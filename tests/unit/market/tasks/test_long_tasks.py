@@ -49,6 +49,13 @@ def test_limits(roomy, field, most, above, refusal):
     assert [roomy.refusal(deadline_ms=deadline_ms, **{field: value}) for value in (most, above)] == ["OK", refusal]
 
 
+def test_a_task_for_its_source_is_run_there_though_another_asks_less():
+    w = Cores()
+    flags = OfferFlag.AUDITABLE | OfferFlag.AT_SOURCE
+    assert w.task(w.assigned(w.ue, source=3)).executor != 3
+    assert w.task(w.assigned(w.ue, source=3, flags=flags)).executor == 3
+
+
 def test_a_task_above_the_limits_of_operators_goes_elsewhere_or_is_refused():
     w = Cores()
     w.sell(0, 1, limits=TaskLimits(memory_pages=15))

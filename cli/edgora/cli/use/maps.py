@@ -1,0 +1,178 @@
+"""`edgora map` runs a kernel or a program on each file of a folder, and saves the results in another."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import asdict, replace
+from functools import lru_cache
+from pathlib import Path, PurePosixPath
+from typing import Annotated, Any
+
+import typer
+
+from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
+from edgora.cli.output import CommandResult, cli_command, progress
+from edgora.cli.use.jobs import Job, ProgramCommand, takes_job
+from edgora.cli.use.programs import build_program, check_out_dir
+from edgora.cli.use.submit import ProofFile, check_writable, kernel_work
+from edgora.cli.use.ue_client import open_client
+from edgora.client import KernelResult, Result
+from edgora.client.amounts import format_bytes, format_money
+from edgora.client.kernels import to_kernel_output
+from edgora.client.maps.arguments import NamedProof, budget_of
+from edgora.client.maps.proof import Header, Part, outputs_of
+from edgora.client.tiles import TileResults, rebuild_outputs
+from edgora.kernels.bundled import result_suffix
+from edgora.kernels.images import Raster
+from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.tasks.inputs import ProgramOutput
+
+__all__ = ["app_commands", "differing_files"]
+
+_STDOUT_SUFFIX, _FILES_SUFFIX = ".out", ".files"
+
+
+@cli_command(needs_extra="chain")
+@takes_job
+def map_folder(
+    job: Job,
+    out_dir: Annotated[Path | None, typer.Option("--out-dir", help="Save the results in this folder.")] = None,
+    pattern: Annotated[str, typer.Option("--glob", help="Take only the files that match, such as '*.jpg'.")] = "*",
+    proof: ProofFile = None,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signing. --json implies this.")] = False,
+    as_json: Json = False,
+) -> None:
+    """Run a bundled kernel or your own program on each file of a folder, on many servers at once.
+
+    FILE is the folder. Each of its files is the kernel's input, or the program's standard input:
+
+    edgora map photos/ --kernel sobel --out-dir edges/ --max-cost 0.001ether
+
+    A file that fails is reported, and the others go on. After an interruption, run the same again: nothing is paid twice.
+    """
+    job = job.checked()
+    if job.file is None or not job.file.is_dir():
+        raise Refused(f"{job.file or 'FILE'} is not a folder", field="FILE", fix="for one file, use `edgora submit`")
+    if out_dir is None:
+        raise Refused("the results need a folder", field="out_dir", fix="add --out-dir FOLDER")
+    check_out_dir(out_dir)
+    check_writable(None, proof)
+    budget = budget_of(job.max_cost)
+    work = build_program(replace(job, file=None, max_cost=None)) if job.kernel is None else kernel_work(job)
+    files = _listed(job.file, pattern, out_dir, proof)
+    suffix = _STDOUT_SUFFIX if job.kernel is None else result_suffix(job.kernel)
+    names = _result_names([file.relative_to(job.file) for file in files], suffix)
+    if not as_json:
+        limit = "there is no limit to the cost" if budget is None else f"they cost {format_money(budget)} at most"
+        progress.print(f"{len(files):,} files with {format_bytes(sum(f.stat().st_size for f in files))}; {limit}")
+        if not yes and not typer.confirm("sign and submit?", err=True):
+            raise typer.Exit(1)
+    failed: dict[int, dict[str, str]] = {}
+    with open_client(node, key, genesis_id) as client:
+        named = None if proof is None else NamedProof(proof, names.__getitem__)
+        results = client.map(work, files, ordered=False, return_exceptions=True, max_cost=budget, proof=named)
+        for index, result in results.indexed():
+            if isinstance(result, Exception):
+                failed[index] = {"file": str(files[index]), "error": str(result)}
+                progress.print(f"{files[index]}: {result}", style="red", soft_wrap=True)
+            else:
+                _save(result, out_dir / names[index])
+    spent = results.progress
+    document: dict[str, Any] = {
+        "files": len(files),
+        "saved": len(files) - len(failed),
+        "failed": [failed[index] for index in sorted(failed)],
+        **{name: value for name, value in asdict(spent).items() if name in {"seconds", "tasks", "repeated"}},
+        "cost_wei": str(spent.cost),
+        "wasted_wei": str(spent.wasted),
+        "out_dir": str(out_dir),
+        "proof": proof and str(proof),
+    }
+    lines = [
+        str(spent),
+        f"{document['saved']:,} results in {out_dir}" + (f"; {len(failed):,} failed" if failed else ""),
+    ]
+    lines += [] if proof is None else [f"proof in {proof}"]
+    CommandResult(document, *lines, success=not failed).emit(as_json=as_json)
+
+
+def _listed(folder: Path, pattern: str, out_dir: Path, proof: Path | None) -> list[Path]:
+    """Return the files in and below a folder, without hidden ones and without what an earlier run has written."""
+    results = out_dir.resolve()
+    if folder.resolve().is_relative_to(results):
+        detail = f"results in {out_dir} could overwrite the files of {folder}"
+        raise Refused(detail, field="out_dir", fix="name a folder of their own")
+    try:
+        found = sorted(folder.rglob(pattern))
+    except (NotImplementedError, ValueError) as error:
+        raise Refused(f"--glob {pattern!r}: {error}", field="glob", fix="write it as '*.jpg'") from None
+    own = set() if proof is None else {proof.resolve(), Path(f"{proof}.part").resolve()}
+    files = [
+        file
+        for file in found
+        if file.is_file() and not any(name.startswith(".") for name in file.relative_to(folder).parts)
+        if not file.resolve().is_relative_to(results) and file.resolve() not in own
+    ]
+    if not files:
+        raise Refused(f"{folder} has no file that matches {pattern}", field="FILE")
+    return files
+
+
+def _result_names(files: Sequence[Path], suffix: str) -> list[str]:
+    """Each result has its file's path with a new suffix. Where two would be the same, all keep their old one too."""
+    short = [file.with_suffix(suffix).as_posix() for file in files]
+    is_unique = max(Counter(map(str.casefold, short)).values()) == 1
+    return short if is_unique else [f"{file.as_posix()}{suffix}" for file in files]
+
+
+def _save(result: Result | KernelResult, path: Path) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if isinstance(result, KernelResult):
+        result.save(path)
+        return
+    path.write_bytes(result.stdout)
+    if result.files:
+        result.save(path.with_suffix(_FILES_SUFFIX))
+
+
+def differing_files(folder: Path) -> Callable[[Header, Part, bytes], Iterator[str]]:
+    """Return what compares the results in a proof with those that `edgora map` has saved in `folder`."""
+
+    @lru_cache(1)  # the tiles of a picture mostly follow each other
+    def saved(name: str, kernel: str) -> bytes | None:
+        try:
+            return to_kernel_output(kernel, (folder / name).read_bytes())
+        except (OSError, ValueError, EdgoraError):
+            return None
+
+    def is_same(header: Header, part: Part, name: str, output: bytes) -> bool:
+        if header.form == "module":
+            is_plain = part.document.offer.long is None or not part.document.offer.long.runtime
+            written = ProgramOutput(output) if is_plain else ProgramOutput.unpack(output)
+            beside = PurePosixPath(name).with_suffix(_FILES_SUFFIX)
+            expected = [(name, written.stdout), *((f"{beside}/{file.path}", file.content) for file in written.files)]
+            return written.exit_status != 0 or all(saved(path, "") == content for path, content in expected)
+        whole = saved(name, header.name)
+        if part.tile is None or whole is None:
+            return whole == output
+        picture, (*cuts, height), number = Raster.from_octets(whole), part.tile.cuts, part.tile.number
+        strip = TileResults(part.tile).strip(number, output)
+        rows = picture.rows(cuts[number], cuts[number] + strip.rows)
+        return picture.height == height and list(rebuild_outputs([strip], rows)) == [output]
+
+    def compare(header: Header, part: Part, output: bytes) -> Iterator[str]:
+        if len(part.names) != part.count:
+            raise Refused("the proof names no files, because `edgora map` did not write it", field="out_dir")
+        for name, own in zip(part.names, outputs_of(part, output), strict=True):
+            if not PurePosixPath(name).name or PurePosixPath(name).is_absolute() or ".." in PurePosixPath(name).parts:
+                raise Refused(f"{name!r} is no path inside a folder", field="proof")
+            if own and not is_same(header, part, name, own):  # a run that failed has left no file
+                yield name
+
+    return compare
+
+
+def app_commands(app: typer.Typer) -> None:
+    app.command("map", cls=ProgramCommand)(map_folder)

@@ -1,0 +1,157 @@
+"""From the arguments of `map` and `run` to a driver. All that can be checked offline is checked here."""
+
+import os
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping, Sequence, Sized
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from edgora.client.account.session import Session
+from edgora.client.functions.calls import Function
+from edgora.client.maps.calls import FunctionWork
+from edgora.client.maps.driver import Driver, Settings
+from edgora.client.maps.kernels import KernelWork
+from edgora.client.maps.modules import ModuleWork
+from edgora.client.maps.progress import MapProgress, has_screen
+from edgora.client.maps.work import Work
+from edgora.client.programs.program import Program
+from edgora.client.tasks.journal import Journal, MemoryJournal
+from edgora.kernels import names
+from edgora.kernels.bundled import Options
+from edgora.wire.chain.coins import parse_wei
+from edgora.wire.errors import Refused
+
+__all__ = ["Mappable", "NamedProof", "ProofPath", "ShowsProgress", "budget_of", "kernel_driver", "map_driver"]
+
+Mappable = Callable[..., Any] | Program | str | os.PathLike[str] | KernelWork
+ShowsProgress = bool | Callable[[MapProgress], None] | None
+
+
+class NamedProof(NamedTuple):
+    """A proof that also says where each item's result is saved."""
+
+    path: Path
+    name_of: Callable[[int], str]
+
+
+ProofPath = str | os.PathLike[str] | NamedProof | None
+
+
+def budget_of(max_cost: int | str | None) -> int | None:
+    return parse_wei(max_cost, "max_cost") if isinstance(max_cost, str) else max_cost
+
+
+def map_driver(
+    session: Session,
+    journal: MemoryJournal,
+    what: Mappable,
+    iterables: Sequence[Iterable[Any] | AsyncIterable[Any]],
+    *,
+    ordered: bool,
+    return_exceptions: bool,
+    max_cost: int | str | None,
+    progress: ShowsProgress,
+    proof: ProofPath,
+    options: Mapping[str, Any],
+) -> tuple[Driver, Iterable[Any] | AsyncIterable[Any]]:
+    """Return the driver, and its items. See `Client.map`."""
+    work = _work_of(what, dict(options))
+    if not iterables or (len(iterables) > 1 and work.form != "function"):
+        detail = f"{work.name} is given {len(iterables)} iterables"
+        raise Refused(detail, field="items", fix="give one; only a function takes several, one for each argument")
+    if work.form != "function" and isinstance(iterables[0], str | bytes | os.PathLike):
+        fix = "give a list, or Path(folder).glob('*') for the files of a folder"
+        raise Refused(f"the items are one {type(iterables[0]).__name__}", field="items", fix=fix)
+    sizes = [len(items) for items in iterables if isinstance(items, Sized) and not _is_huge_range(items)]
+    settings = Settings(
+        ordered=ordered,
+        return_exceptions=return_exceptions,
+        budget=what.max_cost if max_cost is None and isinstance(what, Program) else budget_of(max_cost),
+        total=min(sizes) if len(sizes) == len(iterables) else None,
+        shows_bar=has_screen() if progress is None else progress is True,
+        on_progress=progress if callable(progress) else None,
+        proof=proof.path if isinstance(proof, NamedProof) else None if proof is None else Path(proof),
+        name_of=proof.name_of if isinstance(proof, NamedProof) else None,
+    )
+    driver = Driver(session, work, settings, _file_of(journal))
+    if work.form != "function":
+        return driver, iterables[0]
+    plain = [items for items in iterables if not isinstance(items, AsyncIterable)]
+    return driver, zip(*plain, strict=False) if len(plain) == len(iterables) else _zip(iterables)
+
+
+def kernel_driver(
+    session: Session,
+    journal: MemoryJournal,
+    kernel: str | KernelWork,
+    *,
+    patience_ms: int | None,
+    detach: bool,
+    remark: Mapping[str, str] | None,
+    options: Options | None = None,
+    max_cost: int | str | None = None,
+    **limits: Any,
+) -> Driver:
+    """Return the driver of a map over one file. See `Client.run`."""
+    work = _kernel_work(kernel, options, limits) if isinstance(kernel, str) else kernel
+    settings = Settings(
+        budget=budget_of(max_cost),
+        total=1,
+        patience_ms=patience_ms,
+        detach=detach,
+        remark=remark or {},
+        tells_all=True,
+        value=work.result,
+    )
+    return Driver(session, work, settings, _file_of(journal))
+
+
+def _work_of(what: Mappable, options: dict[str, Any]) -> Work:
+    if callable(what):
+        function = Function(what, options.pop("packages", ()), options.pop("files", ()))
+        kwargs = options.pop("kwargs", None)
+        _allow(options, "a function", "seconds memory max_price price verify", "its own keywords go into kwargs={...}")
+        return FunctionWork(function, kwargs, options)
+    if isinstance(what, Program | KernelWork):
+        _allow(options, "a Program", "", "give it to the Program")
+        return ModuleWork(what) if isinstance(what, Program) else what
+    if isinstance(what, str) and not Path(what).suffix and not Path(what).is_file():
+        return _kernel_work(what, options.pop("options", None), options)
+    if not isinstance(what, str | os.PathLike):
+        fix = "give a function, a Program, the path of a module, or the name of a kernel"
+        raise Refused(f"a {type(what).__name__} cannot be mapped", field="function", fix=fix)
+    return ModuleWork(Program(what, **options))
+
+
+def _kernel_work(kernel: str, options: Options | None, limits: Mapping[str, Any]) -> KernelWork:
+    if kernel not in names():
+        fix = f"name one of {', '.join(names())}; for a module of your own, give Program(path)"
+        raise Refused(f"there is no kernel {kernel!r}", field="kernel", fix=fix)
+    allowed = "seconds max_price price verify deadline fuel_limit lock source"
+    _allow(limits, "a kernel", allowed, "its own options go into options={...}")
+    return KernelWork(kernel, options, **limits)
+
+
+def _allow(options: Mapping[str, Any], what: str, allowed: str, fix: str) -> None:
+    for name in sorted(options.keys() - allowed.split()):
+        raise Refused(f"{name}= is not an option for {what}", field=name, fix=fix)
+
+
+def _file_of(journal: MemoryJournal) -> Path | None:
+    return journal.path if isinstance(journal, Journal) else None
+
+
+def _is_huge_range(items: Sized) -> bool:
+    """`len` overflows for such a range, which people write for "as many as I take"."""
+    return isinstance(items, range) and (items.stop - items.start) // items.step >= 2**31
+
+
+async def _zip(iterables: Sequence[Iterable[Any] | AsyncIterable[Any]]) -> AsyncIterator[tuple[Any, ...]]:
+    sources = [aiter(items) if isinstance(items, AsyncIterable) else iter(items) for items in iterables]
+    while True:
+        row = []
+        for source in sources:
+            try:
+                row.append(await anext(source) if isinstance(source, AsyncIterator) else next(source))
+            except (StopIteration, StopAsyncIteration):
+                return
+        yield tuple(row)

@@ -1,0 +1,345 @@
+"""The flows of one attempt: submit its task or take up an earlier one, wait for it, look at it, and cancel it."""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any, NamedTuple
+
+from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price, server_url
+from edgora.client.account.sellers import advertisers
+from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, retry_unavailable
+from edgora.client.account.session import task as task_state
+from edgora.client.amounts import format_money
+from edgora.client.files.transfer import in_thread
+from edgora.client.keys.trust import hex0x, newest_epoch
+from edgora.client.maps.memory import ResultFolder, units_field
+from edgora.client.maps.schedule import Attempt, Ending, Seen
+from edgora.client.maps.work import Draft, TaskFailed, Work
+from edgora.client.network.nodes import demote_node, get, learn_epochs
+from edgora.client.network.steps import Flow, Http, Now, ReadJournal, Reply, Tell, UnixTime, WriteJournal
+from edgora.client.programs import runs
+from edgora.client.programs.ladder import Rung
+from edgora.client.programs.plans import affordable_fuel
+from edgora.client.programs.results import needs_of
+from edgora.client.tasks.delivery import Delivery, NoResult, await_delivery, most_cost
+from edgora.client.tasks.flow import RETENTION_MS, resend, submit_with_files
+from edgora.client.tasks.stranded import post_cancel
+from edgora.client.tasks.ticket import Ticket, ticket_of
+from edgora.wire import rest
+from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused, TooLarge, Unavailable
+from edgora.wire.market.transactions import ResultCode
+
+__all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdrawn"]
+
+_PROBE_MS = 5_000
+_LASTING_REASONS = frozenset(("CANCELLED", "BAD_INPUT", "BAD_MODULE", "NOT_REPEATABLE", None))
+_ITEM_FIELDS = frozenset(("fuel_limit", "memory", "output_octets", "input", "file", "files"))
+"""A refusal for one of these is about the units of a task, and other units may be taken."""
+_MAP_STAGES = frozenset(("trust", "deposit", "waiting", "disputed", "uploading", "uploaded"))
+"""The progress that concerns a whole map. The steps of each of its tasks would bury that."""
+
+
+class Accepted(NamedTuple):
+    attempt: Attempt
+    now_ms: int
+    reserve: int
+    rung: Rung
+
+
+class ShortOfMoney(NamedTuple):
+    attempt: Attempt
+    error: Refused
+
+
+class Ended(NamedTuple):
+    attempt: Attempt
+    now_ms: int
+    ending: Ending
+    ticket: Ticket | None = None
+    delivery: Delivery | None = None
+
+
+class Checked(NamedTuple):
+    attempt: Attempt
+    seen: Seen | None
+
+
+class Withdrawn(NamedTuple):
+    pass
+
+
+@dataclass(slots=True, kw_only=True)
+class Attempts:
+    """What the attempts of one map share. Their flows run side by side."""
+
+    session: Session
+    work: Work
+    map_id: str
+    remark: Mapping[str, str]
+    patience_ms: int | None
+    budget: int | None
+    results: ResultFolder | None
+    earlier: Mapping[bytes, Mapping[str, Any]]
+    """The journal's entries of the map's interrupted runs."""
+    report: Callable[[Accepted], None]
+    tells_all: bool
+    """Whether the steps of each task are reported as progress."""
+    signed: dict[Attempt, bytes] = field(default_factory=dict)
+    """The task that each attempt has signed last, while it may be running."""
+    source: int | None = None
+    """The server that has the files."""
+    is_stopped: bool = False
+
+    def perform(self, attempt: Attempt) -> Flow[Ended | ShortOfMoney | None]:
+        """Return None once the map is stopped. From then on nothing is added to `signed`."""
+        steps, answer = self._attempt(attempt), None
+        try:
+            while not self.is_stopped:
+                step = steps.send(answer)
+                if isinstance(step, WriteJournal) and step.stage == "signed":
+                    self.signed[attempt] = step.task
+                is_told = not isinstance(step, Tell) or self.tells_all or step.stage in _MAP_STAGES
+                answer = (yield step) if is_told else None
+        except StopIteration as end:
+            ended: Ended | ShortOfMoney = end.value
+            return ended
+        finally:
+            steps.close()
+        return None
+
+    def check(self, attempt: Attempt, task: bytes) -> Flow[Checked]:
+        with suppress(EdgoraError):  # the next check tries again
+            return Checked(attempt, (yield from self._look_at(task)))
+        return Checked(attempt, None)
+
+    def withdraw(self, attempt: Attempt) -> Flow[Withdrawn]:
+        """Cancel an attempt whose rival has won. Its own flow goes on, and learns what it has cost."""
+        if attempt in self.signed and (yield from self._cancel(self.signed[attempt])):
+            self.signed.pop(attempt, None)
+        return Withdrawn()
+
+    def _cancel(self, task: bytes) -> Flow[bool]:
+        """Return False if the task may still be running."""
+        try:
+            yield from post_cancel(self.session, task)
+        except RuleRefused:  # it has ended, or the rules are too old to stop it
+            return True
+        except EdgoraError:
+            return False
+        return True
+
+    def abandon(self, tasks: Sequence[bytes]) -> Flow[int]:
+        """Cancel tasks that may or may not have reached the ledger. Return how many may still be running."""
+        entries = yield ReadJournal()
+        for done, task in enumerate(tasks):
+            fields = entries.get(task, {"stage": "refused"})
+            try:
+                is_open = fields["stage"] == "accepted" or (
+                    fields["stage"] == "signed"
+                    and (yield from resend(self.session, task, fields["submission"].encode(), _PROBE_MS))
+                )
+            except EdgoraError:
+                return len(tasks) - done
+            if is_open and not (yield from self._cancel(task)):
+                return len(tasks) - done
+        return 0
+
+    # ---- from the units to a task
+
+    def _attempt(self, attempt: Attempt) -> Flow[Ended | ShortOfMoney]:
+        if attempt.recalled is not None:
+            return (yield from self._take_up(attempt, attempt.recalled))
+        if isinstance(error := attempt.units[0].payload, Exception):
+            return Ended(attempt, (yield Now()), Ending(failure=error))
+        try:
+            ticket, quote = yield from self._submit(attempt)
+        except Refused as error:
+            if error.field in {"max_cost", "balance"} or getattr(error, "rule", "") == "DEPOSIT_SHORT":
+                return ShortOfMoney(attempt, error)
+            if isinstance(error, TooLarge) or error.field in _ITEM_FIELDS:
+                return Ended(attempt, (yield Now()), Ending(failure=error))
+            raise
+        self.signed[attempt] = ticket.task
+        self.report(Accepted(attempt, (yield Now()), ticket.offer.max_cost + quote.settling, _rung_of(ticket)))
+        yield Tell("task", hex0x(ticket.task))
+        return (yield from self._await(attempt, ticket, quote.settling))
+
+    def _submit(self, attempt: Attempt) -> Flow[tuple[Ticket, Quote]]:
+        if attempt.avoid is not None:
+            with suppress(_NowhereElse):
+                return (yield from self._submit_within(attempt, attempt.allowance, attempt.avoid))
+        try:
+            return (yield from self._submit_within(attempt, attempt.allowance, None))
+        except Refused as error:
+            if error.field != "balance" or attempt.least_fuel is None:
+                raise
+            free = int((yield from account(self.session)).free)
+            try:
+                return (yield from self._submit_within(attempt, min(free, attempt.allowance or free), None))
+            except Refused as second:
+                raise (error if second.field == "max_cost" else second) from None
+
+    def _submit_within(self, attempt: Attempt, allowance: int | None, avoid: int | None) -> Flow[tuple[Ticket, Quote]]:
+        session, rung = self.session, attempt.rung
+        patience_ms = runs.SUBMIT_PATIENCE_MS if self.patience_ms is None else self.patience_ms
+        changes: dict[str, Any] = {"spread": attempt.is_crowded or avoid is not None}
+
+        def drafted() -> tuple[Draft, Order]:
+            draft = self.work.draft(attempt.units, rung, self.map_id)
+            return draft, replace(draft.order(None), **changes)
+
+        draft, order = yield from in_thread(drafted)
+        if allowance is not None or avoid is not None:
+            quote = yield from retry_unavailable(
+                session, lambda: compute_quote(session, order, CACHE_TTL_MS), patience_ms
+            )
+            if avoid is not None:
+                changes |= {"source": (yield from self._other_server(order, quote, avoid)), "at_source": True}
+            if allowance is not None and quote.maximum > allowance:
+                rung = rung._replace(fuel=affordable_fuel(quote, allowance))
+                if attempt.least_fuel is None or rung.fuel < attempt.least_fuel:
+                    raise self._over_budget(allowance, quote)
+                changes["price"] = quote.price
+            draft, order = yield from in_thread(drafted)
+        try:
+            state = runs.Run(source=self.source)
+            quote, uploaded = yield from runs.bring_files(session, state, draft.files, order, patience_ms)
+            if allowance is not None and quote.maximum > allowance:  # another source has other fees
+                raise self._over_budget(allowance, quote)
+            if draft.files:
+                order = replace((yield from in_thread(partial(draft.order, uploaded))), **changes)
+            remark = {
+                **self.remark,
+                **draft.remark,
+                "units": units_field(attempt.start, attempt.units),
+                "reserve": str(quote.maximum),
+            }
+            ticket = yield from submit_with_files(session, order, draft.files, quote, remark, patience_ms)
+        except EdgoraError as error:
+            if avoid is not None and attempt not in self.signed:
+                raise _NowhereElse from error
+            raise
+        if draft.files and avoid is None:
+            self.source = ticket.offer.source
+        return ticket, quote
+
+    def _other_server(self, order: Order, quote: Quote, avoid: int) -> Flow[int]:
+        """Return the least busy server, other than `avoid`, that takes the order at the quote's price."""
+        session, price = self.session, exact_price(quote.price, "price")
+        platform = yield from get_listing(session)
+        offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))
+        others = [
+            (url in session.demoted, seller.server.tasks, seller.terms.fine_ask, seller.id)
+            for seller in advertisers(platform.servers)
+            if (url := server_url(session, seller.server)) is not None and seller.id != avoid and seller.server.live
+            if seller.terms.fine_ask <= price and seller.objection(offer) is None
+        ]
+        if not others or not quote.run_ms:  # only a long offer can name its server
+            raise _NowhereElse
+        return min(others)[-1]
+
+    def _over_budget(self, allowance: int, quote: Quote) -> Refused:
+        return Refused(
+            f"{format_money(max(0, allowance))} are left of the {format_money(self.budget or 0)} that are allowed, "
+            f"and the next task can cost {format_money(quote.maximum)}",
+            field="max_cost",
+            fix="run it again with a larger --max-cost (max_cost=); what is done is not paid twice",
+        )
+
+    def _take_up(self, attempt: Attempt, task: bytes) -> Flow[Ended]:
+        fields = self.earlier[task]
+        ticket, has_ended = ticket_of(task, dict(fields)), "most" in fields
+        settling = int(fields["reserve"]) - ticket.offer.max_cost
+        is_kept = (yield UnixTime()) < ticket.offer.deadline_ms + RETENTION_MS
+        unknown = Ending(is_lost=True, cost=int(fields.get("cost", 0)), most=attempt.reserve)
+        if fields["units"] != units_field(attempt.start, attempt.units):  # the items have changed
+            if is_kept and not has_ended:
+                yield from self.abandon([task])
+            return Ended(attempt, (yield Now()), unknown, ticket)
+        kept = None if self.results is None else (yield from in_thread(partial(self.results.read, ticket)))
+        if kept is not None:
+            yield from learn_epochs(self.session, newest_epoch((*kept.proofs.items, *kept.proofs.confirmations)))
+        elif not is_kept:
+            return Ended(attempt, (yield Now()), unknown, ticket)
+        elif fields["stage"] == "signed" and not (yield from resend(self.session, task, ticket.body)):
+            return Ended(attempt, (yield Now()), Ending(is_lost=True))
+        self.signed[attempt] = task
+        self.report(Accepted(attempt, (yield Now()), attempt.reserve, attempt.rung))
+        if kept is not None:
+            return (yield from self._ended(attempt, ticket, kept, settling))
+        try:
+            return (yield from self._await(attempt, ticket, settling))
+        except NotFound:
+            return Ended(attempt, (yield Now()), unknown, ticket)
+
+    # ---- from the task to outcomes
+
+    def _await(self, attempt: Attempt, ticket: Ticket, settling: int) -> Flow[Ended]:
+        session = self.session
+        patience_ms = self.patience_ms
+        if patience_ms is None:
+            patience_ms = yield from runs.longest_wait_ms(session, ticket)
+        deliver = partial(await_delivery, session, ticket, patience_ms, follows=self.tells_all)
+        try:
+            delivery = yield from retry_unavailable(session, deliver, patience_ms)
+        except NoResult as error:
+            is_lost = attempt.recalled is not None or error.reason not in _LASTING_REASONS
+            return Ended(attempt, (yield Now()), Ending(failure=error, is_lost=is_lost, server=error.executor), ticket)
+        envelope = replace(delivery.sealed.envelope, ciphertext="")  # larger than the output, and of no further use
+        delivery = replace(delivery, sealed=replace(delivery.sealed, envelope=envelope))
+        if self.results is not None and not self.is_stopped:
+            yield from in_thread(partial(self.results.keep, delivery))
+        return (yield from self._ended(attempt, ticket, delivery, settling))
+
+    def _ended(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, settling: int) -> Flow[Ended]:
+        most = most_cost(ticket.offer, delivery) + settling
+        ending = Ending(needs=needs_of(ticket.offer, delivery), cost=delivery.cost, most=most)
+
+        def read() -> Ending:
+            try:
+                return ending._replace(outcomes=self.work.outcomes(attempt.units, ticket, delivery))
+            except TaskFailed as failed:
+                return ending._replace(failure=failed.error, met=failed.met)
+            except Refused as malformed:
+                return ending._replace(failure=malformed)
+
+        if delivery.code is ResultCode.CANCELLED and attempt.recalled is not None:  # by the interruption
+            ending = ending._replace(is_lost=True)
+        elif attempt.is_wanted:
+            ending = yield from in_thread(read)
+        return Ended(attempt, (yield Now()), ending, ticket, delivery)
+
+    def _look_at(self, task: bytes) -> Flow[Seen | None]:
+        session = self.session
+        state = yield from task_state(session, task)
+        if state.state not in {"OPEN", "ASSIGNED"}:
+            return None
+        platform = yield from get_listing(session, CACHE_TTL_MS)
+        server = state.offer.source if state.executor is None or state.state == "OPEN" else state.executor
+        url = next((server_url(session, listed) for listed in platform.servers if listed.id == server), None)
+        path = f"/v1/tasks/{state.id}/progress"
+        probe = Http("GET", f"{url}{path}", headers=session.headers, timeout_ms=_PROBE_MS)
+        is_silent = url is not None and not isinstance((yield probe), Reply)
+        if url is not None and is_silent:
+            yield from demote_node(session, url)
+        if state.state == "OPEN":  # it waits for a free server, unless none can fetch its input
+            return Seen(server, is_silent=True) if is_silent else None
+        progress = yield from get(session, path, rest.TaskProgress)
+        if progress.stage == "unknown":
+            return Seen(server, is_silent=True) if is_silent else None
+        if progress.stage not in {"queued", "compiling", "running"}:
+            return None
+        running_ms = platform.to_node_time((yield UnixTime())) - (state.assigned_ms or state.opened_ms)
+        return Seen(server, is_silent=False, running_ms=running_ms, fuel=progress.fuel)
+
+
+class _NowhereElse(Unavailable):
+    """No other server can be named for a task, so the market chooses."""
+
+    def __init__(self) -> None:
+        super().__init__("no other server takes it")
+
+
+def _rung_of(ticket: Ticket) -> Rung:
+    return Rung(ticket.offer.fuel_limit, ticket.offer.memory_pages, ticket.offer.output_octets)

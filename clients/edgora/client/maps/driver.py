@@ -1,0 +1,376 @@
+"""Runs a map: feeds its schedule, starts the flows that the schedule asks for, and joins the results of each item.
+
+`Driver.steps` is a flow with steps of its own. `blocking` and `asynchronous` perform them, and decide nothing.
+"""
+
+from collections import deque
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+
+from edgora.client.account.sellers import advertisers
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.files.transfer import in_thread
+from edgora.client.keys.trust import hex0x
+from edgora.client.maps.attempts import Accepted, Attempts, Checked, Ended, ShortOfMoney, Withdrawn
+from edgora.client.maps.memory import Interrupted, ResultFolder, interrupted_map, units_field
+from edgora.client.maps.progress import Bar, MapProgress
+from edgora.client.maps.proof import ProofWriter
+from edgora.client.maps.schedule import Schedule
+from edgora.client.maps.sizing import Place, Unit
+from edgora.client.maps.work import Work
+from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, WriteJournal
+from edgora.wire.market.terms import WHOLE_CORE
+from edgora.wire.units import Wei, ceil_div
+
+__all__ = ["SLICE_MS", "Driver", "Emit", "MapFlow", "Perform", "Pull", "Pulled", "Settings", "Spawn", "Wait"]
+
+T = TypeVar("T")
+
+SLICE_MS = 50
+"""How long items are read, or results handed over, before the tasks are looked after again."""
+_LEAST_WINDOW, _MOST_WINDOW = 4, 32
+"""A round of allocation takes no more of one user's tasks."""
+_LOSERS_MS = 2_000
+"""How long a finished map waits to learn what its cancelled tasks cost."""
+_SHOWN_MS = 1_000
+
+
+class Pulled(NamedTuple):
+    items: Sequence[Any]
+    is_end: bool = False
+    error: Exception | None = None
+    """What the iterable raised, which ends it."""
+    is_dry: bool = False
+    """Whether it has no more for now. The shell then posts None when it has."""
+
+
+class Pull(NamedTuple):
+    """Read up to `most` items, for about `SLICE_MS` at most. Answer: Pulled."""
+
+    most: int
+
+
+class Perform(NamedTuple):
+    """Run a flow. Answer: its result."""
+
+    flow: Flow[Any]
+
+
+class Spawn(NamedTuple):
+    """Run a flow beside the others, and post its result or its exception."""
+
+    flow: Flow[Any]
+
+
+class Wait(NamedTuple):
+    """Wait until something is posted. Answer: the monotonic time in ms, and all that was posted."""
+
+    ms: int
+
+
+class Emit(NamedTuple):
+    """Hand over pairs of index and value, until they end, something is posted, or `SLICE_MS` have passed."""
+
+    pairs: Iterator[tuple[int, Any]]
+
+
+MapFlow = Generator[Pull | Perform | Spawn | Wait | Emit, Any, T]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settings:
+    ordered: bool = True
+    return_exceptions: bool = False
+    budget: int | None = None
+    total: int | None = None
+    """The number of items, if it is known."""
+    shows_bar: bool = False
+    on_progress: Callable[[MapProgress], None] | None = None
+    proof: Path | None = None
+    name_of: Callable[[int], str] | None = None
+    """For the proof: where the result of an item is saved."""
+    resumes: bool = True
+    patience_ms: int | None = None
+    detach: bool = False
+    """Whether tasks go on when the map is interrupted."""
+    remark: Mapping[str, str] = field(default_factory=dict)
+    tells_all: bool = False
+    value: Callable[[Sequence[Any]], Any] | None = None
+    """In place of the work's own."""
+
+
+class Driver:
+    def __init__(self, session: Session, work: Work, settings: Settings, journal: Path | None) -> None:
+        self._session, self._work, self._settings, self._journal = session, work, settings, journal
+        self.progress = MapProgress(total=settings.total)
+        self._items = deque[Any]()
+        """Read, and not yet made into units."""
+        self._units: Iterator[Unit] = iter(())
+        """The rest of the latest item, unless `_has_whole_items`."""
+        self._has_whole_items = True
+        self._count = 0
+        self._last = Pulled(())
+        self._parts: dict[int, dict[int, Any]] = {}
+        self._done = self._done_before = 0.0
+        self._cancelling = 0
+        self._last_task: bytes | None = None
+        self._bar: Bar | None = None
+        self._proof: ProofWriter | None = None
+        self._schedule: Schedule | None = None
+        self._attempts: Attempts | None = None
+
+    def steps(self, post: Callable[[Any], None]) -> MapFlow[None]:
+        """`post` may be called from any flow."""
+        began_ms, _ = yield Wait(0)
+        settings, work = self._settings, self._work
+        if settings.proof is not None:
+            self._proof = ProofWriter(settings.proof, work.form, work.name, settings.name_of)
+        while not self._items and not self._last.is_end:
+            yield from self._pull(1)
+            if self._last.is_dry and not self._items:
+                yield Wait(_SHOWN_MS)
+        if self._items:
+            self._bar = Bar(work.name) if settings.shows_bar else None
+            self._show(0)
+            yield Perform(work.open(self._session, self._items[0]))
+            first = yield from self._next_unit()
+            assert first is not None
+            schedule, attempts = self._schedule, self._attempts = yield Perform(self._begin(first, post))
+            schedule.add(first)
+            yield from self._run(schedule, attempts, began_ms)
+        if self._last.error is not None:
+            raise self._last.error
+
+    def stop(self) -> Flow[None]:
+        """Cancel what still runs, and finish the proof if every result was handed over. This ends every map."""
+        if (attempts := self._attempts) is not None:
+            attempts.is_stopped = True
+        if self._bar is not None:
+            self._bar.close()
+        if self._proof is not None:
+            is_whole = self._schedule is not None and self._schedule.is_done and self._last.error is None
+            yield from in_thread(partial(self._proof.finish, self._count) if is_whole else self._proof.discard)
+        if attempts is None or self._settings.detach:
+            return
+        if tasks := list(attempts.signed.values()):
+            yield Tell("cancelling", f"stopping the tasks that are under way")
+            if running := (yield from attempts.abandon(tasks)):
+                yield Tell("interrupted", f"{running} tasks are not cancelled; run the same again for their results")
+
+    def release(self) -> None:
+        """Let an equal map go on from here."""
+        if self._attempts is not None:
+            self._session.open_runs.discard(self._attempts.map_id)
+
+    def forget(self) -> Flow[None]:
+        """Record that the map is over, so that an equal one starts anew."""
+        if self._attempts is None:
+            return
+        if self._last_task is not None:
+            yield WriteJournal(self._last_task, "delivered", {"closed": True})
+        if self._attempts.results is not None:
+            yield from in_thread(self._attempts.results.remove)
+
+    def _begin(self, first: Unit, post: Callable[[Any], None]) -> Flow[tuple[Schedule, Attempts]]:
+        session, work, settings = self._session, self._work, self._settings
+        platform = yield from get_listing(session, CACHE_TTL_MS)
+        trust, _ = session.known()
+        key = sha256(work.fingerprint.encode() + first.digest).hexdigest()[:32]
+        earlier = Interrupted((yield Entropy(8)).hex(), (), {}, 0, 0)
+        if settings.resumes:
+            earlier = interrupted_map((yield ReadJournal()), key, hex0x(trust.id), session.open_runs) or earlier
+        session.open_runs.add(earlier.id)
+        if earlier.recalled:
+            yield Tell("resumed", f"going on with {len(earlier.recalled):,} earlier tasks; nothing is paid twice")
+        if self._proof is not None:
+            self._proof.begin(trust)
+        # Twice what the servers compute at once, so that none waits for the client between two tasks.
+        sellers = [seller for seller in advertisers(platform.servers) if seller.server.live]
+        seats = sum(ceil_div(seller.terms.cores, WHOLE_CORE) or seller.advert.slots for seller in sellers)
+        schedule = Schedule(
+            work.new_sizer,
+            window=min(max(2 * seats, _LEAST_WINDOW), _MOST_WINDOW),
+            ordered=settings.ordered,
+            budget=settings.budget,
+            repeats=work.may_repeat,
+            recalled=earlier.recalled,
+            cost=earlier.cost,
+            committed=earlier.most,
+        )
+        attempts = Attempts(
+            session=session,
+            work=work,
+            map_id=earlier.id,
+            remark={**settings.remark, "map": earlier.id, "map_key": key},
+            patience_ms=settings.patience_ms,
+            budget=settings.budget,
+            results=ResultFolder(self._journal, earlier.id) if self._journal and settings.resumes else None,
+            earlier=earlier.entries,
+            report=post,
+            tells_all=settings.tells_all,
+        )
+        return schedule, attempts
+
+    def _run(self, schedule: Schedule, attempts: Attempts, began_ms: int) -> MapFlow[None]:
+        now_ms, done_ms = began_ms, None
+        while True:
+            wants_more = yield from self._feed(schedule)
+            for verb, attempt in schedule.actions(now_ms):
+                if verb == "start":
+                    yield Spawn(attempts.perform(attempt))
+                elif verb == "check":
+                    yield Spawn(attempts.check(attempt, attempts.signed[attempt]))
+                else:
+                    self._cancelling += 1
+                    yield Spawn(attempts.withdraw(attempt))
+            wait_ms = schedule.wait_ms(now_ms)
+            if schedule.has_result:
+                yield Emit(self._pairs(schedule))
+                wait_ms = 0
+            elif schedule.error is not None:
+                raise schedule.error
+            elif schedule.is_done:
+                done_ms = done_ms or now_ms
+                if not self._cancelling and (not schedule.live or now_ms - done_ms >= _LOSERS_MS):
+                    self._show(now_ms - began_ms)
+                    return
+            now_ms, posted = yield Wait(0 if wants_more else min(_SHOWN_MS, _SHOWN_MS if wait_ms is None else wait_ms))
+            for report in posted:
+                yield from self._note(schedule, attempts, report, now_ms)
+            self._show(now_ms - began_ms)
+
+    # ---- items in
+
+    def _pull(self, most: int) -> MapFlow[None]:
+        self._last = yield Pull(most)
+        self._items += self._last.items
+
+    def _feed(self, schedule: Schedule) -> MapFlow[bool]:
+        """Add units. Return whether more are wanted and could be had at once."""
+        wanted = schedule.wants()
+        if wanted > len(self._items) and not self._last.is_end:
+            yield from self._pull(wanted - len(self._items))
+        began_ms = yield Perform(_now())
+        while wanted > 0 and (unit := (yield from self._next_unit())) is not None:
+            schedule.add(unit)
+            wanted = schedule.wants() if unit.size > 4096 else wanted - 1
+            if self._work.reads_files and (yield Perform(_now())) - began_ms > SLICE_MS:
+                break
+        if self._last.is_end and not self._items and self._has_whole_items:
+            schedule.end()
+        return bool(schedule.wants() and (self._items or not self._has_whole_items or not self._last.is_dry))
+
+    def _next_unit(self) -> MapFlow[Unit | None]:
+        if self._has_whole_items and not self._items:
+            return None
+        unit: Unit = (yield Perform(in_thread(self._make_unit))) if self._work.reads_files else self._make_unit()
+        return unit
+
+    def _make_unit(self) -> Unit:
+        if not self._has_whole_items:
+            unit = next(self._units)
+        else:
+            index, self._count = self._count, self._count + 1
+            try:
+                self._units = self._work.units(index, self._items.popleft())
+                unit = next(self._units)
+            except Exception as error:  # it is raised when the item's turn has come
+                unit = Unit(Place(index), error, 0, bytes(32), group=None)
+        self._has_whole_items = unit.place.part + 1 == unit.place.parts
+        if self._has_whole_items:
+            self._units = iter(())  # it holds the decoded picture
+        return unit
+
+    # ---- reports
+
+    def _note(self, schedule: Schedule, attempts: Attempts, report: Any, now_ms: int) -> MapFlow[None]:
+        match report:
+            case Accepted():
+                schedule.accepted(*report)
+            case ShortOfMoney():
+                attempts.signed.pop(report.attempt, None)
+                schedule.short_of_money(*report)
+            case Checked(attempt, seen):
+                if schedule.seen(attempt, now_ms, seen) and seen is not None:
+                    how = "does not answer" if seen.is_silent else "is slow"
+                    yield Perform(_tell("repeated", f"server {seen.server} {how}; its task is started elsewhere too"))
+            case Ended():
+                attempts.signed.pop(report.attempt, None)
+                count = schedule.ended(report.attempt, report.now_ms, report.ending)
+                yield Perform(self._record(report, count))
+            case Withdrawn():
+                self._cancelling -= 1
+            case Exception():
+                raise report
+
+    def _record(self, ended: Ended, count: int) -> Flow[None]:
+        attempt, _, ending, ticket, delivery = ended
+        units = attempt.units[:count]
+        done = sum(1 / unit.place.parts for unit in units)
+        self._done += done
+        self._done_before += 0 if attempt.recalled is None else done
+        if ending.is_lost and ending.failure is not None and attempt.recalled is None and attempt.is_wanted:
+            yield Tell("lost", f"{ending.failure}; that costs nothing")
+        if ticket is not None:
+            finished = units_field(attempt.start, units if delivery is not None else ())
+            fields = {"units": finished, "cost": str(ending.cost), "most": str(ending.most)}
+            yield WriteJournal(ticket.task, "accepted" if delivery is None else "delivered", fields)
+            if delivery is not None:
+                self._last_task = ticket.task
+        if self._proof is not None and units:
+            if ticket is None or delivery is None:
+                self._proof.failed.update(unit.place.item for unit in units)
+            else:
+                yield from in_thread(partial(self._proof.add, units, ticket, delivery))
+
+    def _show(self, elapsed_ms: int) -> None:
+        total = self._count if self._last.is_end and not self._items else self._settings.total
+        done, computed = round(self._done, 6), self._done - self._done_before
+        schedule = self._schedule
+        self.progress = MapProgress(
+            done=done,
+            total=total,
+            seconds=elapsed_ms / 1000,
+            seconds_left=max(0, total - done) * elapsed_ms / 1000 / computed if total and computed else None,
+            cost=Wei(schedule.cost if schedule else 0),
+            tasks=schedule.tasks if schedule else 0,
+            repeated=schedule.repeated if schedule else 0,
+            wasted=Wei(schedule.wasted if schedule else 0),
+        )
+        for show in (self._bar, self._settings.on_progress):
+            if show is not None:
+                show(self.progress)
+
+    # ---- results out
+
+    def _pairs(self, schedule: Schedule) -> Iterator[tuple[int, Any]]:
+        while (taken := schedule.take()) is not None:
+            (item, part, parts), outcome = taken
+            outcomes = [outcome]
+            if parts > 1:
+                self._parts.setdefault(item, {})[part] = outcome
+                if len(self._parts[item]) < parts:
+                    continue
+                outcomes = [outcome for _, outcome in sorted(self._parts.pop(item).items())]
+            try:
+                value = (self._settings.value or self._work.value)(outcomes)
+            except Exception as error:
+                if not self._settings.return_exceptions:
+                    if self._settings.total != 1:
+                        error.add_note(f"in item {item:,} of the map")
+                    raise
+                value = error
+            yield item, value
+
+
+def _now() -> Flow[int]:
+    now_ms: int = yield Now()
+    return now_ms
+
+
+def _tell(stage: str, sentence: str) -> Flow[None]:
+    yield Tell(stage, sentence)

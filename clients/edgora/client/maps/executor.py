@@ -1,0 +1,174 @@
+"""A `concurrent.futures.Executor` on the edge servers. All its calls are the items of one map, which a thread runs."""
+
+import concurrent.futures
+import threading
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import BrokenExecutor, Future, ThreadPoolExecutor
+from queue import SimpleQueue
+from typing import Any, ParamSpec, TypeVar, cast
+
+from edgora.client.account.session import Session
+from edgora.client.functions.calls import Function, Outcome
+from edgora.client.maps.blocking import Map, Maps
+from edgora.client.maps.calls import Call, CallWork
+from edgora.client.maps.dask_tasks import is_dask_batch, run_dask_batch
+from edgora.client.maps.driver import Driver, Pulled, Settings
+from edgora.client.maps.progress import MapProgress
+from edgora.client.programs.program import Files
+from edgora.wire.errors import Refused
+
+__all__ = ["Executor"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_KNOWN_FUNCTIONS = 64
+
+
+class Executor(concurrent.futures.Executor):
+    """Runs each submitted call on a server, as `call` would. Small calls of one function share a task.
+
+    A future can be cancelled until its call is packed. If the budget or the platform fails, all futures get that error.
+    """
+
+    _max_workers = 64
+    """By this name, Dask learns how many of its tasks to submit at once."""
+
+    def __init__(
+        self,
+        session: Session,
+        maps: Maps,
+        packages: str | Iterable[str],
+        files: Files,
+        budget: int | None,
+        limits: Mapping[str, Any],
+    ) -> None:
+        self._packages, self._files = [packages] if isinstance(packages, str) else list(packages), files
+        work = CallWork(limits)
+        settings = Settings(ordered=False, budget=budget, resumes=False, value=lambda outcomes: outcomes[0])
+        self._posted = SimpleQueue[Any]()
+        self._map = Map[Outcome | Exception](maps, Driver(session, work, settings, None), self._pull, self._posted)
+        self._lock = threading.Lock()
+        self._functions: dict[str, Function] = {}
+        """By fingerprint. Calls share a task only if the same `Function` has encoded them."""
+        self._queued = deque[tuple[Call, Future[Any]]]()
+        self._running: dict[int, Future[Any]] = {}
+        self._pulled = 0
+        self._is_shut = self._has_all = False
+        self._error: Exception | None = None
+        self._thread = threading.Thread(target=self._serve, name="edgora executor", daemon=True)
+        self._dask_threads = ThreadPoolExecutor(self._max_workers, "edgora dask")
+        maps.running.add(self)
+        self._thread.start()
+
+    @property
+    def progress(self) -> MapProgress:
+        """How many calls are done, and what they have cost."""
+        return self._map.progress
+
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        """Return the future of `fn(*args, **kwargs)`. The function and its arguments are sent as they are now."""
+        if self._is_shut:
+            raise RuntimeError("cannot schedule new futures after shutdown")
+        if is_dask_batch(fn):
+            return self._dask_threads.submit(run_dask_batch, fn, args[0], self._call)
+        return self._enqueue(fn, args, kwargs)
+
+    def map(  # type: ignore[override]  # later versions of Python have more keywords
+        self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1
+    ) -> Iterator[T]:
+        """Like that of any executor: it submits all calls at once. `chunksize` is not needed, and has no effect."""
+        return super().map(cast("Callable[..., T]", self._captured(fn)), *iterables, timeout=timeout)
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Take no more calls. `cancel_futures` cancels those that are not packed yet."""
+        self._is_shut = True
+        if cancel_futures:
+            with self._lock:
+                queued = list(self._queued)
+            for _, future in queued:
+                future.cancel()
+        self._dask_threads.shutdown(wait, cancel_futures=cancel_futures)
+        self._has_all = True
+        self._posted.put(None)
+        if wait:
+            self._thread.join()
+
+    def close(self) -> None:
+        """Cancel the tasks that are under way. Closing the client does this, and so does Ctrl-C in a `with` block."""
+        self._is_shut = self._has_all = True
+        self._posted.put(BrokenExecutor("the executor was closed before this call had ended"))
+        self._thread.join()
+        self._dask_threads.shutdown(wait=False, cancel_futures=True)
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        try:
+            if kind is None or issubclass(kind, Exception):
+                self.shutdown()
+        finally:
+            self.close()
+
+    def _captured(self, fn: Callable[..., Any] | Function) -> Function:
+        if isinstance(fn, Function):
+            return fn
+        function = Function(fn, self._packages, self._files)
+        fingerprint = function.fingerprint
+        with self._lock:
+            function = self._functions[fingerprint] = self._functions.pop(fingerprint, function)
+            if len(self._functions) > _KNOWN_FUNCTIONS:
+                del self._functions[next(iter(self._functions))]
+        return function
+
+    def _enqueue(self, fn: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Future[Any]:
+        future = Future[Any]()
+        try:
+            function = self._captured(fn)
+            call = Call(function, function.encode(tuple(args), kwargs))
+        except Refused as error:  # where a process pool reports what it cannot pickle
+            future.set_exception(error)
+            return future
+        with self._lock:
+            if self._error is not None:
+                raise BrokenExecutor(f"the executor has failed: {self._error}") from self._error
+            self._queued.append((call, future))
+            if len(self._queued) == 1:
+                self._posted.put(None)
+        return future
+
+    def _call(self, fn: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+        return self._enqueue(fn, args, kwargs).result()
+
+    def _pull(self, most: int) -> Pulled:
+        with self._lock:
+            taken = [self._queued.popleft() for _ in range(min(most, len(self._queued)))]
+            is_dry = not self._queued
+            is_end = is_dry and self._has_all
+        calls = []
+        for call, future in sorted(taken, key=lambda entry: id(entry[0].function)):  # only neighbours share a task
+            if future.set_running_or_notify_cancel():
+                self._running[self._pulled] = future
+                self._pulled += 1
+                calls.append(call)
+        return Pulled(calls, is_end=is_end, is_dry=is_dry)
+
+    def _serve(self) -> None:
+        error: Exception = RuntimeError("cannot schedule new futures after shutdown")
+        try:
+            for index, outcome in self._map.indexed():
+                future = self._running.pop(index)
+                if isinstance(outcome, Exception):
+                    future.set_exception(outcome)
+                    continue
+                outcome.show()
+                if outcome.error is None:
+                    future.set_result(outcome.value)
+                else:
+                    future.set_exception(outcome.error)
+        except Exception as failure:
+            error = failure
+        with self._lock:
+            self._error, queued = error, [future for _, future in self._queued]
+            self._queued.clear()
+        for future in (*self._running.values(), *(f for f in queued if f.set_running_or_notify_cancel())):
+            future.set_exception(error)

@@ -1,0 +1,120 @@
+"""What a map leaves in the journal and beside it, so that an equal map goes on where it was interrupted.
+
+The journal entry of an attempt has these fields beside a ticket's:
+
+    map, map_key   the id of the map, and a digest of its work and its first unit
+    units          "START:COUNT:DIGEST" of the attempt's units; once it has ended, of those that it finished
+    cost, most     once it has ended: its cost, and the most that this can come to
+    closed         on one attempt, once the map has run to its end
+
+Servers keep a result for an hour, and a map may take days. So results are kept in a folder beside the journal's file.
+"""
+
+import os
+import shutil
+import time
+from collections.abc import Container, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from edgora.client.keys.trust import salted_digest
+from edgora.client.maps.schedule import Recalled
+from edgora.client.maps.sizing import Unit
+from edgora.client.programs.history import Entries, newest_attempt
+from edgora.client.programs.ladder import Rung
+from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.ticket import Ticket, ticket_of
+from edgora.wire.errors import Refused
+
+__all__ = ["Interrupted", "ResultFolder", "interrupted_map", "is_dropped", "units_field"]
+
+_KEPT_S = 7 * 86_400
+"""The results of a map that nobody has gone on with for this long are removed."""
+
+
+def units_field(start: int, units: Sequence[Unit]) -> str:
+    return f"{start}:{len(units)}:{sha256(b''.join(unit.digest for unit in units)).hexdigest()[:32]}"
+
+
+def is_dropped(fields: Mapping[str, Any]) -> bool:
+    """Return whether a task is an attempt of a map that has ended, and is the result of no unit."""
+    return ":0:" in fields.get("units", "")
+
+
+class Interrupted(NamedTuple):
+    id: str
+    recalled: Sequence[Recalled]
+    entries: Mapping[bytes, Mapping[str, Any]]
+    """Of all its attempts."""
+    cost: int
+    most: int
+    """Both are for the attempts that are not recalled."""
+
+
+def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Container[str]) -> Interrupted | None:
+    """Return the newest map with this key, unless it has ended or is among those `running`."""
+    _, newest = newest_attempt(entries, "map_key", key) or (b"", None)
+    if newest is None or newest["map"] in running or newest["genesis_id"] != genesis_id:
+        return None
+    own = {task: fields for task, fields in entries.items() if fields.get("map") == newest["map"]}
+    if any(fields.get("closed") for fields in own.values()):
+        return None
+    recalled: list[Recalled] = []
+    claims: dict[int, tuple[int, int]] = {}
+    cost = most = 0
+    # Finished spans go first, and among the others the newest: they may be cut differently from older ones.
+    for task, fields in sorted(reversed(own.items()), key=lambda entry: "most" not in entry[1]):
+        if fields["stage"] == "refused":
+            continue
+        start, count = map(int, fields["units"].split(":")[:2])
+        offer, has_ended = ticket_of(task, dict(fields)).offer, "most" in fields
+        reserve = int(fields["most" if has_ended else "reserve"])
+        rivals = {claims[index] for index in range(start, start + count) if index in claims}
+        if count and (not rivals or (rivals == {(start, count)} and not has_ended)):
+            claims.update(dict.fromkeys(range(start, start + count), (start, 0 if has_ended else count)))
+            rung = Rung(offer.fuel_limit, offer.memory_pages, offer.output_octets)
+            recalled.append(Recalled(start, start + count, rung, reserve, task))
+        else:
+            cost, most = cost + int(fields.get("cost", 0)), most + reserve
+    return Interrupted(newest["map"], recalled, own, cost, most)
+
+
+class ResultFolder:
+    """The verified results of one map, a file for each task. Only its owner may read it. Every method blocks."""
+
+    def __init__(self, journal: Path, map_id: str) -> None:
+        self._folder = Path(f"{journal}.maps") / map_id
+
+    def keep(self, delivery: Delivery) -> None:
+        """Raises Refused if the disk is full."""
+        path = self._folder / delivery.task.hex()
+        try:
+            for folder in (self._folder.parent, self._folder):
+                folder.mkdir(mode=0o700, exist_ok=True)
+            with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+                file.write(msgspec.json.encode(replace(delivery, output=b"")) + b"\n")
+                file.write(delivery.output)
+        except OSError as error:
+            detail = f"a result cannot be kept in {self._folder}: {error.strerror}"
+            raise Refused(detail, field="journal", fix="make room on its disk, and run the same again") from None
+
+    def read(self, ticket: Ticket) -> Delivery | None:
+        """Return None for a result that is missing, or that a crash has left incomplete."""
+        with suppress(OSError, msgspec.DecodeError), (self._folder / ticket.task.hex()).open("rb") as file:
+            delivery = replace(msgspec.json.decode(file.readline(), type=Delivery), output=file.read())
+            if salted_digest(ticket.salt, delivery.code, delivery.output) == delivery.certified.result_digest:
+                return delivery
+        return None
+
+    def remove(self) -> None:
+        """Remove this map's results, and those of maps that were given up long ago."""
+        shutil.rmtree(self._folder, ignore_errors=True)
+        with suppress(OSError):
+            for other in list(self._folder.parent.iterdir()):
+                if time.time() - other.stat().st_mtime > _KEPT_S:
+                    shutil.rmtree(other, ignore_errors=True)

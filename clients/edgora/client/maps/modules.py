@@ -1,0 +1,83 @@
+"""A map of your own program: one run for each item."""
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from hashlib import sha256
+from typing import Any
+
+from edgora.client.account.orders import Order
+from edgora.client.account.session import Session
+from edgora.client.files import Uploaded
+from edgora.client.maps.sizing import Place, Unit
+from edgora.client.maps.work import Draft, Form, ProgramWork, unpacked_results
+from edgora.client.network.steps import Flow
+from edgora.client.programs.ladder import Rung
+from edgora.client.programs.program import Program
+from edgora.client.programs.results import ProgramFailed, Result
+from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.ticket import Ticket
+from edgora.wire.errors import Refused
+from edgora.wire.tasks.packs import PackInput
+
+__all__ = ["ModuleWork"]
+
+
+class ModuleWork(ProgramWork):
+    form: Form = "module"
+    reads_files = True
+
+    def __init__(self, program: Program) -> None:
+        self._program = program
+        self.name, self.fingerprint = program.name, f"{program.fingerprint()} {program.verify}"
+        self.may_repeat = program.patience_ms is None and not program.lock
+
+    def open(self, session: Session, first: Any) -> Flow[None]:
+        yield from self.make_plan(session, self._program)
+
+    def units(self, index: int, item: Any) -> Iterator[Unit]:
+        program = self._given(item)
+        plaintext = program.plaintext()
+        digest = sha256(b"".join((plaintext, *(file.fingerprint for file in program.files)))).digest()
+        may_share = self.plan.seconds is not None and program.files == self._program.files
+        yield Unit(Place(index), program, len(plaintext), digest, "" if may_share else None)
+
+    def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
+        programs: list[Program] = [unit.payload for unit in units]
+
+        def order(uploaded: Sequence[Uploaded] | None) -> Order:
+            first = self.order(programs[0], rung, uploaded)
+            if len(programs) == 1:
+                return first
+            keys = None if uploaded is None else [file.key for file in uploaded]
+            inputs = tuple(program.plaintext(keys) for program in programs)
+            return replace(first, plaintext=PackInput(inputs, rung.fuel // 2, rung.output_bytes // 2).pack())
+
+        remark = {"run": run, "name": self.name} | ({"packed": "yes"} if len(programs) > 1 else {})
+        return Draft(order, programs[0].files if self.plan.seconds is not None else (), remark)
+
+    def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Result]:
+        self.checked(self._program, ticket, delivery)
+        return unpacked_results(len(units), ticket, delivery)
+
+    def value(self, outcomes: Sequence[Result | Exception]) -> Result:
+        (outcome,) = outcomes
+        if isinstance(outcome, ProgramFailed):  # one that was refused memory may have done without
+            return outcome.result.check()
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome.check()
+
+    def _given(self, item: Any) -> Program:
+        if isinstance(item, bytes | bytearray | memoryview):
+            return self._program.given(stdin=bytes(item))
+        if isinstance(item, os.PathLike):
+            return self._program.given(stdin=item)
+        words = item if isinstance(item, list | tuple) else [item]
+        if not all(isinstance(word, str | int | float | os.PathLike) for word in words):
+            raise Refused(
+                f"a program cannot be given the {type(item).__name__} {item!r:.60}",
+                field="items",
+                fix="give bytes or a Path as its standard input, or a word or a list of words as further arguments",
+            )
+        return self._program.given(args=words)
