@@ -34,11 +34,11 @@ class CallWork(ProgramWork):
     def __init__(self, limits: Mapping[str, Any]) -> None:
         self._limits = limits
 
-    def open(self, session: Session, first: Any) -> Flow[None]:
+    def open(self, session: Session, first: Any, /) -> Flow[None]:
         self._program = self._function_of(first).batch([], **self._limits).program
         yield from self.make_plan(session, self._program)
 
-    def _function_of(self, item: Any) -> Function:
+    def _function_of(self, item: Any, /) -> Function:
         function: Function = item.function
         return function
 
@@ -52,7 +52,6 @@ class CallWork(ProgramWork):
             [unit.payload.arguments for unit in units],
             stop_after_fuel=rung.fuel // 2,
             stop_after_bytes=rung.output_bytes // 2,
-            salt=units[0].place.item,  # randomness follows from the input, and packs of equal items must not share it
             **self._limits,
         ).program
         remark = {"run": run, "name": function.name}
@@ -83,7 +82,7 @@ class FunctionWork(CallWork):
         self._function, self._kwargs = function, kwargs
         self.name, self.fingerprint = function.name, f"{function.fingerprint} {limits.get('verify', False)}"
 
-    def _function_of(self, item: Any) -> Function:
+    def _function_of(self, _item: Any, /) -> Function:
         return self._function
 
     def units(self, index: int, item: Any) -> Iterator[Unit]:

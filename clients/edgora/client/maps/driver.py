@@ -24,7 +24,7 @@ from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.work import Work
 from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, WriteJournal
 from edgora.wire.market.terms import WHOLE_CORE
-from edgora.wire.units import Wei, ceil_div
+from edgora.wire.units import ceil_div
 
 __all__ = ["SLICE_MS", "Driver", "Emit", "MapFlow", "Perform", "Pull", "Pulled", "Settings", "Spawn", "Wait"]
 
@@ -37,6 +37,8 @@ _LEAST_WINDOW, _MOST_WINDOW = 4, 32
 _LOSERS_MS = 2_000
 """How long a finished map waits to learn what its cancelled tasks cost."""
 _SHOWN_MS = 1_000
+_REMEMBERED_TASKS = 1_024
+"""More than a map runs ahead of the results that it has handed over."""
 
 
 class Pulled(NamedTuple):
@@ -117,7 +119,10 @@ class Driver:
         self._parts: dict[int, dict[int, Any]] = {}
         self._done = self._done_before = 0.0
         self._cancelling = 0
-        self._last_task: bytes | None = None
+        self._delivered = deque[tuple[int, int, bytes]](maxlen=_REMEMBERED_TASKS)
+        """The first item, the last item and the id of the latest tasks with results."""
+        self._raised: int | None = None
+        """The item whose exception has ended the map."""
         self._bar: Bar | None = None
         self._proof: ProofWriter | None = None
         self._schedule: Schedule | None = None
@@ -154,10 +159,13 @@ class Driver:
         if self._proof is not None:
             is_whole = self._schedule is not None and self._schedule.is_done and self._last.error is None
             yield from in_thread(partial(self._proof.finish, self._count) if is_whole else self._proof.discard)
+        for first, last, task in self._delivered if self._raised is not None else ():
+            if self._raised in range(first, last + 1):  # going on must try it again, and not replay its exception
+                yield WriteJournal(task, "delivered", {"units": units_field(0, ())})
         if attempts is None or self._settings.detach:
             return
         if tasks := list(attempts.signed.values()):
-            yield Tell("cancelling", f"stopping the tasks that are under way")
+            yield Tell("cancelling", "stopping the tasks that are under way")
             if running := (yield from attempts.abandon(tasks)):
                 yield Tell("interrupted", f"{running} tasks are not cancelled; run the same again for their results")
 
@@ -170,8 +178,8 @@ class Driver:
         """Record that the map is over, so that an equal one starts anew."""
         if self._attempts is None:
             return
-        if self._last_task is not None:
-            yield WriteJournal(self._last_task, "delivered", {"closed": True})
+        if self._delivered:
+            yield WriteJournal(self._delivered[-1][-1], "delivered", {"closed": True})
         if self._attempts.results is not None:
             yield from in_thread(self._attempts.results.remove)
 
@@ -319,8 +327,8 @@ class Driver:
             finished = units_field(attempt.start, units if delivery is not None else ())
             fields = {"units": finished, "cost": str(ending.cost), "most": str(ending.most)}
             yield WriteJournal(ticket.task, "accepted" if delivery is None else "delivered", fields)
-            if delivery is not None:
-                self._last_task = ticket.task
+            if delivery is not None and units:
+                self._delivered.append((units[0].place.item, units[-1].place.item, ticket.task))
         if self._proof is not None and units:
             if ticket is None or delivery is None:
                 self._proof.failed.update(unit.place.item for unit in units)
@@ -336,10 +344,10 @@ class Driver:
             total=total,
             seconds=elapsed_ms / 1000,
             seconds_left=max(0, total - done) * elapsed_ms / 1000 / computed if total and computed else None,
-            cost=Wei(schedule.cost if schedule else 0),
+            cost=schedule.cost if schedule else 0,
             tasks=schedule.tasks if schedule else 0,
             repeated=schedule.repeated if schedule else 0,
-            wasted=Wei(schedule.wasted if schedule else 0),
+            wasted=schedule.wasted if schedule else 0,
         )
         for show in (self._bar, self._settings.on_progress):
             if show is not None:
@@ -360,6 +368,7 @@ class Driver:
                 value = (self._settings.value or self._work.value)(outcomes)
             except Exception as error:
                 if not self._settings.return_exceptions:
+                    self._raised = item
                     if self._settings.total != 1:
                         error.add_note(f"in item {item:,} of the map")
                     raise

@@ -177,7 +177,7 @@ class KernelWork:
         """Offer no more than the price that was shown."""
         self._limits["max_price"] = agreed.price
 
-    def open(self, session: Session, first: Any) -> Flow[None]:
+    def open(self, session: Session, _first: Any, /) -> Flow[None]:
         self._most_fuel = yield from most_fuel(session)
         sellers = advertisers((yield from get_listing(session, CACHE_TTL_MS)).servers)
         self._speed = min(seller.advert.speed for seller in sellers)

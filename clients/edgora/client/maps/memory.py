@@ -68,7 +68,7 @@ def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Contai
     claims: dict[int, tuple[int, int]] = {}
     cost = most = 0
     # Finished spans go first, and among the others the newest: they may be cut differently from older ones.
-    for task, fields in sorted(reversed(own.items()), key=lambda entry: "most" not in entry[1]):
+    for task, fields in sorted(own.items(), key=lambda entry: "most" in entry[1])[::-1]:
         if fields["stage"] == "refused":
             continue
         start, count = map(int, fields["units"].split(":")[:2])

@@ -32,7 +32,7 @@ class ModuleWork(ProgramWork):
         self.name, self.fingerprint = program.name, f"{program.fingerprint()} {program.verify}"
         self.may_repeat = program.patience_ms is None and not program.lock
 
-    def open(self, session: Session, first: Any) -> Flow[None]:
+    def open(self, session: Session, _first: Any, /) -> Flow[None]:
         yield from self.make_plan(session, self._program)
 
     def units(self, index: int, item: Any) -> Iterator[Unit]:

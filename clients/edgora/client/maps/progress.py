@@ -4,7 +4,6 @@ import sys
 from dataclasses import dataclass
 
 from edgora.client.amounts import format_money, format_ms
-from edgora.wire.units import Wei
 
 __all__ = ["Bar", "MapProgress", "has_screen"]
 
@@ -19,12 +18,12 @@ class MapProgress:
     """None until it is known."""
     seconds: float = 0
     seconds_left: float | None = None
-    cost: Wei = Wei(0)
+    cost: int = 0
     """What the ended tasks cost, in wei, without settlement fees. It includes those of an interrupted run."""
     tasks: int = 0
     repeated: int = 0
     """The tasks that repeat a lost one, or were started beside a straggler."""
-    wasted: Wei = Wei(0)
+    wasted: int = 0
     """The part of `cost` for tasks that gave no result: double work, and attempts that met a limit."""
 
     def __str__(self) -> str:

@@ -1,5 +1,7 @@
 """How many units go into one task, and which limits that task gets."""
 
+# ruff: noqa: ARG002 - each sizer needs other arguments of their protocol
+
 from collections import deque
 from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple, Protocol

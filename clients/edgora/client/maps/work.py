@@ -55,7 +55,7 @@ class Work(Protocol):
     """Whether `units` may block."""
     may_repeat: bool
 
-    def open(self, session: Session, first: Any) -> Flow[None]:
+    def open(self, session: Session, first: Any, /) -> Flow[None]:
         """Learn what the servers allow, given the first item. Raises Refused if none would take this work."""
 
     def new_sizer(self) -> Sizer: ...
