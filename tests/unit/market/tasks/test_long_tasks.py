@@ -51,6 +51,7 @@ def test_limits(roomy, field, most, above, refusal):
 
 def test_a_task_for_its_source_is_run_there_though_another_asks_less():
     w = Cores()
+    w.sell(0, fine_ask=10)
     flags = OfferFlag.AUDITABLE | OfferFlag.AT_SOURCE
     assert w.task(w.assigned(w.ue, source=3)).executor != 3
     assert w.task(w.assigned(w.ue, source=3, flags=flags)).executor == 3
