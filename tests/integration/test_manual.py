@@ -48,9 +48,12 @@ def test_a_photo_from_the_command_line(platform: Embedded, folder: Path, page: s
     assert (folder / "edges.png").read_bytes()[:4] == b"\x89PNG"
 
 
-def test_a_photo_from_a_program(platform: Embedded, folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_photo_from_a_program(
+    platform: Embedded, folder: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     program, _ = blocks("docs/first_task.md", "python")
-    exec(program.replace("http://127.0.0.1:8100", platform.urls[0]), {})
+    monkeypatch.setenv("EDGORA_NODE", platform.urls[0])
+    exec(program, {})
     ended, paid = capsys.readouterr().out.splitlines()
     assert ended.startswith("OK ")
     assert paid == "SETTLED"

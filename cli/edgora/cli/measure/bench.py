@@ -265,6 +265,33 @@ def bench_programs(
     )
 
 
+@bench_app.command("calls")
+@cli_command(needs_extra="dev")
+def bench_calls(
+    calls: Annotated[int, typer.Option(min=1, help="Number of trivial calls, one after another.")] = 50,
+    items: Annotated[int, typer.Option(min=1, help="Number of trivial items in the first map.")] = 20_000,
+    seconds: Annotated[float, typer.Option(min=0.01, max=60, help="CPython's time for the long call.")] = 3.0,
+    long_items: Annotated[int, typer.Option(min=1, help="Number of items in the second map.")] = 64,
+    item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
+    quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
+) -> CommandResult:
+    """Measure Python calls and maps on a platform with default settings, beside Dask with two local workers."""
+    from edgora.deploy.benchmarks.calls import Sizes
+    from edgora.deploy.benchmarks.calls import bench_calls as measure
+
+    result = measure(
+        Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds), progress
+    )
+    rows = [(r.what, f"{r.edgora:,g}", f"{r.dask:,g}", r.goal, "yes" if r.holds else "NO") for r in result.rows]
+    parts = list(result.rows[0].cpu_s)
+    causes = [(row.name, row.tasks, *(f"{row.cpu_s.get(part, 0):.2f}" for part in parts)) for row in result.rows]
+    return CommandResult(
+        result,
+        build_table("calls", "what | Edgora | Dask | goal | holds", rows),
+        build_table("Edgora's processor time, in seconds", ["row", "tasks", *parts], causes),
+    )
+
+
 @bench_app.command("history")
 @cli_command(needs_extra="lab")
 def bench_history(

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
-from edgora.client.functions.calls import Function
+from edgora.client.functions.calls import Function, fix_shown
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.driver import Driver, Settings
 from edgora.client.maps.kernels import KernelWork
@@ -54,7 +54,8 @@ def map_driver(
     options: Mapping[str, Any],
 ) -> tuple[Driver, Iterable[Any] | AsyncIterable[Any]]:
     """Return the driver, and its items. See `Client.map`."""
-    work = _work_of(what, dict(options))
+    with fix_shown():
+        work = _work_of(what, dict(options))
     if not iterables or (len(iterables) > 1 and work.form != "function"):
         detail = f"{work.name} is given {len(iterables)} iterables"
         raise Refused(detail, field="items", fix="give one; only a function takes several, one for each argument")

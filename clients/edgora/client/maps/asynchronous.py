@@ -6,6 +6,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
+from edgora.client.functions.calls import fix_shown
 from edgora.client.maps.blocking import pull_from
 from edgora.client.maps.driver import SLICE_MS, Driver, Emit, Perform, Pull, Pulled, Spawn, Wait
 from edgora.client.maps.progress import MapProgress
@@ -172,7 +173,8 @@ async def _perform(maps: AsyncMaps, driver: Driver, items: Any) -> _Pairs:
             await stop()
         finally:
             driver.release()
-        raise
+        with fix_shown():
+            raise
     await stop()
     await maps.run(driver.forget())
     driver.release()

@@ -9,6 +9,7 @@ from types import TracebackType
 from typing import Any, Generic, Protocol, Self, TypeVar
 from weakref import WeakSet
 
+from edgora.client.functions.calls import fix_shown
 from edgora.client.maps.driver import SLICE_MS, Driver, Emit, Perform, Pull, Pulled, Spawn, Wait
 from edgora.client.maps.progress import MapProgress
 from edgora.client.network.steps import Flow
@@ -154,7 +155,8 @@ def _perform(
             stop()
         finally:
             driver.release()
-        raise
+        with fix_shown():
+            raise
     maps.run(driver.stop())
     maps.run(driver.forget())
     driver.release()

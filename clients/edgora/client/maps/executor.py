@@ -79,7 +79,9 @@ class Executor(concurrent.futures.Executor):
         self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1
     ) -> Iterator[T]:
         """Like that of any executor: it submits all calls at once. `chunksize` is not needed, and has no effect."""
-        return super().map(cast("Callable[..., T]", self._captured(fn)), *iterables, timeout=timeout, chunksize=chunksize)
+        return super().map(
+            cast("Callable[..., T]", self._captured(fn)), *iterables, timeout=timeout, chunksize=chunksize
+        )
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Take no more calls. `cancel_futures` cancels those that are not packed yet."""

@@ -395,7 +395,7 @@ class Schedule:
         self._drop_rivals(span)
         sizer = self._sizer(units[0])
         if ending.needs is not None and (ending.outcomes or ending.met):
-            sizer.learn(len(ending.outcomes) or len(units), ending.needs)
+            sizer.learn(len(ending.outcomes) or len(units), ending.needs, is_cut_short=not ending.outcomes)
         if ending.outcomes:
             if attempt.accepted_ms is not None and attempt.recalled is None and ending.needs is not None:
                 self._times.append((now_ms - attempt.accepted_ms, ending.needs.fuel))

@@ -65,8 +65,8 @@ class Sizer(Protocol):
     def least_fuel(self, unit: Unit) -> int:
         """Return the fuel below which a task is not expected to finish even this unit."""
 
-    def learn(self, count: int, needs: Needs) -> None:
-        """Record what a task needed for so many units."""
+    def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
+        """Record what a task needed for so many units; if it was cut short by a limit, they need more."""
 
     def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
         """Return the limits to try after one was met, or None if there are no higher ones."""
@@ -90,10 +90,12 @@ class Measured:
         self._cheapest = 0
         self._largest = 0
 
-    def learn(self, count: int, needs: Needs) -> None:
+    def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
         fuel = max(1, needs.fuel, self._fuel_of(needs.run_ms) // 4)  # a run is stopped once its time is worth its fuel
         sample = _Sample(count, fuel, needs.memory_bytes, needs.output_bytes)
         self._recent.append(sample)
+        if is_cut_short:
+            return
         if count > 1:
             self._packs.append(sample)
         self._cheapest = min(fuel, self._cheapest or fuel)
@@ -172,7 +174,7 @@ class Declared:
         """A run in a pack pays for its start, and a little for growing its memory."""
         return (unit.limits.fuel if unit.limits else 0) + 2 * START_FUEL
 
-    def learn(self, count: int, needs: Needs) -> None:
+    def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
         pass
 
     def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:

@@ -1,0 +1,87 @@
+"""A map of a Python function on node processes survives SIGKILL of a server, and then of its own client."""
+
+import asyncio
+import os
+import sys
+from asyncio.subprocess import PIPE
+from collections import Counter
+from pathlib import Path
+
+import pytest
+from rich.console import Console
+
+from edgora import AsyncClient, Journal
+from edgora.deploy.benchmarks.nodes import node_processes
+from edgora.deploy.scenario import load
+from embedded import wallet
+from python_runtime import INSTALL_S, python_offered
+
+ITEMS = 24
+PROGRAM = f"""
+from edgora import Client
+
+def slow_square(n):
+    return sum(n for _ in range(4_000_000)) // 4_000_000 * n
+
+with Client() as edge:
+    results = edge.map(slow_square, range({ITEMS}), proof="proof")
+    for square in results:
+        print(square, flush=True)
+    print(results.progress.cost, flush=True)
+"""
+
+
+def units_of(fields: dict) -> range:
+    start, count = map(int, fields["units"].split(":")[:2])
+    return range(start, start + count)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(INSTALL_S)
+async def test_every_item_is_delivered_once_and_nothing_is_paid_twice(tmp_path: Path) -> None:
+    keys = wallet()
+    keys.save(tmp_path / "ue.key")
+    (tmp_path / "program.py").write_text(PROGRAM)
+    journal = Journal(tmp_path / "ue.journal")
+    with python_offered():
+        async with node_processes(load(None, ["market.audit_bps=0"]), Console(quiet=True), allocators=False) as nodes:
+            urls = list(nodes.urls.values())
+            environment = {**os.environ, "EDGORA_HOME": str(tmp_path), "EDGORA_NODE": " ".join(urls)}
+
+            def start(*arguments: str):
+                return asyncio.create_subprocess_exec(*arguments, cwd=tmp_path, env=environment, stdout=PIPE)
+
+            async with AsyncClient(urls, keys) as watcher:
+                first = await start(sys.executable, "program.py")
+                try:
+                    printed = [await first.stdout.readline()]
+                    victim = None
+                    while victim is None:  # one that is computing for the map
+                        assert first.returncode is None
+                        running = [task for task, fields in journal.tasks().items() if fields["stage"] == "accepted"]
+                        states = await asyncio.gather(*map(watcher.task, running), asyncio.sleep(0.05))
+                        victim = next((s.executor for s in states[:-1] if s.state == "ASSIGNED"), None)
+                    await nodes.kill(victim)
+                    printed += [await first.stdout.readline() for _ in range(3)]
+                finally:
+                    first.kill()
+                    await first.wait()
+                assert list(map(int, printed)) == [0, 1, 4, 9]
+                done = {task for task, fields in journal.tasks().items() if "most" in fields and units_of(fields)}
+                before = set(journal.tasks())
+
+                second = await start(sys.executable, "program.py")
+                *squares, cost = map(int, (await second.communicate())[0].split())
+                assert squares == [n * n for n in range(ITEMS)]
+
+                entries = journal.tasks()
+                results = {task: units_of(fields) for task, fields in entries.items() if "most" in fields}
+                assert Counter(unit for units in results.values() for unit in units) == Counter(range(ITEMS))
+                assert all(results[task] for task in done), "what was done before the kill is what counts"
+                assert len(entries) > len(before), "the kill came in the middle"
+                # The ledger charges for the tasks whose results count, and for the losers that the map has shown.
+                states = {task: await watcher.task(task) for task in results}
+                assert 0 < sum(int(state.cost or 0) for state in states.values()) <= cost
+            verify = await start(str(Path(sys.executable).with_name("edgora")), "verify", "proof")
+            assert f"each of {ITEMS} has one result".encode() in (await verify.communicate())[0]
+            assert verify.returncode == 0
