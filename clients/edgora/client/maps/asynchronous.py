@@ -95,7 +95,8 @@ class _Reader:
                 while len(self._read) >= self._most:
                     self._is_asked.clear()
                     await self._is_asked.wait()
-                self._read.append(await anext(self._items))
+                item = await anext(self._items)  # meanwhile, `pull` may replace the list
+                self._read.append(item)
                 if len(self._read) == 1:
                     self._wake()
         except Exception as error:  # it is raised after the results of the items before it

@@ -80,7 +80,7 @@ class ProofWriter:
         self._write(Header(form=self._form, name=self._name, genesis=hex0x(encode(trust.genesis))))
 
     def add(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> None:
-        document = document_of(self._trust, ticket, delivery, with_salt=True)
+        document = document_of(self._trust, ticket, delivery, with_salt=False)
         items = [unit.place.item for unit in units]
         part = Part(
             first=items[0],
@@ -88,7 +88,7 @@ class ProofWriter:
             tile=getattr(units[0].payload, "tile", None),
             packed="packed" in ticket.fields and not delivery.code,
             names=[] if self._name_of is None else list(map(self._name_of, items)),
-            document=msgspec.structs.replace(document, genesis="", written=None),
+            document=msgspec.structs.replace(document, genesis="", salt=hex0x(ticket.salt)),
             output=zlib.compress(delivery.output, 1),
         )
         self._write(part)
