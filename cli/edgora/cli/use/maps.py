@@ -15,7 +15,8 @@ from edgora.cli.use.jobs import Job, ProgramCommand, takes_job
 from edgora.cli.use.programs import build_program, check_out_dir
 from edgora.cli.use.submit import ProofFile, check_writable, kernel_work
 from edgora.cli.use.ue_client import open_client
-from edgora.client import KernelResult, Result
+from edgora.client import Client, KernelResult, Result
+from edgora.client.account.sellers import advertisers, live_sellers
 from edgora.client.amounts import format_bytes, format_money
 from edgora.client.kernels import to_kernel_output
 from edgora.client.maps.arguments import NamedProof, budget_of
@@ -25,6 +26,7 @@ from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import Raster
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.inputs import ProgramOutput
+from edgora.wire.units import shown_price
 
 __all__ = ["app_commands", "differing_files"]
 
@@ -64,13 +66,12 @@ def map_folder(
     files = _listed(job.file, pattern, out_dir, proof)
     suffix = _STDOUT_SUFFIX if job.kernel is None else result_suffix(job.kernel)
     names = _result_names([file.relative_to(job.file) for file in files], suffix)
-    if not as_json:
-        limit = "there is no limit to the cost" if budget is None else f"they cost {format_money(budget)} at most"
-        progress.print(f"{len(files):,} files with {format_bytes(sum(f.stat().st_size for f in files))}; {limit}")
-        if not yes and not typer.confirm("sign and submit?", err=True):
-            raise typer.Exit(1)
     failed: dict[int, dict[str, str]] = {}
     with open_client(node, key, genesis_id) as client:
+        if not as_json:
+            progress.print(_terms(client, files, budget), soft_wrap=True)
+            if not yes and not typer.confirm("sign and submit?", err=True):
+                raise typer.Exit(1)
         named = None if proof is None else NamedProof(proof, names.__getitem__)
         results = client.map(work, files, ordered=False, return_exceptions=True, max_cost=budget, proof=named)
         for index, result in results.indexed():
@@ -96,6 +97,15 @@ def map_folder(
     ]
     lines += [] if proof is None else [f"proof in {proof}"]
     CommandResult(document, *lines, success=not failed).emit(as_json=as_json)
+
+
+def _terms(client: Client, files: Sequence[Path], budget: int | None) -> str:
+    asks = sorted(seller.terms.fine_ask for seller in live_sellers(advertisers(client.servers())))
+    limit = "only your deposit limits the cost" if budget is None else f"all cost {format_money(budget)} at most"
+    return (
+        f"{len(files):,} files with {format_bytes(sum(file.stat().st_size for file in files))}; "
+        f"{len(asks)} servers ask {shown_price(asks[0])} to {shown_price(asks[-1])} gwei/Mfuel; {limit}"
+    )
 
 
 def _listed(folder: Path, pattern: str, out_dir: Path, proof: Path | None) -> list[Path]:

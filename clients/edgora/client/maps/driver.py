@@ -130,14 +130,16 @@ class Driver:
 
     def steps(self, post: Callable[[Any], None]) -> MapFlow[None]:
         """`post` may be called from any flow."""
-        began_ms, _ = yield Wait(0)
+        began_ms = yield Perform(_now())
         settings, work = self._settings, self._work
         if settings.proof is not None:
             self._proof = ProofWriter(settings.proof, work.form, work.name, settings.name_of)
         while not self._items and not self._last.is_end:
             yield from self._pull(1)
             if self._last.is_dry and not self._items:
-                yield Wait(_SHOWN_MS)
+                _, posted = yield Wait(_SHOWN_MS)
+                for error in filter(None, posted):  # nothing runs yet, so only the caller can have posted
+                    raise error
         if self._items:
             self._bar = Bar(work.name) if settings.shows_bar else None
             self._show(0)

@@ -59,6 +59,7 @@ class Executor(concurrent.futures.Executor):
         self._error: Exception | None = None
         self._thread = threading.Thread(target=self._serve, name="edgora executor", daemon=True)
         self._dask_threads = ThreadPoolExecutor(self._max_workers, "edgora dask")
+        maps.running.discard(self._map)  # only its own thread may close it
         maps.running.add(self)
         self._thread.start()
 

@@ -13,6 +13,7 @@ Servers keep a result for an hour, and a map may take days. So results are kept 
 import os
 import shutil
 import time
+from bisect import bisect_left
 from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -65,7 +66,7 @@ def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Contai
     if any(fields.get("closed") for fields in own.values()):
         return None
     recalled: list[Recalled] = []
-    claims: dict[int, tuple[int, int]] = {}
+    spans: list[tuple[int, ...]] = []
     cost = most = 0
     # Finished spans go first, and among the others the newest: they may be cut differently from older ones.
     for task, fields in sorted(own.items(), key=lambda entry: "most" in entry[1])[::-1]:
@@ -74,9 +75,12 @@ def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Contai
         start, count = map(int, fields["units"].split(":")[:2])
         offer, has_ended = ticket_of(task, dict(fields)).offer, "most" in fields
         reserve = int(fields["most" if has_ended else "reserve"])
-        rivals = {claims[index] for index in range(start, start + count) if index in claims}
-        if count and (not rivals or (rivals == {(start, count)} and not has_ended)):
-            claims.update(dict.fromkeys(range(start, start + count), (start, 0 if has_ended else count)))
+        span = (start, start + count, has_ended)
+        at = bisect_left(spans, (start,))
+        is_copy = not has_ended and spans[at : at + 1] == [span]
+        is_free = (at == 0 or spans[at - 1][1] <= start) and (at == len(spans) or spans[at][0] >= start + count)
+        if count and (is_free or is_copy):
+            spans.insert(at, span)
             rung = Rung(offer.fuel_limit, offer.memory_pages, offer.output_octets)
             recalled.append(Recalled(start, start + count, rung, reserve, task))
         else:
