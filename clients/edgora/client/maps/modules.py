@@ -18,7 +18,7 @@ from edgora.client.programs.results import ProgramFailed, Result
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
-from edgora.wire.tasks.packs import PackInput
+from edgora.wire.tasks.packs import START_FUEL, PackInput
 
 __all__ = ["ModuleWork"]
 
@@ -26,6 +26,7 @@ __all__ = ["ModuleWork"]
 class ModuleWork(ProgramWork):
     form: Form = "module"
     reads_files = True
+    surcharge = START_FUEL
 
     def __init__(self, program: Program) -> None:
         self._program = program

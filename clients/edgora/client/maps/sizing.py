@@ -82,8 +82,9 @@ class _Sample(NamedTuple):
 class Measured:
     """For work of unknown cost. A task is taken to cost a fixed start, and the same for each of its units."""
 
-    def __init__(self, ladder: Ladder) -> None:
-        self._ladder = ladder
+    def __init__(self, ladder: Ladder, surcharge: int = 0) -> None:
+        """`surcharge` is the fuel that a unit costs in a pack beyond what it costs alone."""
+        self._ladder, self._surcharge = ladder, surcharge
         self._recent = deque[_Sample](maxlen=_SAMPLES)
         self._packs = deque[_Sample](maxlen=_SAMPLES)
         """The latest samples with several units. Only they tell the start from the units."""
@@ -92,13 +93,13 @@ class Measured:
 
     def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
         fuel = max(1, needs.fuel, self._fuel_of(needs.run_ms) // 4)  # a run is stopped once its time is worth its fuel
-        sample = _Sample(count, fuel, needs.memory_bytes, needs.output_bytes)
+        sample = _Sample(count, fuel + self._surcharge * (count == 1), needs.memory_bytes, needs.output_bytes)
         self._recent.append(sample)
         if is_cut_short:
             return
         if count > 1:
             self._packs.append(sample)
-        self._cheapest = min(fuel, self._cheapest or fuel)
+        self._cheapest = min(sample.fuel, self._cheapest or sample.fuel)
         self._largest = max(count, self._largest)
 
     def count(self, unit: Unit, *, is_plenty: bool) -> int:

@@ -77,6 +77,7 @@ class ProgramWork:
     """Work whose tasks are programs, with limits that are found by trying."""
 
     plan: Plan
+    surcharge = 0
 
     def make_plan(self, session: Session, program: Program) -> Flow[None]:
         self.plan = yield from plan(session, program)
@@ -84,7 +85,7 @@ class ProgramWork:
     def new_sizer(self) -> Sizer:
         if self.plan.seconds is None:  # before version 3 of the rules, a task has the user's own limits
             return Measured(replace(self.plan.ladder, fixed=frozenset(("fuel", "memory", "output"))))
-        return Measured(self.plan.ladder)
+        return Measured(self.plan.ladder, self.surcharge)
 
     def order(self, program: Program, rung: Rung, uploaded: Sequence[Uploaded] | None) -> Order:
         """The price is left open, because it follows each task's input and the servers that are free."""

@@ -15,8 +15,8 @@ __all__ = ["MAX_RUNS", "START_FUEL", "PackInput", "PackOutput", "PackedRun", "fi
 
 MAX_RUNS: Final = 10_000
 """With this many, even the smallest runs take far longer than the ledger does for their task."""
-START_FUEL: Final = 2_000_000
-"""The charge for each run's instance: what ordinary code uses in the half millisecond that making one takes."""
+START_FUEL: Final = 1_000_000
+"""The charge for each run's instance: enough that the millisecond of making one does not count as a slow run."""
 _ARRAY_OF_THREE: Final = b"\x93"
 """How MessagePack begins a PackInput."""
 
