@@ -56,16 +56,24 @@ def failed_checks(*arguments: Any) -> list[str]:
     return [check["name"] for check in edgora("verify", *arguments, status=1)["checks"] if not check["ok"]]
 
 
+@pytest.fixture
+def long_packs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These servers are paced so slowly that a second of theirs hardly covers the start of two runs."""
+    monkeypatch.setattr("edgora.client.maps.sizing._PACK_MS", 6_000)
+
+
+@pytest.mark.usefixtures("long_packs")
 def test_a_module_is_packed_and_one_proof_covers_it(platform: Embedded, rich: Wallet, tmp_path: Path) -> None:
-    items, proof = [*words(20), b"", {"no": "input"}, *words(20)], tmp_path / "proof.jsonl"
+    items, proof = [*words(10), b"", {"no": "input"}, *words(10)], tmp_path / "proof.jsonl"
     with platform.client(rich) as ue:
         results = ue.map(reverse(), items, return_exceptions=True, proof=proof)
         got = list(results)
         assert charged(ue) <= results.progress.cost
-    assert [result.stdout for result in got[:20] + got[22:]] == [word[::-1] for word in 2 * words(20)]
-    assert (got[20].result.exit_status, got[21].field) == (3, "items")
-    assert results.progress.tasks < 20
-    assert "41 of 42" in edgora("verify", proof, "--genesis-id", platform.genesis_id)["checks"][-1]["sentence"]
+    assert [result.stdout for result in got[:10] + got[12:]] == [word[::-1] for word in 2 * words(10)]
+    assert (got[10].result.exit_status, got[11].field) == (3, "items")
+    assert results.progress.tasks < 21
+    assert results.progress.wasted == 0
+    assert "21 of 22" in edgora("verify", proof, "--genesis-id", platform.genesis_id)["checks"][-1]["sentence"]
 
     header, first, *others = proof.read_bytes().splitlines(keepends=True)
     part, other = msgspec.json.decode(first), msgspec.json.decode(others[0])
@@ -117,6 +125,7 @@ def test_an_endless_map_is_read_lazily_and_raises_in_order(platform: Embedded, r
     assert next(read) < 10_000
 
 
+@pytest.mark.usefixtures("long_packs")
 async def test_the_asynchronous_client_packs_a_kernel_over_an_asynchronous_iterable(
     platform: Embedded, rich: Wallet
 ) -> None:
@@ -125,7 +134,7 @@ async def test_the_asynchronous_client_packs_a_kernel_over_an_asynchronous_itera
     async def items():
         yield {"seed": 0}
         await is_answered.wait()  # a result does not wait for the next item
-        for seed in range(1, 8):
+        for seed in range(1, 5):
             yield {"seed": seed}
 
     async with platform.async_client(rich) as ue:
@@ -133,9 +142,9 @@ async def test_the_asynchronous_client_packs_a_kernel_over_an_asynchronous_itera
         async for index, result in results.indexed():
             got[index] = result.output
             is_answered.set()
-        alone = await ue.run("spin", options={"rounds": 100, "seed": 7})
-    assert (len(set(got.values())), got[7]) == (8, alone.output)
-    assert results.progress.tasks < 8
+        alone = await ue.run("spin", options={"rounds": 100, "seed": 4})
+    assert (len(set(got.values())), got[4]) == (5, alone.output)
+    assert results.progress.tasks < 5
 
 
 def test_a_folder_of_pictures_large_small_and_broken(

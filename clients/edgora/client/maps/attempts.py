@@ -207,8 +207,7 @@ class Attempts:
             quote, uploaded = yield from runs.bring_files(session, state, draft.files, order, patience_ms)
             if allowance is not None and quote.maximum > allowance:  # another source has other fees
                 raise self._over_budget(allowance, quote)
-            if draft.files:
-                order = replace((yield from in_thread(partial(draft.order, uploaded))), **changes)
+            order = replace((yield from in_thread(partial(draft.order, uploaded))), **changes)
             remark = {
                 **self.remark,
                 **draft.remark,
