@@ -17,7 +17,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo test test-all test-processes test-programs test-docker test-browser test-chains test-ray test-release check layers house \
+.PHONY: help demo test test-all test-processes test-programs test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -95,6 +95,14 @@ $(HARDHAT):
 test-chains: $(VENV)/.dev node_modules/.ready $(HARDHAT) ## the chain's tests under Osaka's and Amsterdam's rules, and without a base fee: 300 MB
 	$(BIN)/pytest -q tests/chain/test_chain_port.py tests/chain/test_leaving.py tests/integration/test_amsterdam.py \
 	  tests/integration/test_money_page.py -k 'osaka or amsterdam or no_base_fee or money_page'
+
+run/kubernetes/bin/kube-apiserver:
+	@command -v micromamba >/dev/null || { echo "micromamba is not installed: see https://mamba.readthedocs.io" >&2; exit 1; }
+	micromamba create --yes --quiet --prefix $(CURDIR)/run/kubernetes --override-channels --channel conda-forge \
+	  kubernetes-server=1.34 kubernetes-helm=4 etcd
+
+test-kubernetes: $(VENV)/.dev run/kubernetes/bin/kube-apiserver ## the chart's upgrades on a real API server and controller manager: 700 MB
+	$(BIN)/pytest -q tests/helm
 
 $(VENV)/.ray: $(VENV)/.dev
 	@# Edgora itself stays as it is: other tests may use it meanwhile.

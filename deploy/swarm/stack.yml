@@ -23,10 +23,10 @@ x-node: &node
         [ -e "$$home" ] || { cp "$$key" "$$home.new"; mv "$$home.new" "$$home"; }
       done
       exec edgora node run --links=node0:7000,node1:7000,node2:7000,node3:7000 --link-bind=0.0.0.0:7000 \
-        --listen=0.0.0.0:8000 --rpc="$$EDGORA_RPC" --redis=redis://redis:6379/0 "$$@"
+        --listen=0.0.0.0:8000 --redis=redis://redis:6379/0 "$$@"
     - node
   environment:
-    EDGORA_RPC: ${EDGORA_RPC:-http://chain:8545}
+    ETH_RPC_URL: ${EDGORA_RPC:-http://chain:8545}
     EDGORA_CONTAINERS_PER_MACHINE: ${EDGORA_NODES_PER_HOST:-1} # they divide its cores and memory
     EDGORA_TRACE: ${EDGORA_TRACE:-off}
     EDGORA_TRACE_ENDPOINT: ${EDGORA_TRACE_ENDPOINT:-http://127.0.0.1:4318}

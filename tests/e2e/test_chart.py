@@ -9,9 +9,12 @@ from typing import Any
 import pytest
 import typer
 import yaml
+from pydantic import ByteSize, TypeAdapter
 
 import edgora
 from edgora.cli import app
+from edgora.node.host.settings import NodeSettings, read_settings
+from edgora.wire.tasks.runtimes import RUNTIMES
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]  # the first one downloads Helm
 
@@ -101,6 +104,62 @@ def test_a_member_with_its_own_cluster_runs_its_own_node(tmp_path: Path) -> None
     assert {"ports": [{"port": 443}]} in outward, "the collector's"
 
 
+def settings_of(node: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> NodeSettings:
+    for variable in node["env"]:
+        if "value" in variable:
+            monkeypatch.setenv(variable["name"], variable["value"])
+    return read_settings()
+
+
+def size(text: str) -> int:
+    return TypeAdapter(ByteSize).validate_python(text.replace("m", "Mi") + "B")
+
+
+def test_what_an_operator_sets_reaches_the_node_and_the_chains_key_only_a_secret(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    level, authority = {"name": "EDGORA_LOG_LEVEL", "value": "DEBUG"}, {"name": "ca", "configMap": {"name": "ca"}}
+    parts = rendered(
+        chain={"rpc": "https://chain.example/v3/the-key"},
+        settings={"EDGORA_CORS_ORIGINS": ["https://a.example"], "EDGORA_LIMITS__DISK_OCTETS": 2**40},
+        env=[level],
+        envFrom=[{"secretRef": {"name": "more"}}],
+        volumes=[authority],
+        volumeMounts=[{"name": "ca", "mountPath": "/ca"}],
+        ingress={"host": "node{i}.example.org", "tlsSecret": "tls"},
+    )
+    assert "the-key" not in json.dumps(list(parts.values()))
+    pod = pods(parts)["edgora-node1"]["spec"]
+    [node] = pod["containers"]
+    settings = settings_of(node, monkeypatch)
+    assert (settings.cors_origins, settings.limits.disk_octets) == (("https://a.example",), 2**40)
+    assert (settings.client_header, settings.log_level) == ("X-Forwarded-For", "DEBUG")
+    assert node["envFrom"] == [{"secretRef": {"name": "more"}}]
+    assert (pod["volumes"][-1], node["volumeMounts"][-1]["mountPath"]) == (authority, "/ca")
+    ingress = parts["Ingress", "edgora-nodes"]
+    rule = ingress["spec"]["rules"][1]
+    assert (rule["host"], rule["http"]["paths"][0]["backend"]["service"]["name"]) == (
+        "node1.example.org",
+        "edgora-node1",
+    )
+    body_size = ingress["metadata"]["annotations"]["nginx.ingress.kubernetes.io/proxy-body-size"]
+    assert size(body_size) >= max(runtime.module_bytes for runtime in RUNTIMES.values())
+
+
+def test_a_nodes_volume_holds_its_quotas_and_its_memory_the_largest_task(
+    parts: dict[tuple[str, str], dict[str, Any]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    [node] = pods(parts)["edgora-node0"]["spec"]["containers"]
+    [claim] = parts["StatefulSet", "edgora-node0"]["spec"]["volumeClaimTemplates"]
+    settings = settings_of(node, monkeypatch)
+    limits = settings.limits
+    assert limits.file_bytes is not None
+    quotas = limits.disk_octets * 11 // 10 + limits.file_bytes + limits.traffic_octets * 5 // 8 + limits.history_bytes
+    assert quotas < size(claim["spec"]["resources"]["requests"]["storage"]) * 0.95, "a file system keeps some"
+    for_runs = size(node["resources"]["limits"]["memory"]) * 3 // 4 - 256 * 2**20
+    assert for_runs > max(runtime.memory_pages for runtime in RUNTIMES.values()) * 2**16
+
+
 def test_the_dashboard_is_the_one_for_grafana(parts: dict[tuple[str, str], dict[str, Any]]) -> None:
     held = parts["ConfigMap", "edgora-dashboard"]["data"]["edgora.json"]
     assert json.loads(held) == json.loads((CHART.parents[1] / "grafana/dashboards/edgora.json").read_text())
@@ -112,7 +171,9 @@ def test_the_dashboard_is_the_one_for_grafana(parts: dict[tuple[str, str], dict[
         ({}, "--set chain.rpc=URL"),
         (RPC | {"nodes": ["x"]}, "nodes"),
         (RPC | {"image": "x"}, "image"),
-        ({"chain": {"rpc": "ws://x"}}, "rpc"),
+        ({"chain": {"rpc": "ws://x"}}, "chain.rpc must begin with http"),
+        (RPC | {"ingress": {"host": "one.example.org"}}, "put {i}"),
+        (RPC | {"settings": {"EDGORA_CHAIN_RPC": "http://x"}}, "settings.EDGORA_CHAIN_RPC"),
     ],
 )
 def test_bad_values_are_refused_by_name(values: dict[str, Any], says: str) -> None:

@@ -1,7 +1,8 @@
 # Settings of the chart. docs/clusters.md says how to begin; values.schema.json checks them.
 
-chain:
-  rpc: "" # JSON-RPC URL of the chain that has the contract: every node needs it
+chain: # the JSON-RPC URL of the chain that has the contract. Give one of the two
+  secret: "" # a Secret of yours with the URL under the key `rpc`
+  rpc: "" # the URL itself: the chart makes the Secret, and Helm keeps the URL among the release's values
 
 genesis:
   configMap: edgora-genesis # made from the folder `genesis`, after `edgora deploy`
@@ -17,12 +18,31 @@ images: # a release's images.txt has their digests
 imagePullSecrets: []
 
 storage:
-  size: 20Gi # of each node: its log, ledger, sealed inputs, files and results
+  size: 20Gi # of each node: its log, ledger, sealed inputs, files and results. Fixed once installed
   className: "" # default: the cluster's
 
 settings: # of every node: docs/reference/configuration.md
   EDGORA_ADVERT__CORES: "1" # as many as resources.node requests: a pod sees all cores of its machine
   EDGORA_LIMITS__FILE_BYTES: "5368709120" # 5 GiB, so that all quotas fit storage.size
+
+env: [] # of every node, as in a container: HTTPS_PROXY, SSL_CERT_FILE, or a setting from a Secret
+envFrom: []
+volumes: [] # of every node, as in a pod: a private authority's certificate, say
+volumeMounts: []
+podAnnotations: {} # of every node; a change restarts them one at a time
+
+rollout:
+  patienceSeconds: 600 # how long an upgrade waits for one node, as long as the startup probe does
+
+ingress:
+  host: "" # such as node{i}.example.org, as in --public-url; default: no Ingress
+  className: ""
+  tlsSecret: "" # with a certificate for all these hosts
+  annotations: # these are for ingress-nginx; another controller needs the same in its own words
+    nginx.ingress.kubernetes.io/proxy-body-size: 64m # the largest module
+    nginx.ingress.kubernetes.io/proxy-request-buffering: "off" # nodes have their own limits for uploads
+    nginx.ingress.kubernetes.io/proxy-buffering: "off" # event streams
+    nginx.ingress.kubernetes.io/proxy-read-timeout: "300" # a request may wait for its task
 
 resources:
   node: { requests: { cpu: 1, memory: 4Gi }, limits: { memory: 4Gi } } # a node sells what fits its limit; 4Gi holds the largest task

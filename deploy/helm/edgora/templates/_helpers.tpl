@@ -12,7 +12,7 @@ app.kubernetes.io/managed-by: {{ (index . 0).Release.Service }}
 helm.sh/chart: {{ (index . 0).Chart.Name }}-{{ (index . 0).Chart.Version }}
 {{- end }}
 
-{{/* Of a pod: nobody is root, and nobody needs the cluster's API. */}}
+{{/* Of a pod: nobody is root, and nobody gets a token for the cluster's API unasked. */}}
 {{- define "edgora.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -41,6 +41,11 @@ env:
   - { name: EDGORA_TRACE, value: otlp }
   - { name: EDGORA_TRACE_ENDPOINT, value: {{ . | quote }} }
 {{- end }}
+{{- end }}
+
+{{/* A value as a node reads it from its environment: text as it is, all else as JSON. */}}
+{{- define "edgora.text" -}}
+{{ ternary . (toJson .) (kindIs "string" .) }}
 {{- end }}
 
 {{- define "edgora.node.image" -}}

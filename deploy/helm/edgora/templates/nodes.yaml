@@ -1,4 +1,19 @@
-{{- $rpc := required "chain.rpc is empty: give the JSON-RPC URL of the chain that has the contract, --set chain.rpc=URL" .Values.chain.rpc }}
+{{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" "8000" "prometheus.io/path" "/metrics" }}
+{{- with .Values.chain.rpc }}
+{{- $_ := set $annotations "checksum/chain" (sha256sum . | trunc 8) }}{{/* another URL replaces the pods */}}
+{{- end }}
+{{- range $key, $value := .Values.podAnnotations }}
+{{- $_ := set $annotations $key (include "edgora.text" $value) }}
+{{- end }}
+{{- $settings := deepCopy (.Values.settings | default dict) }}
+{{- if and (.Values.ingress).host (not (hasKey $settings "EDGORA_CLIENT_HEADER")) }}
+{{- $_ := set $settings "EDGORA_CLIENT_HEADER" "X-Forwarded-For" }}{{/* or all clients share one rate limit */}}
+{{- end }}
+{{- range list "EDGORA_CHAIN_RPC" "EDGORA_REDIS_URL" "EDGORA_DATA_DIR" "EDGORA_LISTEN_HOST" "EDGORA_LISTEN_PORT" "EDGORA_PUBLIC_URL" "EDGORA_NETWORK_URL" "EDGORA_INDEX" }}
+{{- if hasKey $settings . }}
+{{- fail (printf "settings.%s would have no effect, because the chart and the node's home decide it: remove it" .) }}
+{{- end }}
+{{- end }}
 {{- $links := list }}
 {{- range until (int .Values.genesis.members) }}
 {{- $links = append $links (printf "%s-node%d:7000" $.Release.Name .) }}
@@ -27,6 +42,7 @@ metadata:
 spec:
   replicas: 1 # a twin would sign with the same key: it is refused, and would be punished
   serviceName: {{ $name }}
+  updateStrategy: { type: OnDelete } # rollout.py replaces the pods
   selector:
     matchLabels: {{ include "edgora.selector" (list $ "node") | nindent 6 }}
       edgora/server: {{ . | quote }}
@@ -34,7 +50,7 @@ spec:
     metadata:
       labels: {{ include "edgora.labels" (list $ "node") | nindent 8 }}
         edgora/server: {{ . | quote }}
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "8000", prometheus.io/path: /metrics }
+      annotations: {{ toYaml $annotations | nindent 8 }}
     spec: {{ include "edgora.pod" $ | nindent 6 }}
       terminationGracePeriodSeconds: 30 # both processes of a node end in order
       topologySpreadConstraints: # one machine that fails should take one node with it
@@ -71,17 +87,27 @@ spec:
             {{- end }}
             - --link-bind=0.0.0.0:7000
             - --listen=0.0.0.0:8000
-            - --rpc={{ $rpc }}
             {{- if $.Values.allocators.enabled }}
             - --redis=redis://{{ $.Release.Name }}-redis:6379/0
             {{- end }}
+          {{- with $.Values.envFrom }}
+          envFrom: {{ toYaml . | nindent 12 }}
+          {{- end }}
           env:
+            - name: ETH_RPC_URL
+              valueFrom:
+                secretKeyRef:
+                  name: {{ $.Values.chain.secret | default (printf "%s-chain-rpc" $.Release.Name) | quote }}
+                  key: rpc
             {{- with $.Values.trace.endpoint }}
             - { name: EDGORA_TRACE, value: otlp }
             - { name: EDGORA_TRACE_ENDPOINT, value: {{ . | quote }} }
             {{- end }}
-            {{- range $setting, $value := $.Values.settings }}
-            - { name: {{ $setting }}, value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }} }
+            {{- range $setting, $value := $settings }}
+            - { name: {{ $setting }}, value: {{ include "edgora.text" $value | replace "$" "$$" | quote }} }
+            {{- end }}
+            {{- with $.Values.env }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - { name: rest, containerPort: 8000 }
@@ -105,6 +131,9 @@ spec:
             - { name: genesis, mountPath: /genesis, readOnly: true }
             - { name: home, mountPath: /node }
             - { name: tmp, mountPath: /tmp }
+            {{- with $.Values.volumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: keys
           secret: { secretName: {{ $name }}, defaultMode: 0440 }
@@ -122,6 +151,9 @@ spec:
               {{- end }}
         - name: tmp
           emptyDir: { sizeLimit: 256Mi }
+        {{- with $.Values.volumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: { name: home }
       spec:
