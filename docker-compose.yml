@@ -48,6 +48,7 @@ x-node: &node
     - --redis=redis://redis:6379/0
   environment:
     <<: [*trace, *direct]
+    EDGORA_LIMITS__HISTORY_BYTES: ${EDGORA_LIMITS__HISTORY_BYTES:-2GiB}
     EDGORA_CONTAINERS_PER_MACHINE: 4 # each sells a quarter of the host's cores, and of its memory up to mem_limit
     # The board's page, as a browser on this host names it, may read /v1.
     EDGORA_CORS_ORIGINS: '["http://127.0.0.1:${EDGORA_BOARD_PORT:-8080}", "http://localhost:${EDGORA_BOARD_PORT:-8080}"]'
@@ -84,11 +85,14 @@ services:
       - node2:/nodes/node2
       - node3:/nodes/node3
 
-  chain: # a development chain; its state is on a volume and survives a kill
+  chain: # a development chain; its state is on a volume and survives a kill. It restarts to forget old blocks
     <<: *hardened
     image: ghcr.io/foundry-rs/foundry:v1.7.1
-    entrypoint: [/bin/sh, /keep_anvil.sh, /home/foundry/anvil.json, anvil]
-    command: [--host=0.0.0.0, --port=8545, --chain-id=31337, "--block-time=${EDGORA_CHAIN_BLOCK_S:-5}", --mixed-mining, --silent]
+    entrypoint: [bash, /keep_anvil.sh, /home/foundry/anvil.json, anvil]
+    command: [--host=0.0.0.0, --port=8545, --chain-id=31337]
+    environment:
+      EDGORA_CHAIN_BLOCK_S: ${EDGORA_CHAIN_BLOCK_S:-}
+      EDGORA_CHAIN_KEPT_BLOCKS: ${EDGORA_CHAIN_KEPT_BLOCKS:-}
     volumes: ["chain:/home/foundry", "./services/edgora/adapters/keep_anvil.sh:/keep_anvil.sh:ro"]
     ports: ["127.0.0.1:${EDGORA_CHAIN_PORT:-8545}:8545"]
     restart: unless-stopped

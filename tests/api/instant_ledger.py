@@ -68,6 +68,9 @@ class MemoryStore:
     def headers(self, first: int, last: int) -> Sequence[Header]:
         return [self.blocks[h].block.header for h in range(first, min(last, self.height()) + 1) if h in self.blocks]
 
+    def newest_heights(self, at_most: int, limit: int) -> Sequence[int]:
+        return sorted((height for height in self.blocks if height <= at_most), reverse=True)[:limit]
+
     def certificate_from(self, height: int) -> tuple[int, Certificate] | None:
         for h in range(height, self.height() + 1):
             stored = self.blocks.get(h)

@@ -94,6 +94,9 @@ class FakeChain:
         self._up()
         return self.genesis.chain_id
 
+    async def time_s(self) -> int:
+        return (await self.latest()).time_s
+
     async def latest(self) -> ChainBlock:
         self._up()
         return ChainBlock(self.number, self._hash(self.number), self.clock.now_ms() // 1000)

@@ -98,7 +98,8 @@ def test_a_released_consortium_goes_on_and_is_upgraded(
     # No allocators start without Redis. They store nothing.
     tools = tmp_path / "bin"
     tools.mkdir()
-    for tool in ("cmp", "cp", "mv", "rm", "sleep", "tr", "wc"):  # with these, the chain's state is kept
+    keepers = "awk basenc bash cat cut grep gzip mv rm sed sleep sort tail tr wc xxd"  # of the chain's state
+    for tool in filter(shutil.which, keepers.split()):
         (tools / tool).symlink_to(shutil.which(tool))
     monkeypatch.setenv("PATH", str(tools))
     with tarfile.open(Path(__file__).parents[1] / "released" / f"consortium_{stored.release}.tar.xz") as archive:

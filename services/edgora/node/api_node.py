@@ -129,7 +129,8 @@ class ApiNode:
         self._ledger_spans = LedgerSpans(self._span_exporter, index, clock.now_ms)
         self._task_log = TaskLog(index, clock.now_ms)
 
-        self.follower = Follower(genesis, ports.store, ArchiveDb(settings.data_dir / "archive.sqlite"))
+        archive = ArchiveDb(settings.data_dir / "archive.sqlite", settings.limits.history_bytes)
+        self.follower = Follower(genesis, ports.store, archive)
         member = create_member(
             genesis,
             index,

@@ -29,6 +29,7 @@ from edgora.node.host.process import (
     stop_on_signal,
     wait_until_stopped,
 )
+from edgora.ports.store import HISTORY_BYTES
 from edgora.ports.transport import Transport
 from edgora.telemetry import logs
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
@@ -74,6 +75,8 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     If empty, the node cannot be made to lie.
     """
     log_level: str = "INFO"
+    history_bytes: int = HISTORY_BYTES
+    """The API half's `limits.history_bytes`, of which the block store gets its share."""
 
 
 def read_config(path: Path) -> ConsensusConfig:
@@ -132,6 +135,7 @@ async def run(
         require_log=config.require_log,
         segment_octets=config.segment_octets,
         check_threads=config.check_threads,
+        history_bytes=config.history_bytes,
     )
     stop = stop_on_signal()
     async with contextlib.AsyncExitStack() as cleanup:

@@ -28,6 +28,7 @@ from edgora.wire.ledger.pbft import SignedVote
 from edgora.wire.market.transactions import ChainFact
 
 __all__ = [
+    "DEVELOPMENT_CHAIN_ID",
     "AccountView",
     "Chain",
     "ChainBlock",
@@ -39,6 +40,9 @@ __all__ = [
     "Mined",
     "ServerView",
 ]
+
+DEVELOPMENT_CHAIN_ID = 31337
+"""The chain id of anvil and of Hardhat's node. They mine each transaction at once, and may make no other blocks."""
 
 
 class HistoryExpired(Unavailable):
@@ -136,6 +140,10 @@ class Chain(Protocol):
     async def chain_id(self) -> int: ...
 
     async def latest(self) -> ChainBlock: ...
+
+    async def time_s(self) -> int:
+        """The chain's time. On a development chain, which makes no block while it is idle, that of its next block."""
+        ...
 
     async def block(self, number: int) -> ChainBlock | None:
         """The canonical block of that number; None if there is none yet.

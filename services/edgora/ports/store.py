@@ -11,10 +11,26 @@ from edgora.ledger.effects import SnapshotImage
 from edgora.wire.ledger.application import Writes
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt
 
-__all__ = ["EVENTS_PER_BLOCK", "BlockReader", "BlockStore", "Changes", "StoredBlock", "StoredEvent"]
+__all__ = [
+    "EVENTS_PER_BLOCK",
+    "HISTORY_BYTES",
+    "BlockReader",
+    "BlockStore",
+    "Changes",
+    "StoredBlock",
+    "StoredEvent",
+    "history_shares",
+]
 
 EVENTS_PER_BLOCK = 65_536
 """The most events in one block, and so the number of event ids that each height reserves."""
+HISTORY_BYTES = 2 * 2**30
+"""The default disk for a node's past, which holds some 300,000 tasks."""
+
+
+def history_shares(history_bytes: int) -> tuple[int, int]:
+    """Return the bytes for the block store and for the archive. Both then reach about equally far back."""
+    return history_bytes * 3 // 4, history_bytes // 4
 
 
 class StoredBlock(NamedTuple):
@@ -49,7 +65,8 @@ class Changes(NamedTuple):
 class BlockReader(Protocol):
     """Read access to the store.
 
-    A node that catches up from a snapshot has a gap in its blocks. Readers then resume from `newest_snapshot`.
+    A node that catches up from a snapshot has a gap in its blocks, and old blocks are pruned. Readers then resume
+    from `newest_snapshot`.
     """
 
     def height(self) -> int:
@@ -59,6 +76,10 @@ class BlockReader(Protocol):
     def block(self, height: int) -> StoredBlock | None: ...
 
     def headers(self, first: int, last: int) -> Sequence[Header]: ...
+
+    def newest_heights(self, at_most: int, limit: int) -> Sequence[int]:
+        """Return the heights of up to `limit` stored blocks, from `at_most` downwards and across gaps."""
+        ...
 
     def certificate_from(self, height: int) -> tuple[int, Certificate] | None:
         """Return the first commit certificate at or above `height`, with its height; None if there is none."""

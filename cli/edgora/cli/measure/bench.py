@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from msgspec.structs import astuple
 from rich.table import Table
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
@@ -316,6 +317,27 @@ def bench_history(
     return CommandResult(
         result, build_table("one node", ["after", *(f"{costs.tasks:,} tasks" for costs in result.costs)], rows)
     )
+
+
+@bench_app.command("retention")
+@cli_command(needs_extra="lab")
+def bench_retention(
+    seconds: Annotated[int, typer.Option(min=0, help="Real time for which a platform with fast adverts idles.")] = 300,
+    days: Annotated[int, typer.Option(min=0, help="Ledger time for which one node's stores idle.")] = 30,
+    tasks: Annotated[int, typer.Option(min=0, help="Tasks that these stores take afterwards.")] = 100_000,
+    history_mib: Annotated[int, typer.Option(min=1, help="Their `limits.history_bytes`, in MiB.")] = 256,
+) -> CommandResult:
+    """Show with fast clocks that an idle platform does not grow, and that a busy one keeps its limit."""
+    from edgora.deploy.benchmarks.retention import bench_retention as measure
+
+    result = measure(seconds, days, tasks, history_mib * 2**20, progress)
+    parts = {"an idle platform": result.platform, "an idle ledger": result.idle, "a busy ledger": result.busy}
+    tables = [
+        build_table(title, [name.replace("_", " ") for name in rows[0].__struct_fields__], map(astuple, rows))
+        for title, rows in parts.items()
+        if rows
+    ]
+    return CommandResult(result, *tables)
 
 
 @bench_app.command("ledger")

@@ -117,7 +117,7 @@ class ContractSession:
 
         `field` names the user's input that the error blames.
         """
-        remaining = timedelta(seconds=max(1, until_s - self.run(self.chain.latest()).time_s))
+        remaining = timedelta(seconds=max(1, until_s - self.run(self.chain.time_s())))
         return Conflict(
             f"{what} is locked for another {remaining}, until {format_time(until_s)}",
             field=field,

@@ -12,6 +12,7 @@ programs          real programs natively, in the sandbox and from end to end; sm
 ledger            the transactions per second that four nodes order
 recovery          the outage after the primary is killed, and how fast a node catches up
 history           the CPU time and storage that a node needs after many tasks
+retention         whether an idle platform grows, and a busy one stays within its limit
 growth            scaling with servers and phones, live and simulated
 
 The parts of `programs`:

@@ -31,7 +31,7 @@ from edgora.market import duties
 from edgora.market.machine import Market
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.node.view.follower import Follower
-from edgora.ports.store import StoredBlock
+from edgora.ports.store import HISTORY_BYTES, StoredBlock
 from edgora.simulation.market.actors import Consortium, DevChain, Seller
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import merkle_root
@@ -96,14 +96,14 @@ class HistoryResult(msgspec.Struct, kw_only=True):
 class LedgerWriter:
     """Writes a ledger block by block. Each block holds the transactions that servers and users are due to send."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, folder: Path, history_bytes: int = HISTORY_BYTES) -> None:
+        self.folder, self._history_bytes = folder, history_bytes
         self.consortium = Consortium("history", time_ms=1_700_000_000_000)
         self.genesis = self.consortium.genesis
         self.market = Market.from_genesis(self.genesis)
         self.params = params_of(self.genesis.consensus)
         self.executor = Executor(self.market, self.genesis.addresses, self.params, self.genesis.version)
-        self.store = SqliteStore(folder / "blocks.sqlite", self.genesis.id)
+        self.store = SqliteStore(folder / "blocks.sqlite", self.genesis.id, history_bytes)
         self.follower = self.open_follower()
         self.chain = DevChain(self.consortium)
         self.chain.register_all()
@@ -124,7 +124,7 @@ class LedgerWriter:
         """The next sequence number, by sender and lane."""
 
     def open_follower(self) -> Follower:
-        return Follower(self.genesis, self.store, ArchiveDb(self.folder / "archive.sqlite"))
+        return Follower(self.genesis, self.store, ArchiveDb(self.folder / "archive.sqlite", self._history_bytes))
 
     def close(self) -> None:
         self.follower.archive.close()
@@ -137,7 +137,16 @@ class LedgerWriter:
     def write_block(self) -> None:
         """Build the next block, then execute, store and follow it."""
         now_ms = self.last_header.time_ms + _BLOCK_MS
-        txs = tuple(islice(self._due_txs(now_ms), self.params.block_txs))
+        self._write(now_ms, self._due_txs(now_ms))
+
+    def idle(self, duration_ms: int) -> None:
+        """Let time pass without new tasks. Then write what the servers are due to send, and the block that seals it."""
+        now_ms = self.last_header.time_ms + duration_ms
+        self._write(now_ms, self._due_txs(now_ms, is_idle=True))
+        self._write(now_ms + 1, iter(()))
+
+    def _write(self, now_ms: int, due: Iterator[SignedTx]) -> None:
+        txs = tuple(islice(due, self.params.block_txs))
         hashes = [tx_hash(signed.tx, self.consortium.ledger_domain) for signed in txs]
         header = self._header(txs, hashes, now_ms)
         with self.timed("execute"):
@@ -200,7 +209,7 @@ class LedgerWriter:
 
     # ---- the transactions of servers and users
 
-    def _due_txs(self, now_ms: int) -> Iterator[SignedTx]:
+    def _due_txs(self, now_ms: int, *, is_idle: bool = False) -> Iterator[SignedTx]:
         market, chain = self.market, self.chain
         while self._facts_reported < len(chain.facts) and self._is_reported(chain.facts[self._facts_reported]):
             self._facts_reported += 1
@@ -212,10 +221,10 @@ class LedgerWriter:
             for fact in chain.facts[self._facts_reported :]:
                 if not market.has_fact(fact, seller.id):
                     yield self._signed(seller.key, Kind.CHAIN_FACT, fact)
-            yield from self._server_txs(seller, now_ms)
+            yield from self._server_txs(seller, now_ms, posted_ms=0 if is_idle else now_ms)
             if duty is not None and duty.certify:
                 yield self._signed(seller.key, Kind.SETTLEMENT, duty.payload)
-        for index, ue in enumerate(self.ues):
+        for index, ue in enumerate([] if is_idle else self.ues):
             has_turn = index % 2 == self.last_header.height % 2
             source = index % len(self.consortium.sellers)
             if has_turn and market.account(ue.address) and self._has_advert(source):
@@ -230,21 +239,21 @@ class LedgerWriter:
         record = self.market.server(server)
         return record is not None and record.advert is not None
 
-    def _server_txs(self, seller: Seller, now_ms: int) -> Iterator[SignedTx]:
-        """Yield the transactions that one server is due to send."""
+    def _server_txs(self, seller: Seller, now_ms: int, posted_ms: int) -> Iterator[SignedTx]:
+        """Yield the transactions that one server is due to send. It last received a task at `posted_ms`."""
         market = self.market
         others = [s.id for s in self.consortium.sellers if s is not seller]
         record = market.server(seller.id)
         if record is None:
             return
-        if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):  # as if a task had just arrived: never idle
+        if duties.head_due(market, seller.id, now_ms, posted_ms=posted_ms):
             now_s = now_ms // 1000
             head = Head(number=now_s, time_s=now_s)  # as if the chain made one block per second
             yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), tx_index=0, log_index=0, fact=head))
         # `seller.chain` is not the blockchain, but the hash chain with which the server draws auditors at random.
         # Once it is used up, an advert announces the tip of a new one.
         exhausted = record.tip is not None and not seller.chain.draws_left(record.tip)
-        if exhausted or duties.advert_due(market, seller.id, now_ms, lead_ms=60_000):
+        if exhausted or duties.advert_due(market, seller.id, now_ms, lead_ms=300_000):
             if exhausted:
                 seller.renew_chain()
             needs_tip = exhausted or record.tip is None

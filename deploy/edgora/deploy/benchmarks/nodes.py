@@ -22,7 +22,7 @@ from edgora.adapters.net.loopback import free_port
 from edgora.deploy.demo import wait_live
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.launch.processes import Services, ensure_local_setup, start_services
-from edgora.deploy.launch.supervise import start_children, stop_children
+from edgora.deploy.launch.supervise import keep_running, start_children, stop_children
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.run_folder import Setup
 from edgora.outbound.clients import async_http_client
@@ -218,6 +218,10 @@ async def node_processes(
         if allocators and services.allocator_url is None:
             progress.print("redis-server is not installed: there are no allocators", style="yellow")
         nodes = NodeProcesses(setup, folder, services, {"EDGORA_LOG_LEVEL": "WARNING", **(settings or {})}, logs=logs)
+        chain = services.backing.get("the chain")
+        restarts = BackgroundTasks()
+        if chain is not None:  # it ends from time to time, to forget old blocks
+            restarts.start(keep_running("the chain", chain.run, progress.print))
         async with relays or nullcontext():
             try:
                 parts = [part for part in services.child_factories if allocators or part.startswith("node")]
@@ -225,4 +229,5 @@ async def node_processes(
                 await wait_live(list(nodes.urls.values()))
                 yield nodes
             finally:
+                await restarts.stop()
                 await nodes.stop()

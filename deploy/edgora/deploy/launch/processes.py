@@ -49,6 +49,7 @@ from edgora.deploy.setup import chain as chains
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
 from edgora.deploy.setup.runtimes import install_offered
 from edgora.outbound.clients import async_http_client
+from edgora.ports.chain import DEVELOPMENT_CHAIN_ID
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import quorum
 
@@ -127,6 +128,7 @@ class _BackingService:
         return self._name, status
 
     def _restart(self) -> None:
+        self.running.stop()  # waits until the chain's last state is saved
         self.running = self._start()
 
     def _stop(self) -> None:
@@ -225,7 +227,8 @@ def start_services(
     launch_anvil = partial(
         start_anvil,
         port=chain_port,
-        block_time_s=2,
+        # Under any other id, nodes wait until a block is deep enough, so blocks must keep coming.
+        block_time_s=None if setup.genesis.chain_id == DEVELOPMENT_CHAIN_ID else 2,
         state=folder / "anvil.json",
         arguments=("--chain-id", str(setup.genesis.chain_id)),
         group=group,

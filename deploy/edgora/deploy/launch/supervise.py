@@ -23,6 +23,7 @@ from edgora.deploy.setup.founding import check_all_signed
 from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.node.host.backup import OBSERVER
 from edgora.node.host.process import stop_on_signal
+from edgora.node.host.settings import read_settings
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -49,6 +50,8 @@ _QUICK_EXIT_S = 120.0
 """An exit within this time of the start counts as a quick exit."""
 _MAX_RESTARTS = 5
 """The most restarts in a row. One more quick exit makes `keep_running` give up."""
+_HISTORY_VARIABLE = "EDGORA_LIMITS__HISTORY_BYTES"
+"""The one setting that both processes of a node need."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +120,8 @@ def node_children(plan: LaunchConfig) -> list[Child]:
     }
     if plan.faults:
         config["lie_file"] = str(lie_file(plan.home).resolve())
+    if history := plan.environment.get(_HISTORY_VARIABLE, os.environ.get(_HISTORY_VARIABLE)):
+        config["history_bytes"] = int(read_settings(limits={"history_bytes": history}).limits.history_bytes)
     config_path = plan.home / "consensus.toml"
     config_path.write_text(tomlkit.dumps(config), "utf-8")
     host, _, port = plan.listen.rpartition(":")

@@ -21,7 +21,7 @@ __all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "find_anvil", "start_anvil"]
 ANVIL_INSTALL_COMMAND = "npm install --no-save @foundry-rs/anvil@1.7.1"
 """The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
 _KEEP_STATE_SCRIPT = Path(__file__).parent.with_name("keep_anvil.sh")  # installed compose files mount it from there
-"""A wrapper script that runs anvil and keeps a complete copy of its state file, even if anvil is killed."""
+"""A wrapper script that runs anvil, saves its state when that changes, and drops old blocks."""
 _START_ATTEMPTS = 3
 
 
@@ -80,8 +80,8 @@ def start_anvil(
 
     Transactions are always mined at once. With `block_time_s`, anvil also mines an empty block at that interval, so
     that chain time advances while the chain is idle. `timestamp_s` is the time of the genesis block. `state` is a file
-    that preserves the chain across restarts. anvil joins the process group `group`; by default it ends with this
-    process.
+    that preserves the chain across restarts; anvil then ends from time to time to forget old blocks, and must be
+    started again. anvil joins the process group `group`; by default it ends with this process.
 
     Raises Unavailable if the port is taken, or with anvil's error output if anvil does not start.
     """

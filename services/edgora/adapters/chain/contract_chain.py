@@ -88,6 +88,9 @@ class ContractChain(ABC):
 
     # ---- defaults for an in-process chain
 
+    async def time_s(self) -> int:
+        return (await self.latest()).time_s
+
     async def finalised_block(self) -> int | None:
         return None
 

@@ -20,7 +20,7 @@ from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken,
 from edgora.adapters.chain.transactions import TxFields
 from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
-from edgora.ports.chain import ChainBlock, HistoryExpired, Mined
+from edgora.ports.chain import DEVELOPMENT_CHAIN_ID, ChainBlock, HistoryExpired, Mined
 from edgora.wire.chain.settlement import TX_GAS_CAP
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
@@ -119,6 +119,10 @@ class RpcChain(ContractChain):
             raise Unavailable(f"the chain at {self.provider.origin} has no block yet")
         return self._record_interval(block)
 
+    async def time_s(self) -> int:
+        pending = await self._block("pending") if await self.chain_id() == DEVELOPMENT_CHAIN_ID else None
+        return (pending or await self.latest()).time_s
+
     async def block(self, number: int) -> ChainBlock | None:
         return await self._block(hex(number))
 
@@ -138,6 +142,8 @@ class RpcChain(ContractChain):
             block = await self.rpc("eth_getBlockByNumber", tag, False, tries=1)
             if block is None:
                 return None
+            if self._chain_id == DEVELOPMENT_CHAIN_ID and tag == "latest" and block["transactions"]:
+                self._last_block = None  # it was mined on demand, so the gap before it is no block interval
             block_hash, parent = (bytes.fromhex(block[name][2:]) for name in ("hash", "parentHash"))
             return ChainBlock(_int(block["number"]), block_hash, _int(block["timestamp"]), parent)
 

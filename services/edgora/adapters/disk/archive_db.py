@@ -1,7 +1,7 @@
 """`ports.archive_store` in SQLite: the records of past tasks, rounds and batches. It is for one caller in one thread.
 
-All of its content can be rebuilt from the stored blocks. Saves are therefore not fsynced, and a damaged file is
-recreated.
+Its content can be rebuilt from the blocks that are stored. Saves are therefore not fsynced, and a damaged file is
+recreated. Above its size limit, the oldest records go (retention.md).
 """
 
 import logging
@@ -10,8 +10,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from edgora.adapters.disk.sqlite_files import open_database
+from edgora.adapters.disk.sqlite_files import open_database, used_bytes
 from edgora.ports.archive_store import ArchiveRecord, RecordKind
+from edgora.ports.store import HISTORY_BYTES, history_shares
 from edgora.wire.errors import Broken
 
 __all__ = ["ArchiveDb"]
@@ -34,6 +35,8 @@ CREATE TABLE IF NOT EXISTS standing (one INTEGER PRIMARY KEY CHECK (one = 1), da
 """One table for each kind of record. The only row of `standing` holds the caller's summary of all saved records."""
 _MAX_NUMBER = 2**63 - 1
 """SQLite's largest integer."""
+_MAX_DROPPED = 1_024
+"""The most records of a kind that a save drops beyond those that it adds. Saves run on the event loop."""
 
 _Row = tuple[int | bytes | None, ...]
 _log = logging.getLogger(__name__)
@@ -62,8 +65,9 @@ def _group_by_statement(
 class ArchiveDb:
     """Records are found by `key`, and listed by `number`. Listings can filter by a record's labels."""
 
-    def __init__(self, path: Path | None) -> None:
+    def __init__(self, path: Path | None, history_bytes: int = HISTORY_BYTES) -> None:
         """If `path` is None, the database is kept in memory."""
+        self._max_bytes = history_shares(history_bytes)[1]
         try:
             self._db = _open_database(path)
         except sqlite3.DatabaseError as error:
@@ -104,6 +108,7 @@ class ArchiveDb:
     def _save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
         with self._db:
             self._db.execute("BEGIN")
+            changes_before = self._db.total_changes
             for (kind, labels), rows in _group_by_statement(records).items():
                 names = ("number", "key", "data", *labels)
                 assignments = ", ".join(f"{name} = excluded.{name}" for name in names)
@@ -113,6 +118,19 @@ class ArchiveDb:
                     rows,
                 )
             self._db.execute("INSERT OR REPLACE INTO standing VALUES (1, ?)", (summary,))
+            if used_bytes(self._db) > self._max_bytes:
+                self._drop_oldest(self._db.total_changes - changes_before + _MAX_DROPPED)
+
+    def _drop_oldest(self, at_most: int) -> None:
+        """Drop the same share of each kind, so that all kinds reach about equally far back."""
+        used = used_bytes(self._db)
+        for kind in RecordKind:
+            first, last = self._db.execute(
+                f"SELECT (SELECT min(number) FROM {kind}), (SELECT max(number) FROM {kind})"
+            ).fetchone()
+            if first is not None:
+                excess = -(-(last - first) * (used - self._max_bytes) // used)  # rounded up
+                self.delete_below(kind, first + min(excess, at_most))
 
     def delete_below(self, kind: RecordKind, below: int) -> None:
         self._db.execute(f"DELETE FROM {kind} WHERE number < ?", (below,))

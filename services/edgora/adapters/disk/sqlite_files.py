@@ -4,7 +4,7 @@ import sqlite3
 from pathlib import Path
 from typing import Literal
 
-__all__ = ["open_database"]
+__all__ = ["open_database", "used_bytes"]
 
 
 def open_database(path: Path | None, synchronous: Literal["NORMAL", "FULL"]) -> sqlite3.Connection:
@@ -22,3 +22,10 @@ def open_database(path: Path | None, synchronous: Literal["NORMAL", "FULL"]) -> 
         database.close()
         raise
     return database
+
+
+def used_bytes(database: sqlite3.Connection) -> int:
+    """Return the size of a database without its free pages, which SQLite fills before the file grows."""
+    query = "SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
+    size: int = database.execute(query).fetchone()[0]
+    return size

@@ -22,11 +22,12 @@ from typing import Any, Self
 
 import msgspec
 
+from edgora.adapters.disk.block_pruning import BlockPruning
 from edgora.adapters.disk.sqlite_files import open_database
 from edgora.fsync import sync
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.storage.snapshot import decode_snapshot, encode_snapshot
-from edgora.ports.store import EVENTS_PER_BLOCK, Changes, StoredBlock, StoredEvent
+from edgora.ports.store import EVENTS_PER_BLOCK, HISTORY_BYTES, Changes, StoredBlock, StoredEvent, history_shares
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Broken
@@ -125,6 +126,10 @@ class SqliteReader:
         query = "SELECT height, hash, state_root FROM blocks WHERE height > ? ORDER BY height LIMIT ?"
         return self._fetch_all(query, after, limit)
 
+    def newest_heights(self, at_most: int, limit: int) -> Sequence[int]:
+        query = "SELECT height FROM blocks WHERE height <= ? ORDER BY height DESC LIMIT ?"
+        return [height for (height,) in self._fetch_all(query, at_most, limit)]
+
     def certificate_from(self, height: int) -> tuple[int, Certificate] | None:
         row = self._fetch_one(
             "SELECT height, certificate FROM blocks WHERE height >= ? AND certificate IS NOT NULL"
@@ -170,7 +175,7 @@ class SqliteReader:
 class SqliteStore(SqliteReader):
     """`BlockStore`: a reader that also owns the only writing connection. Only one thread may write at a time."""
 
-    def __init__(self, path: Path, genesis_id: bytes) -> None:
+    def __init__(self, path: Path, genesis_id: bytes, history_bytes: int = HISTORY_BYTES) -> None:
         """Open or create the file. Raises Broken if it has another genesis or schema version, or is not writable."""
         try:
             self._writer = open_database(path, "NORMAL")
@@ -182,6 +187,7 @@ class SqliteStore(SqliteReader):
                     f"INSERT INTO meta VALUES ('genesis', x'{genesis_id.hex()}'); COMMIT;"
                 )
             self._writer.execute(_CREATE_WRITES)
+            self._pruning = BlockPruning(self._writer, history_shares(history_bytes)[0])
             self._wal_descriptor = os.open(path.with_name(path.name + "-wal"), os.O_RDONLY)
             """The file descriptor of SQLite's WAL, which holds the blocks since the last snapshot."""
         except (sqlite3.Error, OSError) as error:
@@ -222,6 +228,7 @@ class SqliteStore(SqliteReader):
         cursor = self._writer.execute("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING", row)
         if cursor.rowcount == 0:  # this height is stored already
             return
+        self._pruning.note(stored, events)
         self._writer.executemany(
             "INSERT INTO txs VALUES (?, ?, ?, ?) ON CONFLICT (hash) DO UPDATE SET height = excluded.height,"
             f" place = excluded.place, code = excluded.code WHERE code IN ({_NOT_EXECUTED_SQL})",
@@ -242,7 +249,7 @@ class SqliteStore(SqliteReader):
             raise Broken(f"the stored blocks cannot be written to the disk: {error}") from error
 
     def save_snapshot(self, image: SnapshotImage) -> None:
-        """Store a snapshot with an fsync, keep only the newest two, and copy the WAL into the database file."""
+        """Store a snapshot with an fsync, keep only the newest two, prune blocks, and copy the WAL into the database."""
         try:
             self._writer.execute("PRAGMA synchronous = FULL")
             with self._writer:
@@ -256,6 +263,7 @@ class SqliteStore(SqliteReader):
                 )
                 # The node's API half follows these writes. If it is further behind, it starts from a snapshot.
                 self._writer.execute("DELETE FROM writes WHERE height <= (SELECT min(height) FROM snapshots)")
+                self._pruning.prune()
             self._writer.execute("PRAGMA synchronous = NORMAL")
             self._writer.execute("PRAGMA wal_checkpoint")
         except sqlite3.Error as error:

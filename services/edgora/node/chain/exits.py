@@ -34,13 +34,12 @@ class ExitRelay:
     async def status(self, address: str) -> rest.Exit:
         """Return the deposit and exit status of an address on the chain."""
         account = await self._chain.account(unhex(address, "address"))
-        latest = await self._chain.latest()
         return rest.Exit(
             address=address,
             deposit=str(account.balance),
             nonce=account.exit_nonce,
             exit_at_s=account.exit_at_s or None,
-            chain_time_s=latest.time_s,
+            chain_time_s=await self._chain.time_s(),
         )
 
     async def announce(self, address: str, order: rest.ExitOrder | rest.MoveOrder) -> rest.Exit:

@@ -27,6 +27,7 @@ from edgora.ledger.storage.wal import SEGMENT_OCTETS
 from edgora.node.consensus.driver import Driver
 from edgora.node.consensus.local_consensus import LocalConsensus
 from edgora.ports.clock import Clock
+from edgora.ports.store import HISTORY_BYTES
 from edgora.ports.transport import Transport
 from edgora.wire.consortium.genesis import Genesis, GenesisValidator
 from edgora.wire.encoding.codec import encode
@@ -69,6 +70,7 @@ class ConsensusNode:
         require_log: bool = False,
         segment_octets: int = SEGMENT_OCTETS,
         check_threads: int = 2,
+        history_bytes: int = HISTORY_BYTES,
     ) -> None:
         """`application` must be in its genesis state. Raises Refused if a key differs from the genesis document.
 
@@ -92,7 +94,7 @@ class ConsensusNode:
         self._genesis, self._index, self._data_dir = genesis, index, data_dir
         self._transport, self._clock, self._application = transport, clock, application
         self._config = ledger_config(genesis, index, observer=observer)
-        self._signer = signer
+        self._signer, self._history_bytes = signer, history_bytes
         self._require_log, self._segment_octets, self._check_threads = require_log, segment_octets, check_threads
         self._cleanup = contextlib.ExitStack()
         self._driver: Driver | None = None
@@ -106,7 +108,7 @@ class ConsensusNode:
             stack.callback(DataDirectory(self._data_dir).close)
             log = WalFiles(self._data_dir / "wal", self._segment_octets)
             stack.callback(log.close)
-            self.store = SqliteStore(self._data_dir / "blocks.sqlite", self._genesis.id)
+            self.store = SqliteStore(self._data_dir / "blocks.sqlite", self._genesis.id, self._history_bytes)
             stack.callback(self.store.close)
             snapshot = self.store.newest_snapshot()
             log_is_complete = is_log_complete(self._data_dir)  # True once this validator may vote from this directory

@@ -140,6 +140,7 @@ class Adverts:
                 self.says = "this server takes no tasks"
             self._log_trouble()
             return False
+        level = logging.INFO if changed or new_tip or not server.fit else logging.DEBUG  # an idle node logs nothing
         receipt = await member.submit_tx(Kind.ADVERT, advert)
         if receipt.code:
             numbers = refusal_numbers(receipt.output[2:])  # the output starts with the 2-byte kind
@@ -149,7 +150,7 @@ class Adverts:
             self._backoff_s = min(2 * self._backoff_s, MAX_BACKOFF_S)
         else:
             self._backoff_s = FIRST_BACKOFF_S
-            _log.info("advert filed", extra={"until_ms": advert.until_ms, "new_tip": new_tip is not None})
+            _log.log(level, "advert filed", extra={"until_ms": advert.until_ms, "new_tip": new_tip is not None})
         return True
 
     def _tip(self, server: Server) -> bytes | None:

@@ -19,6 +19,7 @@ from pydantic_settings import (
     TomlConfigSettingsSource,
 )
 
+from edgora.ports.store import HISTORY_BYTES
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import INSTALLED
 from edgora.wire.text import parse_toml
@@ -123,6 +124,10 @@ class LimitSettings(BaseModel):
     file_bytes: Annotated[int, Field(ge=16 * 2**20)] | None = None
     """Disk quota for tasks' files and for large results, in bytes. If unset, as much again as `disk_octets`, but
     at most a quarter of the disk. One account's uploads get about half of it.
+    """
+    history_bytes: Annotated[ByteSize, Field(ge=256 * 2**20, lt=2**50)] = ByteSize(HISTORY_BYTES)
+    """Disk for past blocks and the records of past tasks, such as "50GiB". Beyond it the oldest are deleted
+    (docs/retention.md).
     """
     traffic_octets: Annotated[int, Field(ge=192 * 2**20)] = 2**30
     """Most bytes that are buffered for requests and responses in transit. On disk, 1/2 is for large uploads of accounts

@@ -46,6 +46,9 @@ class RecentBlocks:
         newest = next(reversed(self._blocks))
         return [self._blocks[height].block.header for height in range(first, min(last, newest) + 1)]
 
+    def newest_heights(self, at_most: int, limit: int) -> Sequence[int]:
+        return self._store.newest_heights(at_most, limit)
+
     def certificate_from(self, height: int) -> tuple[int, Certificate] | None:
         current = height
         while (stored := self._blocks.get(current)) is not None:

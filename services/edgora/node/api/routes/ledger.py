@@ -75,7 +75,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     async def list_blocks(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BlockPage:
         """Blocks, newest first."""
         top = follower.height if cursor is None else min(follower.height, int(cursor) - 1)
-        numbered = ((height, height) for height in range(top, 0, -1))  # `page` takes (number, item) pairs
+        numbered = ((height, height) for height in store.newest_heights(top, limit + 1))  # `page` takes pairs
         heights, next_cursor = page(numbered, None, limit)
         items = []
         certified = False
@@ -108,7 +108,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             raise NotFound(
                 f"block {height} is not stored here; the newest is {follower.height}",
                 field="height",
-                fix="ask another node for older blocks, down to 1, or wait for newer ones",
+                fix="wait for newer blocks; for older ones, ask a node that keeps more history (docs/retention.md)",
             )
         return resources.block(stored, certified=store.certificate_from(height) is not None)
 
