@@ -4,12 +4,10 @@ The earlier releases are made from the repository's history, with the libraries 
 """
 
 import asyncio
-import io
 import json
 import os
 import subprocess
 import sys
-import tarfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -52,8 +50,9 @@ def install(release: str, folder: Path) -> Installation:
     if run("git", "-C", str(ROOT), "cat-file", "-e", f"{release}^{{commit}}", check=False).returncode:
         pytest.skip(f"this checkout has no history back to release {release}")
     tree, env = folder / "tree", folder / "env"
-    with tarfile.open(fileobj=io.BytesIO(run("git", "-C", str(ROOT), "archive", release).stdout)) as archive:
-        archive.extractall(tree, filter="data")
+    tree.mkdir(parents=True)
+    run("git", "-C", str(ROOT), "archive", "--output", str(folder / "tree.tar"), release)
+    run("tar", "-xf", str(folder / "tree.tar"), "-C", str(tree))
     uv, pins = (sys.executable, "-m", "uv"), ("--constraints", str(tree / "constraints.txt"))
     run(*uv, "venv", "--quiet", "--python", sys.executable, str(env))
     run(*uv, "pip", "install", "--python", str(env), *pins, f"edgora[node,chain] @ {tree.as_uri()}")

@@ -103,7 +103,8 @@ def test_a_released_consortium_goes_on_and_is_upgraded(
         (tools / tool).symlink_to(shutil.which(tool))
     monkeypatch.setenv("PATH", str(tools))
     with tarfile.open(Path(__file__).parents[1] / "released" / f"consortium_{stored.release}.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        archive.extractall(tmp_path)
     folder = tmp_path / "run"
     scenario = json.loads((folder / "scenario.json").read_bytes())
     scenario["ports"] |= {"api": 0, "board": 0, "chain": free_port()}

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -27,8 +26,8 @@ def node(*arguments: str, folder: Path, **environment: str) -> str:
 def install_package(here: Path) -> Path:
     """Make `here` a project that has the package installed."""
     subprocess.run(["npm", "pack", "--silent", ROOT / "clients/edgora/js"], cwd=here, check=True, capture_output=True)
-    with tarfile.open(here / f"edgora-{__version__}.tgz") as package:
-        package.extractall(here / "node_modules", filter="data")
+    (here / "node_modules").mkdir(exist_ok=True)
+    subprocess.run(["tar", "-xzf", here / f"edgora-{__version__}.tgz"], cwd=here / "node_modules", check=True)
     (here / "node_modules/package").rename(here / "node_modules/edgora")
     return here
 
