@@ -52,6 +52,7 @@ from edgora.outbound.clients import async_http_client
 from edgora.ports.chain import DEVELOPMENT_CHAIN_ID
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import quorum
+from edgora.wire.urls import shown_url
 
 __all__ = [
     "Services",
@@ -315,7 +316,7 @@ def run_platform(
             "allocator": services.allocator_url,
             "board": origins[0],
             "phones": phones or None,
-            "chain": services.chain_url,
+            "chain": shown_url(services.chain_url),
             "folder": str(folder),
         }
 
