@@ -212,11 +212,11 @@ class Embedded:
         self.run(give())
 
     @contextlib.contextmanager
-    def runs_held(self) -> Iterator[None]:
-        """Servers take tasks on meanwhile, and no run of a sandbox begins."""
+    def runs_held(self, *servers: int) -> Iterator[None]:
+        """Servers take tasks on meanwhile, and no run of a sandbox begins: on these, or else on all."""
         begin = asyncio.Event()
         with contextlib.ExitStack() as undo:
-            for node in self.cluster.nodes:
+            for node in [self.cluster.nodes[number] for number in servers] or self.cluster.nodes:
                 runner = node.api._ports.runner
                 runner.run = partial(_held, runner.run, begin)
                 undo.callback(delattr, runner, "run")

@@ -118,5 +118,7 @@ def test_dask_has_the_servers_call_the_users_functions(edge) -> None:
         assert dask.compute(leaves[0], root, scheduler=pool) == (("wasi", 0), 8)
         bag = dask.bag.from_sequence(range(4), npartitions=4).map(where)
         assert bag.compute(scheduler=pool) == [("wasi", number) for number in range(4)]
+        sums = dask.bag.from_sequence(range(6), npartitions=2).map_partitions(lambda part: [where(sum(part))])
+        assert sums.compute(scheduler=pool) == [("wasi", 3), ("wasi", 12)]
         with pytest.raises(ZeroDivisionError):
             dask.delayed(divide)(1, 0).compute(scheduler=pool)

@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import re
 from itertools import count, islice
 from pathlib import Path
 from typing import Any
@@ -112,6 +113,21 @@ def test_ctrl_c_cancels_what_runs(platform: Embedded, rich: Wallet) -> None:
         with platform.runs_held(), pytest.raises(KeyboardInterrupt):
             list(ue.map(reverse(), words(2), progress=interrupt))
         assert [ue.finish(task).state for task in ue.journal.tasks()] == ["REFUNDED"] * 2
+
+
+@pytest.mark.slow
+def test_the_tasks_of_a_server_that_hangs_are_started_elsewhere_and_that_is_shown(
+    platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("edgora.client.maps.schedule._LATE_MS", 500)
+    cheapest = 3
+    with platform.client(rich) as ue, platform.runs_held(cheapest):
+        results = ue.map(
+            "spin", [{"seed": seed} for seed in range(4)], fuel_limit=10**6, options={"rounds": 9}, progress=True
+        )
+        assert cheapest not in {result.parts[0].servers[0] for result in results}
+    assert results.progress.repeated > 0
+    assert re.search(r"4 of 4, in .* spent, \d+ of\s+\d+ tasks repeated", capsys.readouterr().err)
 
 
 def test_an_endless_map_is_read_lazily_and_raises_in_order(platform: Embedded, rich: Wallet) -> None:

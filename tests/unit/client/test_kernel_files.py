@@ -402,6 +402,17 @@ def test_tiles_give_what_one_task_gives(compute, monkeypatch, kernel, options, m
         parts.merge([whole])
 
 
+@pytest.mark.parametrize("mode", ["RGBA", "P", "LA", "I;16", "F"])
+def test_a_picture_is_the_same_however_many_bands_it_is_converted_in(monkeypatch, mode):
+    file, small = io.BytesIO(), Image.open(io.BytesIO(photo())).resize((40, 30))
+    small.putalpha(small.convert("L"))
+    converted = small.convert("L").convert(mode) if mode in {"I;16", "F"} else small.convert(mode)
+    converted.save(file, "TIFF" if mode == "F" else "PNG")
+    whole = Raster.from_file(file.getvalue())
+    monkeypatch.setattr(images, "_BAND_PIXELS", 7 * 40)
+    assert Raster.from_file(file.getvalue()) == whole
+
+
 def test_a_phones_photo_goes_out_in_few_tiles_that_fit():
     file = picture("RGB", (4000, 3000), (10, 20, 30), "JPEG")
     parts = tiles.Tiles("sobel", file, {})

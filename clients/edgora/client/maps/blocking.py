@@ -72,7 +72,7 @@ class Map(Generic[T]):
         yield from self._pairs
 
     def close(self) -> None:
-        """Cancel the tasks that are under way. Leaving a `with` block or a `for` loop over the map does the same."""
+        """Cancel the tasks that are under way. So does leaving its `with` block, or dropping the map."""
         if not self._pairs.gi_running:  # type: ignore[attr-defined]  # `Generator` does not declare it
             self._pairs.close()
 

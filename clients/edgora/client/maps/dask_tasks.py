@@ -14,7 +14,7 @@ __all__ = ["is_dask_batch", "run_dask_batch"]
 
 _Call = Callable[[Callable[..., Any], Sequence[Any], Mapping[str, Any]], Any]
 
-_GLUE = frozenset(("dask", "tlz", "toolz", "cytoolz", "builtins", "operator", "_operator", "itertools"))
+_GLUE = frozenset(("dask", "tlz", "toolz", "cytoolz", "builtins", "operator", "_operator", "itertools", "_functools"))
 """Dask builds its tasks of these, and passes them iterators, which cannot be sent."""
 _CONTAINERS = (list, tuple, dict, set, frozenset, partial)
 

@@ -33,6 +33,8 @@ _LATE_MS = 5_000
 _LATE_FACTOR = 4
 """A straggler has taken so many times the usual time, and computes so many times more slowly than is usual."""
 _CHECK_MS = 3_000
+_PROBE_MS = 300
+"""How long the first task is waited for. If its unit is trivial, that saves a window of tasks with one unit each."""
 _SAMPLES = 16
 
 
@@ -157,6 +159,7 @@ class Schedule:
         self._latest: Unit | None = None
         self._has_all = False
         self._awaits_money = False
+        self._probe_until_ms: int | None = None
         self._times = deque[tuple[int, int]](maxlen=_SAMPLES)
         """The milliseconds and the fuel of the latest tasks."""
         self.committed = committed + sum(task.reserve for task in recalled)
@@ -214,13 +217,16 @@ class Schedule:
             if (due_ms := self._check_due_ms(attempt)) is not None and now_ms >= due_ms:
                 attempt.check_ms = None
                 actions.append(Action("check", attempt))
-        while self._waiting and self._may_start(self._waiting[0]):
+        if self._probe_until_ms is not None and now_ms >= self._probe_until_ms:
+            self._probe_until_ms = None
+        while self._probe_until_ms is None and self._waiting and self._may_start(self._waiting[0]):
             actions += [Action("start", attempt) for attempt in self._start()]
         return actions
 
     def wait_ms(self, now_ms: int) -> int | None:
         """Return after how long `actions` has something new, unless a report comes first."""
         due = [due_ms for attempt in self._live if (due_ms := self._check_due_ms(attempt)) is not None]
+        due += [] if self._probe_until_ms is None else [self._probe_until_ms]
         return max(0, min(due) - now_ms) if due else None
 
     def accepted(self, attempt: Attempt, now_ms: int, reserve: int, rung: Rung) -> None:
@@ -228,6 +234,8 @@ class Schedule:
         self.committed += reserve - attempt.reserve
         attempt.reserve, attempt.rung = reserve, rung
         attempt.accepted_ms = attempt.check_ms = now_ms
+        if attempt.recalled is None and self._sizer(attempt.units[0]).is_probing:
+            self._probe_until_ms = now_ms + _PROBE_MS
         self.tasks += 1
         self.repeated += attempt.is_repeat
         if not attempt.is_wanted:
@@ -259,7 +267,7 @@ class Schedule:
     def ended(self, attempt: Attempt, now_ms: int, ending: Ending) -> int:
         """Return for how many units this attempt's ending is the result."""
         self._forget(attempt)
-        self._awaits_money = False
+        self._awaits_money, self._probe_until_ms = False, None
         self.committed += ending.most - attempt.reserve
         self.cost += ending.cost
         count = self._decide(attempt, now_ms, ending) if attempt.is_wanted else 0

@@ -17,8 +17,11 @@ _PACK_OUTPUT = 4 * 2**20
 _PACK_MS = 1_000
 """A pack's work: ten times what the ledger adds to a task, and little to wait for at a map's end."""
 _LONGEST_PACK_MS = 20_000
-_FIRST_MS = 1_200
-"""The work that an unmeasured unit is allowed. With the ladder's margin, such a task is still a short one."""
+_FIRST_MS, _UNMEASURED_MS = 1_200, 8_000
+"""The work that the first unit is allowed, and each that is started before one is measured.
+
+The first is a short task, which waits for no long one. If it takes its time, the others are long, so each gets a core.
+"""
 _GROWTH = 16
 """A pack has at most this many times the units of the largest one that was measured."""
 _MARGIN = 3
@@ -56,6 +59,10 @@ class Unit(NamedTuple):
 
 
 class Sizer(Protocol):
+    @property
+    def is_probing(self) -> bool:
+        """Whether it has given limits to one task only, and knows nothing until that has ended."""
+
     def count(self, unit: Unit, *, is_plenty: bool) -> int:
         """Return how many units like this one a task should have. `is_plenty`: more wait than servers could take."""
 
@@ -88,8 +95,11 @@ class Measured:
         self._recent = deque[_Sample](maxlen=_SAMPLES)
         self._packs = deque[_Sample](maxlen=_SAMPLES)
         """The latest samples with several units. Only they tell the start from the units."""
-        self._cheapest = 0
-        self._largest = 0
+        self._cheapest = self._largest = self._tasks = 0
+
+    @property
+    def is_probing(self) -> bool:
+        return self._tasks == 1 and not self._recent
 
     def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
         fuel = max(1, needs.fuel, self._fuel_of(needs.run_ms) // 4)  # a run is stopped once its time is worth its fuel
@@ -113,7 +123,8 @@ class Measured:
         return max(1, min(by_fuel, by_output, _GROWTH * self._largest, MAX_RUNS))
 
     def rung(self, units: Sequence[Unit]) -> Rung:
-        needs = Needs(self._fuel_of(_FIRST_MS), 0, 0, 0)
+        self._tasks += 1
+        needs = Needs(self._fuel_of(_FIRST_MS if self.is_probing else _UNMEASURED_MS), 0, 0, 0)
         if self._recent:
             dearest = max(sample.fuel // sample.units for sample in self._recent)
             fuel = _MARGIN * (self._start() + len(units) * self._per_unit()) + dearest
@@ -151,6 +162,8 @@ class Measured:
 
 class Declared:
     """For units that come with their limits, as the calls of a bundled kernel do."""
+
+    is_probing = False
 
     def __init__(self, speed: int) -> None:
         self._pack_fuel = _PACK_MS * speed // 1000

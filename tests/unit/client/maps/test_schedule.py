@@ -157,6 +157,7 @@ def test_twenty_thousand_trivial_items_take_few_tasks() -> None:
 def test_items_of_a_second_keep_every_server_busy_and_waste_nothing() -> None:
     world = World([1_000 * MS] * 64).run()
     assert max(len(attempt.units) for attempt in world.started) <= 2
+    assert all(attempt.rung.fuel > 2 * SPEED for attempt in world.started[1:]), "a long task gets a core of its own"
     assert world.schedule.wasted == 0
     assert world.now_ms < 1.5 * 64_000 / 8
 
