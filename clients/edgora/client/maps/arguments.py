@@ -106,7 +106,7 @@ def kernel_driver(
     return Driver(session, work, settings, _file_of(journal))
 
 
-def _work_of(what: Mappable, options: dict[str, Any]) -> Work:
+def _work_of(what: object, options: dict[str, Any]) -> Work:
     if callable(what):
         function = Function(what, options.pop("packages", ()), options.pop("files", ()))
         kwargs = options.pop("kwargs", None)

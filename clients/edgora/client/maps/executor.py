@@ -76,7 +76,7 @@ class Executor(concurrent.futures.Executor):
             return self._dask_threads.submit(run_dask_batch, fn, args[0], self._call)
         return self._enqueue(fn, args, kwargs)
 
-    def map(  # type: ignore[override]  # later versions of Python have more keywords
+    def map(
         self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1
     ) -> Iterator[T]:
         """Like that of any executor: it submits all calls at once. `chunksize` is not needed, and has no effect."""

@@ -48,7 +48,7 @@ def largest_file(kernel: str) -> int:
 class KernelInput:
     """A file and options that suit a kernel, or else Refused is raised. A picture is decoded once, here."""
 
-    def __init__(self, kernel: str, file: os.PathLike[str] | bytes, options: Options) -> None:
+    def __init__(self, kernel: str, file: object, options: Options) -> None:
         if not isinstance(file, os.PathLike | bytes | bytearray | memoryview):
             detail = f"{kernel} takes a file, not the {type(file).__name__} {file!r:.60}"
             raise Refused(detail, field="FILE", fix="give Path(name), or the file's content as bytes")

@@ -14,7 +14,7 @@ import os
 import shutil
 import time
 from bisect import bisect_left
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from edgora.client.keys.claims import Claims
 from edgora.client.keys.trust import salted_digest
 from edgora.client.maps.schedule import Recalled
 from edgora.client.maps.sizing import Unit
@@ -57,7 +58,7 @@ class Interrupted(NamedTuple):
     """Both are for the attempts that are not recalled."""
 
 
-def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Container[str]) -> Interrupted | None:
+def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Claims) -> Interrupted | None:
     """Return the newest map with this key, unless it has ended or is among those `running`."""
     _, newest = newest_attempt(entries, "map_key", key) or (b"", None)
     if newest is None or newest["map"] in running or newest["genesis_id"] != genesis_id:

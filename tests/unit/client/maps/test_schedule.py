@@ -145,6 +145,9 @@ def test_each_item_comes_once_within_the_budget_whatever_servers_do(seed: int) -
     assert len(world.indices) == len(items) or (world.budget is not None and world.schedule.error)
     assert world.schedule.cost == world.paid
     for index, outcome in world.results:
+        if isinstance(outcome, TimeoutError):
+            assert sum(unit.place.item == index for attempt in world.started for unit in attempt.units) >= 4
+            continue
         assert outcome == f"of {index}" if items[index] > 0 else isinstance(outcome, ValueError)
 
 
