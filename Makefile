@@ -17,7 +17,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo test test-all test-processes test-programs test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
+.PHONY: help demo test test-all test-processes test-programs test-maps test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -71,6 +71,9 @@ test-processes: $(VENV)/.dev node_modules/.ready ## whole consortia as processes
 test-programs: $(VENV)/.dev node_modules/.ready ## programs of seconds on a platform as it comes: files, slow runs, cancelling, large memory
 	$(BIN)/pytest -q -m slow tests/integration/test_programs.py tests/integration/test_long_tasks.py \
 	  tests/integration/test_programs_with_files.py
+
+test-maps: $(VENV)/.dev node_modules/.ready ## maps of functions, the executor with Dask, a server that hangs, and a map that survives two kills
+	$(BIN)/pytest -q -m slow tests/integration/test_maps.py tests/integration/test_function_maps.py tests/e2e/test_map_survives.py
 
 test-docker: $(VENV)/.dev node_modules/.ready ## the container tests: needs a running engine
 	EDGORA_REQUIRE_DOCKER=1 $(BIN)/pytest -q -m docker tests/e2e

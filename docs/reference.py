@@ -40,6 +40,8 @@ VARIABLE_COLUMNS = ("variable", "default", "what")
 INTERNAL_MEMBERS = {
     edgora.Plan: {"first", "ladder", "order", "reserve", "affordable_fuel"},
     edgora.Client: {"quote_kernel"},
+    edgora.KernelResult: {"tiles", "trust"},
+    **{kind: {"__init__"} for kind in (edgora.Map, edgora.AsyncMap, edgora.Executor)},
     edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint"},
 }
 """What only the SDK uses of these classes. Whatever the reference lists has to keep working."""
@@ -308,7 +310,7 @@ def sdk_page() -> Iterator[str]:
     yield "# SDK"
     yield (
         "Every name on this page comes from one import, as in `from edgora import Client, Refused`, and needs the base "
-        "install only. `Client` is for threads, `AsyncClient` for asyncio: the same methods, awaited. A first program "
+        "install only. `Client` is for threads, `AsyncClient` for asyncio: the same methods, awaited, but for `executor`. A first program "
         "is in [First task](../first_task.md); [Programs](../programs.md) shows how to run your own."
     )
     yield (
@@ -319,7 +321,7 @@ def sdk_page() -> Iterator[str]:
     yield "## Client"
     yield bullet_args(inspect.getdoc(edgora.Client))
     for name, method in inspect.getmembers(edgora.Client, callable):
-        if not name.startswith("_"):
+        if not name.startswith("_") and name not in INTERNAL_MEMBERS[edgora.Client]:
             yield from function_section(name, method)
     yield "## From files to orders"
     for name, function in exported.items():

@@ -85,10 +85,12 @@ class KernelResult:
 
     @property
     def ok(self) -> bool:
+        """Whether every part has succeeded."""
         return self.code is ResultCode.OK
 
     @property
     def fuel_used(self) -> int:
+        """The fuel of all parts."""
         return sum(part.fuel_used for part in self.parts)
 
     @property
