@@ -30,8 +30,8 @@ __all__ = [
 DEFAULT_TRIES = 6
 """How often a call is made while the node is rate-limited or behind."""
 _SEND = "eth_sendRawTransaction"
-_BAD_REQUEST_CODES = frozenset((-32600, -32601, -32602))
-"""JSON-RPC's codes for an invalid request, an unknown method and invalid parameters."""
+_BAD_REQUEST_CODES = frozenset((-32601, -32602))
+"""JSON-RPC's codes for an unknown method and invalid parameters. Gateways give -32600 for their own failures too."""
 _HISTORY_EXPIRED_CODE = 4444
 _LIMIT_CODES = frozenset((-32005, -32007))
 """The error codes of a provider's limits. Only the message tells a rate limit from other limits."""
@@ -148,7 +148,7 @@ def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200) -> E
             out_of_gas.detail = f"the call needs more gas than it may have or its sender can pay: {message}"
             return out_of_gas
     detail = f"the chain refused {method}: {message}"
-    if _NO_FUNDS.search(message):
+    if method in {_SEND, "eth_sendTransaction", "eth_call", "eth_estimateGas"} and _NO_FUNDS.search(message):
         return Refused(detail, field="sender", fix="send ether to the account that pays")
     for pattern, kind in _ERROR_PATTERNS:
         if pattern.search(message):

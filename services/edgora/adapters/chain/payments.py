@@ -24,6 +24,7 @@ from edgora.adapters.chain.transactions import TxFields, decode_transaction, max
 from edgora.adapters.chain.tx_sender import MAX_NODE_LAG_S, TxSender, eth_call_params
 from edgora.adapters.disk.durable import write_file
 from edgora.crypto.sign import SigningKey
+from edgora.ports.chain import DEVELOPMENT_CHAIN_ID
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown
@@ -32,8 +33,6 @@ __all__ = ["Bill", "MinedPayment", "Payer"]
 
 _PAYMENT_EVENTS = frozenset(("EarningsWithdrawn", "Exited", "OfferRefunded", "StakeReturned"))
 """The contract's events whose last two arguments are a recipient and the wei paid to it."""
-_DEVELOPMENT_CHAIN_ID = 31337
-"""Chains with this id are started afresh, and then know nothing of what was sent before."""
 _NOBODY = SigningKey(b"\1" * 32)
 """Signs a transaction that is only measured. One that the payer signed could be broadcast before the payer agrees."""
 
@@ -164,9 +163,9 @@ class Payer:
         winner = await self.chain.mined_with_nonce(self.address, saved.nonce)
         if winner is not None:
             return winner not in {saved.hash, *saved.earlier}
-        if await self.chain.chain_id() != _DEVELOPMENT_CHAIN_ID or await self._next_nonce() >= saved.nonce:
+        if await self.chain.chain_id() != DEVELOPMENT_CHAIN_ID or await self._next_nonce() >= saved.nonce:
             return False
-        await self.chain.sleep(MAX_NODE_LAG_S)
+        await self.chain.sleep(MAX_NODE_LAG_S)  # the nonce went back: the chain was started afresh, or a node lags
         return await self._next_nonce() < saved.nonce
 
     async def _resume_bill(self, saved: _SavedTx) -> Bill:

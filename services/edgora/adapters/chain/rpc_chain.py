@@ -316,9 +316,16 @@ class RpcChain(ContractChain):
                     continue
             except Unknown:
                 pass  # `wait_until_mined` sends it again
-            self.awaited_txs.add((key.address, fields["nonce"]))  # now, because the next send may precede the task
-            return self._background.start(self._wait_for_outcome(sender, call))
+            return self._await_in_background(sender, (key.address, fields["nonce"]), call)
         raise NonceTaken(f"another transaction of {_hex(key.address)} came first: nothing was paid", fix="try again")
+
+    def _await_in_background(
+        self, sender: TxSender, sender_and_nonce: tuple[bytes, int], call: Mapping[str, str]
+    ) -> asyncio.Future[Mined]:
+        self.awaited_txs.add(sender_and_nonce)  # now, because the next send may come before the task starts
+        outcome = self._background.start(self._wait_for_outcome(sender, call))
+        outcome.add_done_callback(lambda _: self.awaited_txs.discard(sender_and_nonce))  # it may never start
+        return outcome
 
     async def _wait_for_strangers(self, sender: bytes) -> None:
         """Wait a while for pending transactions that this process does not await.
