@@ -131,7 +131,7 @@ class Function:
     files: Files and folders that it may read, as for a `Program`.
     """
 
-    def __init__(self, function: Callable[..., Any], packages: str | Iterable[str] = (), files: Files = ()) -> None:
+    def __init__(self, function: object, packages: str | Iterable[str] = (), files: Files = ()) -> None:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
             raise Refused(detail, field="function", fix="pass the function itself, and then its arguments")

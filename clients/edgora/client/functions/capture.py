@@ -172,9 +172,9 @@ class Capture(pickle.Pickler):
             self._need(method.__module__ or "builtins", method.__name__)
             return NotImplemented
         # `random.randint` is a method of a hidden generator. A copy of that would give each task the same numbers.
-        module = sys.modules.get(type(owner).__module__)
-        if module and not self._is_own(module.__name__) and vars(module).get(method.__name__) is method:
-            return getattr, (module, method.__name__)
+        module = type(owner).__module__
+        if not self._is_own(module) and getattr(sys.modules.get(module), method.__name__, None) is method:
+            return getattr, (sys.modules[module], method.__name__)
         if isinstance(method, MethodType) and getattr(owner, method.__name__, None) != method:  # private, or a lambda
             return classes.bound, (method.__func__, owner)
         return NotImplemented
@@ -249,7 +249,7 @@ class Capture(pickle.Pickler):
     def _follow(self, path: str, home: _Home, uses: Uses) -> None:
         """Check a dotted name that begins at a library, and see to it that the submodules on its way are imported."""
         first, *names = path.split(".")
-        module = home.variables.get(first)
+        module: Any = home.variables.get(first)
         for name in names:
             if not isinstance(module, ModuleType):
                 return

@@ -56,7 +56,7 @@ class Uses(NamedTuple):
 
 def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
     """may_skip_functions: Whether the functions in it may never be called, so that their imports are optional."""
-    imports, paths, attributes, aliases = [], [], set(), {}
+    imports, paths, attributes, aliases = [], [], set[str](), dict[str, str]()
     for node, is_optional in _walk(tree, may_skip_functions):
         if isinstance(node, ast.Import):
             imports += [Import(alias.name, (), is_optional) for alias in node.names]
@@ -144,8 +144,8 @@ def origin_of(module: str) -> Literal["standard", "installed", "own", "missing"]
     top = module.partition(".")[0]
     if top == "__main__":
         return "own"
-    if top == "edgora":
-        return "installed"
+    if top == "edgora":  # the demo and the benchmarks have functions to call, like any user
+        return "own" if module.startswith("edgora.deploy.") else "installed"
     spec = spec_of(top)
     if spec is None:
         return "standard" if top in sys.stdlib_module_names else "own" if module in sys.modules else "missing"

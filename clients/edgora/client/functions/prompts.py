@@ -79,5 +79,5 @@ def _piped() -> str:
         return ""
     stream = ctypes.POINTER(ctypes.c_void_p * 9).in_dll(ctypes.CDLL(None), "stdin").contents
     start, end = stream[7:9]  # _IO_buf_base and _IO_buf_end of struct _IO_FILE
-    text = ctypes.string_at(start, end - start).decode(errors="replace") if start else ""
+    text = ctypes.string_at(start, end - start).decode(errors="replace") if start and end else ""
     return re.split(r"[\0-\x08\ufffd]", text)[0].rpartition("\n")[0]  # the input is followed by what the memory held

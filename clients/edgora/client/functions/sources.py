@@ -125,7 +125,7 @@ def _parsed(text: str) -> tuple[list[str], dict[str, list[_Node]]]:
 
 
 def _first_line(node: _Node) -> int:
-    return min(part.lineno for part in (node, *getattr(node, "decorator_list", ())))
+    return node.lineno if isinstance(node, ast.Lambda) or not node.decorator_list else node.decorator_list[0].lineno
 
 
 def _source(code: CodeType, node: _Node, file: list[str]) -> Source:
@@ -151,7 +151,7 @@ def _source(code: CodeType, node: _Node, file: list[str]) -> Source:
 
 def _instructions(code: CodeType) -> list[Any]:
     """Return what a function does, in a form that is the same wherever its text stands."""
-    kept, index_at = [], {}
+    kept, index_at = list[dis.Instruction](), {}
     for instruction in dis.get_instructions(code):
         index_at[instruction.offset] = len(kept)
         if instruction.opname not in _FILLERS:

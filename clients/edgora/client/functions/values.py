@@ -33,7 +33,8 @@ _SPARE_STEPS, _STEPS_PER_BYTE = 20_000_000, 16
 """The work that may go into what is not linear: keys with equal hashes, and reducing fractions."""
 _DTYPE = re.compile(r"[<|](?:[biufcSU]\d{1,6}|[mM]8(?:\[\d{0,6}[a-zA-Z]{1,2}\])?)")
 _FACTORIES = {kind.__name__: kind for kind in (int, float, str, bool, list, tuple, dict, set, Counter, deque)}
-_CONTENTS: tuple[Any, ...] = (int, float, str, bytes, tuple, frozenset, OrderedDict, list, dict, set)
+_MUTABLE: tuple[Any, ...] = (OrderedDict, list, dict, set)
+_CONTENTS: tuple[Any, ...] = (int, float, str, bytes, tuple, frozenset, *_MUTABLE)
 _EXCEPTION_MODULES = frozenset(
     (
         *("builtins", "binascii", "configparser", "_csv", "dataclasses", "decimal", "graphlib", "gzip", "io"),
@@ -192,11 +193,11 @@ class _Reader:
         kind = self._classes[key]
         if issubclass(kind, Enum | type | BaseException):
             raise TypeError(f"{kind.__name__} has no plain instances")
-        base = next((base for base in _CONTENTS if issubclass(kind, base)), object)
-        if base is object:
+        base: Any = next((base for base in _CONTENTS if issubclass(kind, base)), None)
+        if base is None:
             return _with_fields(object.__new__(kind), fields)
         instance = base.__new__(kind, _of(dict if base is OrderedDict else base, content))
-        if base in {OrderedDict, list, dict, set}:
+        if base in _MUTABLE:
             base.__init__(instance, content)
         return _with_fields(instance, fields)
 

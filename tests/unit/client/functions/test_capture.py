@@ -64,6 +64,12 @@ def test_a_class_that_only_the_items_have_is_sent_once() -> None:
     assert [outcome.value for outcome in outcomes(lambda order: order, [(Order(1),), (2,)])] == [Order(1), 2]
 
 
+def test_the_demos_function_can_be_sent() -> None:
+    from edgora.deploy.demo import collatz
+
+    assert call(collatz, 27) == 111
+
+
 def test_an_async_function_is_awaited() -> None:
     async def both(n):
         return await asyncio.gather(asyncio.sleep(0, n), asyncio.sleep(0, -n))

@@ -9,8 +9,8 @@ MAX_DEPTH = 200
 _keys: dict[type, int] = {}
 
 
-def each(values: Any, depth: int) -> list[Any]:
-    values = list(values)
+def each(container: Any, depth: int) -> list[Any]:
+    values = list(container)
     kinds = set(map(type, values))
     if kinds <= PLAIN or (kinds == {int} and min(values) > -(2**63) and max(values) < 2**63):
         return values
