@@ -16,6 +16,7 @@ from edgora.compute.installed.recipes import RECIPES
 from edgora.compute.stop import Stop
 from edgora.compute.wasi_runtime.code_cache import exclusive
 from edgora.compute.wasi_runtime.runtime import WasiRuntime
+from edgora.fsync import sync
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, module_digest
 
@@ -110,7 +111,7 @@ def _replace(path: Path, content: bytes) -> None:
         try:
             file.write(content)
             file.flush()
-            os.fsync(file.fileno())
+            sync(file.fileno())
             part.replace(path)
         finally:
             part.unlink(missing_ok=True)
