@@ -97,7 +97,8 @@ $(HARDHAT):
 
 test-chains: $(VENV)/.dev node_modules/.ready $(HARDHAT) ## the chain's tests under Osaka's and Amsterdam's rules, and without a base fee: 300 MB
 	$(BIN)/pytest -q tests/chain/test_chain_port.py tests/chain/test_leaving.py tests/integration/test_amsterdam.py \
-	  tests/integration/test_money_page.py -k 'osaka or amsterdam or no_base_fee or money_page'
+	  tests/integration/test_money_page.py tests/api/test_duties_on_the_chain.py \
+	  -k 'osaka or amsterdam or no_base_fee or money_page or blocks_no_later_one'
 
 run/kubernetes/bin/kube-apiserver:
 	@command -v micromamba >/dev/null || { echo "micromamba is not installed: see https://mamba.readthedocs.io" >&2; exit 1; }

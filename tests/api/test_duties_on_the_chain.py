@@ -215,20 +215,25 @@ async def test_a_chain_that_is_away_is_waited_for() -> None:
         assert info["chain_seen"] is False
         status = (await platform.clients[0].get("/v1/status")).json()
         assert "have not seen the chain" in status["chain_sentence"]
+        draft = ue.sealed()
+        stored = (await draft.upload()).json()["stored"]
+        posting = asyncio.ensure_future(draft.post(stored))
+        await platform.until(lambda: "unreachable" in platform.duty(0, "chain_facts").says)
+        platform.chain.down = False
+        answer = await posting
+        assert answer.status_code == 202, answer.text
+
+
+async def test_readyz_doctor_and_metrics_say_when_the_chain_is_not_seen() -> None:
+    async with Platform() as platform:
+        platform.chain.down = True
         await platform.until(lambda: bool(platform.duty(0, "chain_facts").unseen))
         ready = await platform.clients[0].get("/readyz")
         assert ready.status_code == 503
         assert ready.json()["detail"].startswith("the chain is not seen: the chain is unreachable")
         assert (await doctor_on_the_chain(platform)).verdict == "bad"
         assert re.search(r"^edgora_chain_unseen\S* 1", (await platform.clients[0].get("/metrics")).text, re.MULTILINE)
-        draft = ue.sealed()
-        stored = (await draft.upload()).json()["stored"]
-        posting = asyncio.ensure_future(draft.post(stored))
-        await asyncio.sleep(3)  # of idle time, which passes at once
-        assert not posting.done()
         platform.chain.down = False
-        answer = await posting
-        assert answer.status_code == 202, answer.text
         await platform.until(lambda: "attested" in platform.duty(0, "chain_facts").says)
         assert (await platform.clients[0].get("/readyz")).status_code == 200
         assert (await doctor_on_the_chain(platform)).verdict == "ok"

@@ -216,7 +216,8 @@ class Equipment:
         record.task = hex0x(ticket.task)
         trust, _ = self.client.session.known()
         genesis = trust.genesis
-        record.maximum = ticket.offer.max_cost + max_settlement_fee(genesis.market, len(genesis.validators))
+        settling = max_settlement_fee(genesis.market, len(genesis.validators), ticket.offer.flags)
+        record.maximum = ticket.offer.max_cost + settling
 
     def _begin(self, record: TaskRecord, on_change: Callable[[TaskRecord], None] = lambda _: None) -> _ActiveTask:
         """Make this the current task. The UE retries its calls for three times the fleet's `patience_ms`."""

@@ -115,7 +115,7 @@ async function depositFromWallet(session, wei, wallet, report) {
 export async function signVoucher(session, offer, account, nodeTimeMs) {
   const { market, exitDelayS, marginMs } = session.trust;
   const owedBefore = await verifiedOwed(session, BigInt(account.spent) + BigInt(account.reserved));
-  const cap = owedBefore + maxCost(offer) + maxSettlementFee(session.trust);
+  const cap = owedBefore + maxCost(offer) + maxSettlementFee(session.trust, offer.flags);
   const latestExpiry = Math.floor((nodeTimeMs + 1000 * exitDelayS - marginMs) / 1000);
   // Leave slack for clock skew, unless the voucher would then expire before the account's current one.
   const validUntil = Math.max(latestExpiry - CLOCK_SLACK_S, Math.min(latestExpiry, account.voucher?.valid_until_s ?? 0));

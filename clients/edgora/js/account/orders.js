@@ -6,7 +6,7 @@
 import { maxFaulty } from "../keys/certificates.js";
 import { formatCount } from "../wire/amounts.js";
 import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
-import { costWei, FINE_PER_WHOLE, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
+import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
 import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
 import { advertisers, fileBytes, haveTerms, liveSellers, median, upgradeNeeded } from "./sellers.js";
 import { CACHE_TTL_MS } from "./session.js";
@@ -124,7 +124,7 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
   if (!takers.length) throw noTakerError(order, live, refusals);
   if (!isLong) checkLeastPay(session.trust, fuelLimit, terms.price);
   checkAuditable(order, listed, info);
-  const settling = maxSettlementFee(session.trust);
+  const settling = maxSettlementFee(session.trust, gasFlags(info.gas_cost));
   const maximum = maxCost({ fuelLimit, ...terms }) + settling;
   if (maximum > (preferences.maxCost ?? maximum)) throw tooDear(preferences.maxCost ?? 0n, maximum);
   const expectedMs = Math.min(...takers.map((taker) => taker.expectedMs(order, source) + (taker.terms.cores ? LEDGER_MS : 0)));

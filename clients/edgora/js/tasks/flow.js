@@ -165,7 +165,8 @@ async function postSubmission(session, { task, submission: body }, report, maxWa
   try {
     const [[, { height, why }]] = await session.retryUnavailable(send, maxWaitMs, report);
     session.recordAccepted();
-    session.maxOwedWei += maxCost(offerOf(JSON.parse(body).offer)) + maxSettlementFee(session.trust);
+    const offer = offerOf(JSON.parse(body).offer);
+    session.maxOwedWei += maxCost(offer) + maxSettlementFee(session.trust, offer.flags);
     report("ordered", `on the ledger at height ${height}: ${why}`, { task });
   } catch (error) {
     if (!(error instanceof EdgoraError) || error.rule !== "OFFER_SEEN") throw error;

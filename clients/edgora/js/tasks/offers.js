@@ -6,6 +6,7 @@ import { EdgoraError } from "../wire/errors.js";
 import { moduleDigest } from "../wire/hashing.js";
 import { cacheInput, uploadInput, UPLOAD_TIMEOUT_MS } from "./inputs.js";
 import { quoteOrders } from "../account/orders.js";
+import { DEAR_GAS, maxSettlementFee } from "../wire/prices.js";
 import { sealContext, seal } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { decode, encode } from "../wire/shapes.js";
@@ -118,7 +119,8 @@ async function sealOffer(session, order, quote, { verify }) {
   const offer = {
     ...binding, inputDigest: digest, inputOctets: octets, outputOctets: order.outputOctets, memoryPages: order.memoryPages,
     fuelLimit: order.fuelLimit, ...quote.terms, desiredMs: quote.desiredMs, deadlineMs: (await session.nodeTimeMs()) + quote.timeToDeadlineMs,
-    resultKey: wallet.rsaKeyId, keyCommit: commit, source: quote.source, flags: AUDITABLE | (verify ? VERIFY : 0),
+    resultKey: wallet.rsaKeyId, keyCommit: commit, source: quote.source,
+    flags: AUDITABLE | (verify ? VERIFY : 0) | (quote.settling > maxSettlementFee(trust) ? DEAR_GAS : 0),
   };
   // Encoding and decoding checks the offer's fields against their wire types.
   return { offer: decode(Offer, encode(Offer, offer)), envelope, contentKey: key, secrets: { salt: hex0x(salt), secret: hex0x(secret) } };

@@ -50,15 +50,15 @@ def agreed(execution: Execution) -> GasReport:
     filed = execution.state.gas_reports
     reports = [filed[server] for server in filed.ordered() if execution.validator_index(server) is not None]
     reports += [GasReport()] * (execution.validators - len(reports))
-    return GasReport(median_low(report.cost for report in reports), median_low(report.room for report in reports))
+    return GasReport(median_low(report.cost for report in reports), median_low(report.ceiling for report in reports))
 
 
 def batch_limit(execution: Execution) -> int:
     """The most gas of a new batch, by the model.
 
-    An eighth of the room stays free, for the certificate's headers and so that a small change withdraws no batch.
+    An eighth of the ceiling stays free, for the certificate's headers and so that a small change withdraws no batch.
     """
-    return min(MAX_GAS, agreed(execution).room * 7 // 8)
+    return min(MAX_GAS, agreed(execution).ceiling * 7 // 8)
 
 
 def max_task_cost(execution: Execution, offer: Offer) -> Wei:

@@ -2,7 +2,7 @@
 
 No validator proposes a batch: it is derived from the state. To freeze it is to fix its content. A SETTLEMENT
 transaction names the batch's hash, so all validators certify the same batch. Only one batch is unsettled at a time. It
-takes as much of the queue as the contract's limits and the chain's room allow. Its payload has a table of servers, a
+takes as much of the queue as the contract's limits and the chain allow. Its payload has a table of servers, a
 section for each UE that pays by voucher (a signed running total), and a line for each payment. Other tasks are paid by
 a lock, money set aside for one task. A line names servers by their row in the table (`row_of`).
 

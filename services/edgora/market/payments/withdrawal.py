@@ -10,6 +10,7 @@ Either way nothing is paid twice, even if a batch is withdrawn for no good reaso
 """
 
 from collections.abc import Iterator
+from functools import lru_cache
 
 from edgora.market.model import gas, since
 from edgora.market.model.execution import Execution
@@ -19,7 +20,7 @@ from edgora.wire.chain.settlement import BURN, Batch, Payload, decode_payload, e
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
-from edgora.wire.market.gas import FULL_ROOM
+from edgora.wire.market.gas import MODEL_CEILING
 from edgora.wire.market.transactions import Reason
 
 __all__ = ["payload_of", "requeue_content", "withdraw_if_too_large"]
@@ -30,29 +31,34 @@ _NO_TASK = bytes(32)
 
 
 def payload_of(batch: BatchRecord) -> Payload:
-    return decode_payload(batch.payload, _ANY_SERVER_COUNT)
+    return _decoded(batch.payload)
+
+
+@lru_cache(maxsize=1)  # every block looks at the unsettled batch, for as long as the chain takes to finalise it
+def _decoded(data: bytes) -> Payload:
+    return decode_payload(data, _ANY_SERVER_COUNT)
 
 
 def withdraw_if_too_large(execution: Execution) -> None:
-    """Replace the certified batch with an empty one, if it exceeds the agreed room and smaller ones can be cut from it."""
+    """Replace the certified batch with an empty one, if it exceeds the agreed ceiling and smaller ones can be cut from it."""
     state, batch = execution.state, execution.state.batch
     if execution.version < since.MEASURED_GAS or batch is None or batch.certified_epoch is None:
         return
-    room = gas.agreed(execution).room
-    if room >= FULL_ROOM or state.withdrawn is not None:
+    ceiling = gas.agreed(execution).ceiling
+    if ceiling >= MODEL_CEILING or state.withdrawn is not None:
         return
     payload = payload_of(batch)
     batch_gas = payload_gas(payload, execution.validators)
     reputations = sum(1 for row in payload.servers if row.desired_ms or row.actual_ms)
     is_divisible = len(batch.lines) + len(payload.penalties) > 1 or reputations > 1
-    if batch_gas <= room or not is_divisible:
+    if batch_gas <= ceiling or not is_divisible:
         return
     empty = encode_payload(Payload())
     root = keccak(b"withdrawn" + batch.hash)  # the contract's event tells the two batches apart by their roots alone
     digest = Batch(execution.chain_id, execution.market_address, batch.id, root, payload_hash(empty)).struct_hash()
     state.withdrawn = batch
     state.batch = BatchRecord(batch.id, empty, root, digest, (), batch.frozen_ms)
-    reason = Reason("TOO_LARGE", "", (batch_gas, room))
+    reason = Reason("TOO_LARGE", "", (batch_gas, ceiling))
     empty_gas = payload_gas(Payload(), execution.validators)
     execution.emit(events.BatchFrozen(batch.id, digest, root, 0, len(empty), empty_gas, reason))
 

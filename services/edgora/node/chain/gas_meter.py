@@ -3,7 +3,7 @@
 Each validator asks its own Ethereum node to estimate the certified batch. Receipts would not do: their sender can
 inflate the gas in them, and so one liar would move what everybody reports.
 
-The cost of the last batch sets the fees. The room follows the dearest of the recent batches, because a change of the
+The cost of the last batch sets the fees. The ceiling follows the dearest of the recent batches, because a change of the
 chain's rules hits batches of many users harder than small ones.
 """
 
@@ -22,7 +22,7 @@ from edgora.wire.chain.settlement import payload_gas
 from edgora.wire.errors import EdgoraError, NotFound, RuleRefused, TooLarge, Unavailable
 from edgora.wire.ledger.blocks import Kind, ReceiptProof
 from edgora.wire.market.events import BatchCertified
-from edgora.wire.market.gas import FULL_ROOM, MODEL_COST, GasReport
+from edgora.wire.market.gas import MODEL_CEILING, MODEL_COST, GasReport
 from edgora.wire.units import ceil_div
 
 __all__ = ["GasMeter"]
@@ -132,7 +132,7 @@ class GasMeter:
         standing = market.gas_report(self._member.index)
         cap, cost = await self._chain.gas_cap(), standing.cost
         if not self._peak_cost:  # what was learnt before a restart is in our report
-            self._peak_cost = max(cost, cap * MODEL_COST // max(standing.room, 1))
+            self._peak_cost = max(cost, cap * MODEL_COST // max(standing.ceiling, 1))
         model_gas = payload_gas(payload_of(batch), market.execution.validators, len(proof.headers) - 1 if proof else 0)
         try:
             gas = None if proof is None else await self._estimate(batch, proof, earlier_block)
@@ -152,8 +152,8 @@ class GasMeter:
             cost = min(ceil_div(gas * MODEL_COST, model_gas), _MAX_COST)
             self._peak_cost = _next_peak(self._peak_cost, cost)
             self._too_large = b""
-        measured = GasReport(cost, min(cap * MODEL_COST // max(self._peak_cost, 1), FULL_ROOM))
-        self.says = f"settling takes {cost / 10:g} % of the model's gas; there is room for {measured.room:,} gas of it"
+        measured = GasReport(cost, min(cap * MODEL_COST // max(self._peak_cost, 1), MODEL_CEILING))
+        self.says = f"settling takes {cost / 10:g} % of the model's gas; a batch may have {measured.ceiling:,} of it"
         if market.execution.version >= since.MEASURED_GAS and self._is_news(measured, standing):
             await self._member.submit_tx(Kind.GAS, measured)
 
@@ -170,5 +170,5 @@ class GasMeter:
     def _is_news(self, measured: GasReport, standing: GasReport) -> bool:
         """Whether a report is worth a transaction. Changes for the worse count sooner: validators would bear them."""
         cost_changed = not 90 * standing.cost <= 100 * measured.cost <= 102 * standing.cost
-        room_changed = not 95 * standing.room <= 100 * measured.room <= 110 * standing.room
-        return room_changed or (cost_changed and self._member.genesis.market.gas_price > 0)
+        ceiling_changed = not 95 * standing.ceiling <= 100 * measured.ceiling <= 110 * standing.ceiling
+        return ceiling_changed or (cost_changed and self._member.genesis.market.gas_price > 0)

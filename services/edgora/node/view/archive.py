@@ -221,7 +221,10 @@ class Archive:
                 task.confirming_txs.append(receipt.tx_hash)
                 task.confirmed_height = receipt.height
         elif tx.kind == Kind.SETTLEMENT:
-            batch = self.batches.get(msgspec.msgpack.decode(tx.payload, type=SettlementPayload).batch_id)
+            named = msgspec.msgpack.decode(tx.payload, type=SettlementPayload)
+            batch = self.batches.get(named.batch_id)
+            if batch is not None and batch.withdrawn is not None and batch.frozen.batch_hash != named.batch_hash:
+                batch = batch.withdrawn  # in the very block that certified it
             if batch is not None:  # the contract takes only the newest: one of an earlier epoch has the wrong signers
                 batch.settlement_tx = receipt.tx_hash
 

@@ -21,8 +21,8 @@ from edgora.wire.units import Wei, cost_wei
 
 __all__ = [
     "FULL_BATCH_TASKS",
-    "FULL_ROOM",
     "GAS_PRICE_UNIT",
+    "MODEL_CEILING",
     "MODEL_COST",
     "GasReport",
     "PricedParams",
@@ -39,8 +39,8 @@ GAS_PRICE_UNIT = 10**6
 """The price at which a unit of gas costs 1 gwei."""
 MODEL_COST = 1_000
 """The `GasReport.cost` of a chain that charges what the model says."""
-FULL_ROOM = TX_GAS_CAP
-"""The `GasReport.room` of such a chain if its blocks are large enough. More room makes no batch larger."""
+MODEL_CEILING = TX_GAS_CAP
+"""The `GasReport.ceiling` of such a chain if its blocks are large enough. A higher one makes no batch larger."""
 _DEAR_COST = 1_050
 """Up to this cost, the servers and lines that `task_gas` budgets and most tasks lack make up for the difference."""
 _DEAR_GAS_FACTOR = 2
@@ -70,7 +70,7 @@ class GasReport(WireStruct, frozen=True):
 
     cost: U32 = MODEL_COST
     """The gas that the chain charges for 1,000 gas of the model."""
-    room: U32 = FULL_ROOM
+    ceiling: U32 = MODEL_CEILING
     """The largest batch that one transaction can settle, in gas of the model."""
 
 

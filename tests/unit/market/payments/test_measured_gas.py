@@ -104,9 +104,9 @@ def test_tasks_of_one_user_and_one_batch_keep_each_their_own_limit() -> None:
 @pytest.mark.parametrize("lie", [0, 2**32 - 1])
 def test_one_liar_moves_neither_fees_nor_batches(lie: int) -> None:
     world = priced_world()
-    report(world, by=(3,), cost=lie, room=lie)
+    report(world, by=(3,), cost=lie, ceiling=lie)
     assert world.market.agreed_gas() == GasReport(1_000, 2**24)
-    report(world, cost=1_300, room=9_000_000)
+    report(world, cost=1_300, ceiling=9_000_000)
     assert world.market.agreed_gas() == GasReport(1_300, 9_000_000)
 
 
@@ -126,7 +126,7 @@ def test_a_certified_batch_that_no_longer_fits_is_cut_anew_with_all_that_it_held
     large = content(frozen(world))
     assert world.certify().code == 0
     world.version = 3
-    report(world, room=payload_gas(large) - 1)
+    report(world, ceiling=payload_gas(large) - 1)
     assert [e.reason.code for e in world.events if isinstance(e, BatchFrozen)] == ["AGE", "TOO_LARGE"]
     assert content(frozen(world)) == Payload()
     world.market.restore(world.market.snapshot())
@@ -150,7 +150,7 @@ def test_a_withdrawn_batch_that_the_chain_pays_after_all_is_booked_once(replacem
     large = frozen(world)
     assert world.certify().code == 0
     fact = world.chain.settle(large.id, large.task_root, large.payload, world.now_s())
-    report(world, room=1)
+    report(world, ceiling=1)
     assert frozen(world).lines == ()
     if replacement_is_certified:
         assert world.certify().code == 0
@@ -171,7 +171,7 @@ def test_fines_of_a_withdrawn_batch_are_taken_once() -> None:
         world.file_audit(world.id, auditor)
     owed = fines(content(frozen(world)))
     assert world.certify().code == 0
-    report(world, room=1)
+    report(world, ceiling=1)
     taken = []
     while world.market.batch() is not None:
         taken.append(fines(content(frozen(world))))
@@ -181,21 +181,21 @@ def test_fines_of_a_withdrawn_batch_are_taken_once() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_every_task_is_paid_once_however_the_room_changes(seed: int) -> None:
+def test_every_task_is_paid_once_however_the_ceiling_changes(seed: int) -> None:
     rng, world = random.Random(seed), priced_world()
     tasks = [ended(world, rng.choice((0, OfferFlag.DEAR_GAS))) for _ in range(8)]
     for _ in range(40):
         if len(gas_paid(world)) == len(tasks):
             break
-        room = rng.choice((0, 100_000, 125_000, 150_000))
+        ceiling = rng.choice((0, 100_000, 125_000, 150_000))
         batch = frozen(world)
-        report(world, room=room, cost=rng.randrange(500, 3_000))
+        report(world, ceiling=ceiling, cost=rng.randrange(500, 3_000))
         assert world.certify().code == 0
         if frozen(world).hash != batch.hash:
             assert world.certify().code == 0
             batch = batch if rng.random() < 0.2 else frozen(world)
         else:
-            assert payload_gas(content(batch)) <= room or len(batch.lines) <= 1
+            assert payload_gas(content(batch)) <= ceiling or len(batch.lines) <= 1
         world.attest(world.chain.settle(batch.id, batch.task_root, batch.payload, world.now_s()))
     assert set(gas_paid(world)) == set(tasks)
     assert_books_agree(world)
