@@ -14,7 +14,9 @@ from typer.testing import CliRunner
 
 from edgora import AsyncClient, Client, ProgramFailed, Refused, Untrusted
 from edgora.cli import app
+from edgora.client.functions.calls import Function
 from edgora.client.keys.home import Pins
+from edgora.client.tasks.ticket import ticket_of
 from embedded import Embedded, wallet
 from python_runtime import INSTALL_S, python_offered
 from unit.client.functions import specimens
@@ -54,6 +56,18 @@ def test_the_manuals_program_shares_the_command_lines_journal_and_pins(servers, 
     task = next(task for task, fields in edge.journal.tasks().items() if fields["name"] == "collatz")
     assert task.hex() in edgora("tasks", "list", "--json").stdout
     assert Pins().get(servers.urls[0]) == servers.genesis_id
+
+
+def test_the_manuals_package_is_uploaded_once_and_needs_no_second_attempt(edge, capsys) -> None:
+    pytest.importorskip("sympy", reason="it comes with torch")
+    before = len(edge.journal.tasks())
+    Path("factors.py").write_text(f"from edgora import Client\n{MANUAL[1]}")
+    runpy.run_path("factors.py", run_name="__main__")
+    assert capsys.readouterr().out == "{274177: 1, 67280421310721: 1}\n"
+    assert len(edge.journal.tasks()) == before + 1
+    other = Function(abs, packages=["sympy"]).batch([]).program
+    other.source = ticket_of(*edge.journal.tasks().popitem()).offer.source
+    assert edge.run(other).check().uploaded == 0
 
 
 def test_a_pinned_consortium_is_enforced(servers, monkeypatch, tmp_path) -> None:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
 from edgora.client.functions.capture import PROTOCOL, Capture
-from edgora.client.functions.packages import FOLDER, Packages
+from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.functions.values import decode, malformed
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
@@ -206,6 +206,7 @@ class Function:
             **limits,
         )
         program.attach([*stages[-1].uploads, *self._as_file])
+        program.start_fuel = import_fuel(stages[-1].uploads)
         program.salt = secrets.randbits(64) if salt is None else salt
         program.lineage = f"{self._code}/{len(items).bit_length()}"
         classes = {key: kind for stage in stages for key, kind in stage.capture.classes.items()}

@@ -16,7 +16,7 @@ from edgora.client.files import LocalFile
 from edgora.client.functions.imports import check_name, origin_of, spec_of
 from edgora.wire.errors import Refused
 
-__all__ = ["FOLDER", "Packages"]
+__all__ = ["FOLDER", "Packages", "import_fuel"]
 
 FOLDER = "site-packages"
 """Where a task finds them."""
@@ -25,6 +25,8 @@ _MAX_UPLOADS = 16
 """Each package is an upload of its own, which other functions can use too. Beyond this many, the rest share one."""
 _STAND_INS = {"sympy": {"ctypes.py": b"from struct import calcsize as sizeof\n\nc_long = 'l'\n"}}
 """Files that a package gets for what the servers' Python lacks. sympy imports ctypes only for the size of a C long."""
+_FUEL_PER_SOURCE_BYTE, _MAX_IMPORT_FUEL = 4_000, 60 * 10**9
+"""What compiling and running a module takes. Of a large package only a part is imported: sympy takes half the maximum."""
 _PROBE_TIMEOUT_S = 60
 _PROBE = """
 import sys, importlib.machinery as machinery
@@ -129,6 +131,12 @@ class Packages:
             self.modules.update(package.modules)
             for required in filter(None, map(_distribution, package.requires)):
                 self._add(required, (), f"{user} {package.name}, which needs")
+
+
+def import_fuel(uploads: Iterable[LocalFile]) -> int:
+    """Return what a task may use to import these packages."""
+    sizes = (entry.size for upload in uploads for entry in upload.entries if entry.path.endswith(".py"))
+    return min(_FUEL_PER_SOURCE_BYTE * sum(sizes), _MAX_IMPORT_FUEL)
 
 
 @cache

@@ -11,7 +11,7 @@ from typing import Any
 
 from edgora.client.files import LocalFile
 from edgora.client.functions.imports import Import, Uses, check_import, not_installed, origin_of, uses_of
-from edgora.client.functions.packages import FOLDER, Packages
+from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.programs.program import Program, read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import ProgramInput
@@ -35,7 +35,9 @@ def script_program(
     folder, taken = posixpath.dirname(given.argv[1]), {file.path for file in given.files}
     beside = {posixpath.normpath(posixpath.join(folder, name)): path for name, path in modules.items()}
     missing = {name: path for name, path in beside.items() if name not in taken}
-    program.attach([*sent.uploads(), *([LocalFile.pack(missing)] if missing else [])])
+    uploads = [*sent.uploads(), *([LocalFile.pack(missing)] if missing else [])]
+    program.attach(uploads)
+    program.start_fuel = import_fuel(uploads)
     return program
 
 

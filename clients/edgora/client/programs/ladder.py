@@ -60,11 +60,13 @@ class Ladder:
     input_bytes: int
     fixed: frozenset[Limit] = frozenset()
     """The limits that every attempt gets in full."""
+    start_fuel: int = 0
+    """What the program may need before its own work begins."""
 
     def first(self, known: Needs | None = None, *, same_input: bool = False) -> Rung:
         """Return the first attempt, given what the module needed last time."""
         short_fuel = self._fuel_of(_SHORT_MS)
-        fuel = short_fuel + _FUEL_PER_INPUT_BYTE * self.input_bytes
+        fuel = short_fuel + self.start_fuel + _FUEL_PER_INPUT_BYTE * self.input_bytes
         if known is None:
             return self._rung(fuel)
         # Processor time is limited to a multiple of what the fuel is worth, so a slow program needs spare fuel.

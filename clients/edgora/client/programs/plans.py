@@ -197,6 +197,7 @@ def _ladder(program: Program, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
         speed=speed,
         start_pages=program.info.memory_pages,
         input_bytes=program.input_bytes,
+        start_fuel=program.start_fuel,
         fixed=frozenset(limit for limit, value in given if value is not None),
     )
     return ladder, program.run_ms or max_run_ms

@@ -123,6 +123,8 @@ class Program:
         self.env = tuple(_variable(name, value) for name, value in (env or {}).items())
         self.salt: int | None = None
         """64 bits that give the program other random numbers, which follow from its input, but no other `fingerprint`."""
+        self.start_fuel = 0
+        """What the first attempt gets besides its usual fuel."""
         self.stdin = _open_stdin(stdin)
         mentioned = "\0".join((*self.args, *self.env))
         self._named = _open_files(private, mentioned, public=False) + _open_files(public, mentioned, public=True)
