@@ -51,8 +51,10 @@ def test_found_seeds_stay_found():
     Market seed 900041: a liar sends what the rules do not know yet, and waits for ever.
 
     Seed 941329: the replicas that are ahead restart at their checkpoint, and no block follows without those that lag.
+
+    Seed 2001512: a twin shows a lagging replica other blocks for heights whose votes the others have dropped.
     """
-    run("seed", [209, 941_329])
+    run("seed", [209, 941_329, 2_001_512])
     run("scenario", [3_002_536, 3_003_415])
     run("seed", [900_041], app="market")
 

@@ -269,6 +269,9 @@ def _commit(replica: ReplicaState, known: KnownBlock, certificate: Certificate |
         had_space = len(known.hashes) < params.block_txs and known.octets + params.tx_octets <= params.block_octets
         if had_space:  # `timers` then suspects a primary that left a ready transaction out
             chain.unfilled_block_ms = accepted.at_ms
+        if accepted.block_hash != known.hash and chain.proof is not None and chain.proof.vote.view == replica.view.view:
+            for peer in replica.peers:  # the primary has equivocated, and the votes that would show it may all be lost
+                evidence.send_primary_vote(replica, peer, replica.view.view, header.height, known.hash)
     chain.wake_at = replica.application.wake_at()
     if result.substantial:  # a later header must certify these results
         if chain.results_height <= header.exec_height:  # no earlier results are still waiting

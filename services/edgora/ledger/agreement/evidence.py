@@ -23,6 +23,7 @@ from edgora.wire.ledger.pbft import find_offender
 __all__ = [
     "find_double_votes",
     "halt_on_fork",
+    "keep_primary_vote",
     "on_primary_vote",
     "proven",
     "receive",
@@ -35,6 +36,8 @@ __all__ = [
 
 _MAX_EVIDENCE = 64
 """The most pieces of evidence that are stored. Only the first one per epoch, validator and offence is stored."""
+_KEPT_PRIMARY_VOTES = 1_024
+"""How many proposals' signatures are kept. A primary may show another block to a peer that lags by as many."""
 _PRIMARY_VOTE_GAP_MS = 1_000
 """The minimum time between two PRIMARY_VOTEs to one peer.
 
@@ -100,6 +103,14 @@ def report_double_vote(
     _report(replica, pbft.Offence.DOUBLE_VOTE, signer, first, second)
 
 
+def keep_primary_vote(replica: ReplicaState, view: int, height: int, vote: ReceivedVote) -> None:
+    """Keep the primary's verified signature on a proposal for long after the block's votes are dropped."""
+    kept = replica.primary_votes
+    kept.setdefault((view, height), vote)
+    if len(kept) > _KEPT_PRIMARY_VOTES:
+        del kept[next(iter(kept))]
+
+
 def send_primary_vote(replica: ReplicaState, dest: int, view: int, height: int, block_hash: bytes) -> None:
     """Send `dest` the primary's vote if `dest` voted for a different block than the primary proposed to us."""
     primary_vote = _primary_vote(replica, view, height)
@@ -134,7 +145,8 @@ def _primary_vote(replica: ReplicaState, view: int, height: int) -> ReceivedVote
     Return None if we have no such vote, or already have evidence of a double vote by this primary.
     """
     primary = replica.config.primary(view)
-    cast = replica.votes.verified_vote((Phase.PREPARE, view, height), primary)
+    slot = (Phase.PREPARE, view, height)
+    cast = replica.primary_votes.get((view, height)) or replica.votes.verified_vote(slot, primary)
     if cast is None:  # the vote may have been pruned, but a PRIMARY_VOTE that we sent still holds a copy
         for peer in replica.peers.values():
             vote = peer.primary_vote

@@ -20,7 +20,7 @@ from edgora.ledger.agreement import chain, evidence, views
 from edgora.ledger.effects import ALL
 from edgora.ledger.model.blocks import KnownBlock
 from edgora.ledger.model.pool import find_defect
-from edgora.ledger.model.quorum import VoteSlot
+from edgora.ledger.model.quorum import ReceivedVote, VoteSlot
 from edgora.ledger.model.state import Accepted, Proposal, ReplicaState
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger import pbft
@@ -80,6 +80,7 @@ def on_pre_prepare(replica: ReplicaState, peer: int, message: pbft.PrePrepare) -
     if earlier_vote is not None:
         evidence.report_double_vote(replica, peer, slot, earlier_vote, block_hash, message.signature)
         return
+    evidence.keep_primary_vote(replica, *key, ReceivedVote(block_hash, message.signature))
     # Whoever voted for another block gets the primary's signed vote, which may expose an equivocation.
     for voter, cast in replica.votes.votes(slot).items():
         evidence.send_primary_vote(replica, voter, *key, cast.block_hash)

@@ -16,7 +16,7 @@ from edgora.ledger.execution.executor import Executor
 from edgora.ledger.execution.state_tree import FrozenState
 from edgora.ledger.model.blocks import ChainState, KnownBlock
 from edgora.ledger.model.pool import Admission, Entry, Pool, Selection
-from edgora.ledger.model.quorum import CertificateCheck, VoteBook
+from edgora.ledger.model.quorum import CertificateCheck, ReceivedVote, VoteBook
 from edgora.wire.encoding.eip712 import Typed
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.application import Application
@@ -247,6 +247,8 @@ class ReplicaState:
         self.me = config.index  # our validator index; -1 if we are not a validator of this epoch
         self.n, self.f, self.q = config.n, config.f, config.q  # validators, tolerated faulty ones, quorum
         self.votes = VoteBook(config.epoch, config.validators, config.domain, self.recover, self.check)
+        self.primary_votes: dict[tuple[int, int], ReceivedVote] = {}
+        """The signatures on the latest proposals, by (view, height), oldest first. They outlast `votes` (`evidence`)."""
         self.view = ViewState(last_height=origin.height, last_hash=origin.hash, entered_ms=self.now)
         self.peers = {i: PeerState() for i in range(config.n) if i != config.index}
         self.sync = SyncState()

@@ -3,10 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from edgora.ledger.effects import Effects
-from edgora.wire.ledger.blocks import Phase
-from edgora.wire.ledger.pbft import Evidence, PrimaryVote, PutCertificate
-from unit.ledger.harness import START, Solo, peer_status, sent
+from edgora.ledger.effects import Effects, Recv
+from edgora.wire.ledger.blocks import Block, Phase
+from edgora.wire.ledger.pbft import Evidence, GetBlocks, PrimaryVote, PutBlocks, PutCertificate
+from unit.ledger.forge import Forge
+from unit.ledger.harness import START, Cluster, Solo, peer_status, sent
 
 
 def two_blocks(solo):
@@ -29,6 +30,32 @@ def test_replicas_that_vote_for_different_blocks_show_each_other_the_primarys_si
     assert item.accused == 0
     assert sent(found, Evidence) == [item]
     assert not other.recv(1, shown.message).send, "once"
+
+
+def test_a_primary_that_shows_a_lagging_replica_another_block_long_after_is_convicted():
+    cluster = Cluster(4, window=2, block_txs=1)
+    cluster.lose = lambda src, dest, _message: 3 in (src, dest)
+    for number in range(10):
+        cluster.submit(1, cluster.tx(0, b"r0=%d" % number))
+    assert cluster.run(900, lambda: min(cluster.heights()[:3]) >= 10)
+    cluster.lose = lambda _src, _dest, _message: False
+    forge = Forge(cluster)
+    cluster.step(3, Recv(0, forge.pre_prepare(0, forge.header(time_ms=cluster.now))))
+    assert cluster.run(5_000, lambda: all(cluster.nodes[index].evidence for index in (1, 2, 3)))
+    assert [item.accused for item in cluster.nodes[1].evidence] == [0]
+
+
+@pytest.mark.parametrize(("view", "shown_to"), [(0, [2, 3]), (1, [])])
+def test_a_replica_that_heard_no_vote_shows_its_proposal_when_that_view_commits_another_block(view, shown_to):
+    solo = Solo(1)
+    first, second = two_blocks(solo)
+    solo.recv(0, solo.forge.pre_prepare(0, first))
+    certificate = solo.forge.certificate(Phase.COMMIT, view, second, signers=(0, 2, 3))
+    solo.recv(2, PutCertificate(0, certificate))
+    [asked] = [send.dest for send in solo.fire("fetch").send if isinstance(send.message, GetBlocks)]
+    effects = solo.recv(asked, PutBlocks(0, (Block(second, ()),), (), certificate))
+    assert solo.status.height == 1
+    assert [send.dest for send in effects.send if isinstance(send.message, PrimaryVote)] == shown_to
 
 
 def test_a_vote_is_answered_only_if_it_contradicts_a_proposal():
