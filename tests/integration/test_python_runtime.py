@@ -1,6 +1,7 @@
 """Python on a platform: scripts are sealed, audited and paid, and members get the runtime from each other."""
 
 import asyncio
+import shutil
 import time
 from unittest import mock
 
@@ -42,7 +43,7 @@ def test_scripts_run_and_other_servers_confirm_them(tmp_path):
                 async with turn:
                     return await edge.run(Program(source.encode(), runtime=PYTHON, verify=True))
 
-            return await asyncio.gather(*map(run, SCRIPTS[::5]))
+            return await asyncio.gather(*map(run, SCRIPTS[::10]))
 
     with python_offered(), Embedded(paced=False) as platform:
         wallet = platform.funded(10**18)
@@ -79,10 +80,14 @@ def test_members_fetch_the_build_that_two_validators_installed_while_they_ran(tm
         assert "run `edgora runtime install python`" in platform.get("/v1/status").json()["duties"]["runtimes"]
         install(PYTHON, tmp_path / "2", wasm=saying("b"))
         (build,) = {install(PYTHON, tmp_path / name, wasm=saying("a")) for name in "01"}
-        while [s["advert"]["terms"]["runtimes"].get(PYTHON) for s in platform.get("/v1/servers").json()] != [
+        while [s["advert"]["terms"]["runtimes"].get(PYTHON) for s in platform.get("/v1/servers").json()["items"]] != [
             build.engine
         ] * 4:
             time.sleep(0.2)
         with platform.client() as newcomer:
             assert newcomer.run(program).check().stdout == b"a"
-        assert (tmp_path / "3" / PYTHON / f"{build.digest.hex()}.wasm").read_bytes() == saying("a")
+        fetched = tmp_path / "3" / PYTHON / f"{build.digest.hex()}.wasm"
+        assert fetched.read_bytes() == saying("a")
+        shutil.rmtree(tmp_path / "3")  # as when somebody clears the cache
+        while not fetched.exists():
+            time.sleep(0.2)

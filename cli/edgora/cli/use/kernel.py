@@ -23,7 +23,7 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.inputs import ProgramOutput, TaskInput
 from edgora.wire.tasks.module import ModuleInfo
-from edgora.wire.tasks.runtimes import CLASSIC, PAGE, RUNTIMES, WASI
+from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, PAGE, RUNTIMES, WASI
 from edgora.wire.units import Fuel, Millis, Octets
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ kernel_app = typer.Typer(no_args_is_help=True, help="Check your own WebAssembly 
 @kernel_app.command("check")
 @cli_command(needs_extra="node")
 def kernel_check(
-    file: Annotated[Path, typer.Argument(help="The module (.wasm, .wat).")],
+    file: Annotated[Path, typer.Argument(help="The module (.wasm, .wat), or a Python script.")],
     words: Annotated[list[str] | None, typer.Argument(metavar="[-- ARGS]", help="The program's arguments.")] = None,
     data: Annotated[Path | None, typer.Option("--input", help="Input file for the trial run; - for stdin.")] = None,
     args: Annotated[str, typer.Option("--args", help="Arguments for the run, separated by spaces.")] = "",
@@ -85,7 +85,7 @@ def kernel_check(
     if memory is not None and memory_pages is not None:
         raise Refused("--memory and --memory-pages set the same limit", field="memory", fix="give one of them")
     program = build_program(job)
-    result = _run(program, CLASSIC if classic else WASI, Millis(1000 * seconds))
+    result = _run(program, CLASSIC if classic else program.runtime, Millis(1000 * seconds))
     is_packed = result.output and not classic
     output = ProgramOutput.unpack(result.output) if is_packed else ProgramOutput(result.output)
     _save(output, out, out_dir, is_ok=not result.code)
@@ -125,6 +125,10 @@ def _run(program: Program, runtime: str, wall_ms: Millis) -> "RunResult":
         detail = f"{format_bytes(pages * PAGE)} of memory; at most {format_bytes(most.memory_pages * PAGE)} are allowed"
         raise Refused(detail, field="memory")
     limits = Limits(Fuel(most.fuel), pages, Octets(most.output_bytes), wall_ms)
+    if runtime in INSTALLED:
+        from edgora.deploy.setup.runtimes import install_with_progress
+
+        install_with_progress(runtime, progress)
     sandbox = Sandbox(cache_folder=_code_folder() if len(program.module) >= LARGE_MODULE_BYTES else None)
     with progress.status(f"compiling {format_bytes(len(program.module))}"):
         digest = sandbox.prepare(program.module, runtime)

@@ -16,7 +16,6 @@ from edgora.compute.installed.recipes import RECIPES
 from edgora.compute.stop import Stop
 from edgora.compute.wasi_runtime.code_cache import exclusive
 from edgora.compute.wasi_runtime.runtime import WasiRuntime
-from edgora.fsync import sync
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, module_digest
 
@@ -110,8 +109,7 @@ def _replace(path: Path, content: bytes) -> None:
         part = Path(file.name)
         try:
             file.write(content)
-            file.flush()
-            sync(file.fileno())
+            file.flush()  # no more than that: what a power loss damages fails its digest, and is made again
             part.replace(path)
         finally:
             part.unlink(missing_ok=True)

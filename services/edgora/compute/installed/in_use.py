@@ -27,6 +27,9 @@ class BuildsInUse:
     def use(self, name: str, folder: RuntimeFolder, build: Build) -> None:
         self._builds[name], self.engines[name] = (folder, build), build.engine
 
+    def drop(self, name: str) -> None:
+        del self._builds[name], self.engines[name]
+
     def get(self, name: str) -> tuple[RuntimeFolder, Build] | None:
         return self._builds.get(name)
 

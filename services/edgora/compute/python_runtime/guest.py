@@ -18,6 +18,7 @@ from types import CodeType, ModuleType
 
 TYPE_CHECKING = False  # `typing` cannot be imported before the library is loaded
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from typing import Any, NoReturn
 
 LIBRARY = "/usr/lib/python3.14"
@@ -58,9 +59,10 @@ def prepare(paths: list[str]) -> None:
     sys.path[:] = [LIBRARY]
     sys.path_hooks.insert(0, _Library)
     sys.path_importer_cache.clear()
+    sys.meta_path.append(_SecondLook())
     for module in sys.modules.values():  # those that were needed to get this far
         if getattr(module, "__file__", None) in _modules and isinstance(module.__loader__, machinery.SourceFileLoader):
-            module.__loader__ = _Loader(module.__file__ or "")
+            vars(module)["__loader__"] = _Loader(module.__file__ or "")
     os.environ.clear()
     for name in PRELOADED.split():
         import_module(name)
@@ -120,6 +122,18 @@ class _Loader:
 # ---- a task
 
 
+class _SecondLook:
+    """Finds a module that the script has just written. Python would notice by the folder's time, which stands still."""
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, _target: object = None, /
+    ) -> machinery.ModuleSpec | None:
+        for finder in sys.path_importer_cache.values():
+            if isinstance(finder, machinery.FileFinder):
+                finder.invalidate_caches()
+        return machinery.PathFinder.find_spec(name, path)
+
+
 def run_task(arguments: bytes, variables: bytes) -> NoReturn:
     """Do what `python ARGUMENTS` does, and exit. Each argument and variable ends with NUL."""
     sys.modules["random"].seed()
@@ -152,24 +166,25 @@ def run_task(arguments: bytes, variables: bytes) -> NoReturn:
 def _run_main(name: str = "python", first: str = "-", *rest: str) -> None:
     main = vars(sys.modules["__main__"])
     main["__builtins__"] = sys.modules["builtins"]
+    run_module, lines = sys.modules["runpy"]._run_module_as_main, sys.modules["linecache"].cache  # noqa: SLF001 - as CPython does
     if first in {"-c", "-m"} and not rest:
         _refuse(f"{first} needs an argument")
     if first == "-m":
         _set_path("/")
         sys.argv = ["-m", *rest[1:]]
-        vars(sys.modules["runpy"])["_run_module_as_main"](rest[0])
+        run_module(rest[0])
         return
     if first in {"-c", "-"}:
         _set_path("")
         source, sys.argv = (rest[0], [name, *rest[1:]]) if first == "-c" else (sys.stdin.read(), [name, *rest])
-        sys.modules["linecache"].cache[name] = len(source), None, io.StringIO(source).readlines(), name
+        lines[name] = len(source), None, io.StringIO(source).readlines(), name
         code = compile(source, name, "exec", dont_inherit=True)
     else:
         sys.argv = [first, *rest]
         path = os.path.abspath(first)  # noqa: PTH100 - as CPython does
         if sys.modules["pkgutil"].get_importer(path) is not None:  # a folder or a zip file
             _set_path(path)
-            vars(sys.modules["runpy"])["_run_module_as_main"]("__main__", alter_argv=False)
+            run_module("__main__", alter_argv=False)
             return
         _set_path(path.rpartition("/")[0] or "/")
         code = _script(path, main)
@@ -222,9 +237,8 @@ def _exit_status(code: object) -> int:
 def _finalise() -> None:
     """Do the part of the interpreter's shutdown that a script can notice. All of it would take ten times a short task."""
     atexit._run_exitfuncs()  # noqa: SLF001 - no public way
-    # A file refers to its class, so this search makes no list of the whole heap.
-    kinds = io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom
-    _flush([each for each in gc.get_referrers(*kinds) if isinstance(each, kinds)])
+    kinds = {io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom}
+    _flush([each for each in gc.get_objects() if type(each) in kinds])
     sys.modules.pop("__main__", None)
     gc.collect()  # archives that were left open write their last part now
 

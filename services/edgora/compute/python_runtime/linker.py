@@ -27,7 +27,7 @@ _TRAP: Final = b"\x00\x00" + _END
 """The body of a function that no library defines."""
 _RETURN, _I32_STORE, _I32_ADD = 0x0F, 0x36, 0x6A
 _RELOCATIONS: Final = "__wasm_apply_data_relocs"
-_PADDING_BYTES: Final = 256
+_PADDING_BYTES: Final = 384
 
 _INTEGER: Final = rb"[\x80-\xff]*+[\x00-\x7f]"
 _UP_TO_INDEX: Final = re.compile(
@@ -121,13 +121,14 @@ class Linked:
 
 
 def link(libraries: Sequence[bytes], stack_bytes: int, stack_checks: Collection[str] = ()) -> Linked:
-    """Link libraries; of two definitions, the earlier one counts. Raises BadModule.
+    """Link libraries. Raises BadModule.
 
-    The first library exports `_start`, and calls its import `env.__wasm_call_ctors` once before it uses the others.
+    The first library exports `_start`, and calls its import `env.__wasm_call_ctors` once before it uses the others. Its
+    functions replace those of the same name everywhere; it reaches these by importing them from `replaced`.
     The stack lies at the bottom of the memory, so that an overflow traps.
 
-    A program that guards against deep recursion sees only that stack, and many functions use none of it. So each of
-    `stack_checks`, and each function that calls one, takes some: then the guard comes before the engine's own limit.
+    A program that guards against deep recursion sees only that stack, and many functions use none of it. So each function
+    that calls one of `stack_checks` takes some: then the guard comes before the engine's own limit.
     """
     return _Linker(libraries, stack_bytes, stack_checks).linked()
 
@@ -143,12 +144,16 @@ class _Linker:
         self._addresses = {"__heap_base": _aligned(address, 16), "__heap_end": self._memory_bytes}
         self._addresses |= {"__stack_low": 0, "__stack_high": stack_bytes}
         self._symbols: dict[str, tuple[_Library, int]] = {}
+        self._replaced: dict[str, tuple[_Library, int]] = {}
         for library in reversed(self._libraries):
             for name, (kind, index) in library.exports.items():
                 if kind == _GLOBAL:
                     self._addresses[name] = library.address + library.globals[index - len(library.imported_globals)][1]
                 elif kind == _FUNCTION:
+                    if library is self._libraries[0] and name in self._symbols:
+                        self._replaced[name] = self._symbols[name]
                     self._symbols[name] = library, index
+        self._replacements = {old: self._symbols[name] for name, old in self._replaced.items()}
         self._types: dict[bytes, int] = {}
         self._imports = {
             name: library.function_types[index]
@@ -165,8 +170,8 @@ class _Linker:
             for slot in range(library.slot, library.end_slot)
         ]
         self._translations: dict[_Library, dict[bytes, bytes]] = {library: {} for library in self._libraries}
-        self._checks = {self._symbols[name] for name in stack_checks}
-        self._calls_of_checks = {bytes([_CALL]) + leb(self._function(*self._symbols[name])) for name in stack_checks}
+        checks = (self._replaced.get(name, self._symbols[name]) for name in stack_checks)
+        self._calls_of_checks = {bytes([_CALL]) + leb(self._index(*check)) for check in checks}
 
     def linked(self) -> Linked:
         memory = bytearray(self._memory_bytes)
@@ -202,8 +207,13 @@ class _Linker:
             module, name = library.imported_functions[index]
             if module == WASI_NAMESPACE and name in self._imports:
                 return list(self._imports).index(name)
+            if module == "replaced":
+                return self._index(*self._replaced[name])
             if module == "env" and name in self._symbols:
                 library, index = self._symbols[name]
+        return self._index(*self._replacements.get((library, index), (library, index)))
+
+    def _index(self, library: _Library, index: int) -> int:
         if (library, index) not in self._indices:
             self._indices[library, index] = len(self._imports) + len(self._functions)
             self._functions.append((library, index))
@@ -232,7 +242,8 @@ class _Linker:
         if _RELOCATIONS not in library.exports:
             return
         body = library.bodies[library.exports[_RELOCATIONS][1] - len(library.imported_functions)]
-        reader, stack = Reader(body, 1, len(body)), []
+        reader = Reader(body, 1, len(body))
+        stack: list[int] = []
         while (opcode := reader.octet()) != _END[0]:
             if opcode == _I32_CONST:
                 stack.append(_signed(reader))
@@ -282,7 +293,7 @@ class _Linker:
                     translated = translations[opcode + integer] = self._translate(library, opcode, _number(integer))
                 pieces.append(translated)
             at = reader.offset
-        if (library, index) in self._checks or not self._calls_of_checks.isdisjoint(pieces):
+        if not self._calls_of_checks.isdisjoint(pieces):
             return _padded(pieces, library.function_types[index])
         return b"".join(pieces)
 
@@ -291,10 +302,10 @@ class _Linker:
             return opcode + leb(self._function(library, index))
         if opcode[0] == _CALL_INDIRECT:
             return opcode + self._type(library.types[index]) + b"\0"
-        if opcode[0] in {_GLOBAL_GET, _GLOBAL_SET} and (value := self._global(library, index)) is None:
+        if opcode[0] in {_GLOBAL_GET, _GLOBAL_SET} and self._global(library, index) is None:
             return opcode + b"\0"
-        if opcode[0] == _GLOBAL_GET and value is not None:
-            return _constant(value)
+        if opcode[0] == _GLOBAL_GET:
+            return _constant(self._global(library, index) or 0)
         raise BadModule(f"a library has an instruction with the opcode 0x{opcode.hex()} that cannot be linked")
 
 

@@ -1,10 +1,11 @@
-;; The first library of the runtime `python`: its entry point, and the functions that the C library lacks or must not use.
+;; The first library of the runtime `python`: its entry point, and functions that the others lack or that it replaces.
 (module
-  (@dylink.0 (mem-info (memory 256 4)))
+  (@dylink.0 (mem-info (memory 512 4)))
   (import "env" "memory" (memory 0))
+  (import "env" "__indirect_function_table" (table 0 funcref))
   (import "env" "__memory_base" (global $base i32))
   (import "GOT.mem" "errno" (global $errno i32))
-  (import "GOT.mem" "_CLOCK_MONOTONIC" (global $monotonic i32))
+  (import "GOT.mem" "_CLOCK_REALTIME" (global $realtime i32))
   (import "GOT.mem" "Py_UTF8Mode" (global $utf8_mode i32))
   (import "GOT.mem" "__stack_high" (global $stack_high i32))
   (import "wasi_snapshot_preview1" "args_sizes_get" (func $args_sizes (param i32 i32) (result i32)))
@@ -14,6 +15,8 @@
   (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
   (import "env" "__wasm_call_ctors" (func $constructors))
   (import "env" "malloc" (func $malloc (param i32) (result i32)))
+  (import "env" "free" (func $free (param i32)))
+  (import "replaced" "_Py_Dealloc" (func $deallocate_container (param i32)))
   (import "env" "clock_nanosleep" (func $sleep (param i32 i32 i32 i32) (result i32)))
   (import "env" "usleep" (func $usleep (param i32) (result i32)))
   (import "env" "sleep" (func $sleep_seconds (param i32) (result i32)))
@@ -26,7 +29,7 @@
   (import "env" "PyErr_Print" (func $print_error))
 
   ;; From $base: 0 and 4, a count and a size; 8 to 24, the arguments of `$call`; 24, the number of thread keys;
-  ;; 32 and 48, texts; 64 to 80, an address as text; from 128, the values of the keys.
+  ;; 32 and 48, texts; 64 to 80, an address as text; from 128, the values of the keys; from 256, the free lists.
   (data (global.get $base) "\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00\00"
     "_run_task\00\00\00\00\00\00\00" "y#y#\00")
 
@@ -57,6 +60,37 @@
     (call $print_error)
     (call $exit (i32.const 1)))
 
+  ;; ---- objects. A call costs several times as much as in machine code, and CPython makes four to allocate or free one.
+  ;; It has no allocator for small objects in this build. So up to 128 freed blocks of each size are kept: dlmalloc's are
+  ;; multiples of 16 bytes, with that size in the 4 bytes before. A list is the first block and the count.
+  (func (export "PyObject_Malloc") (export "PyMem_Malloc") (param $size i32) (result i32) (local $list i32) (local $block i32)
+    (if (i32.le_u (local.get $size) (i32.const 492)) (then
+      (local.set $list (i32.add (global.get $base)
+        (i32.shr_u (i32.and (i32.add (local.get $size) (i32.const 19)) (i32.const -16)) (i32.const 1))))
+      (if (local.tee $block (i32.load offset=256 (local.get $list))) (then
+        (i32.store offset=256 (local.get $list) (i32.load (local.get $block)))
+        (i32.store offset=260 (local.get $list) (i32.sub (i32.load offset=260 (local.get $list)) (i32.const 1)))
+        (return (local.get $block))))))
+    (if (i32.lt_s (local.get $size) (i32.const 0)) (then (return (i32.const 0))))
+    (call $malloc (local.get $size)))
+  (func (export "PyObject_Free") (export "PyMem_Free") (param $block i32) (local $size i32) (local $list i32) (local $count i32)
+    (if (i32.eqz (local.get $block)) (then (return)))
+    (local.set $size (i32.and (i32.load (i32.sub (local.get $block) (i32.const 4))) (i32.const -16)))
+    (if (i32.lt_u (local.get $size) (i32.const 512)) (then
+      (local.set $list (i32.add (global.get $base) (i32.shr_u (local.get $size) (i32.const 1))))
+      (if (i32.lt_u (local.tee $count (i32.load offset=260 (local.get $list))) (i32.const 128)) (then
+        (i32.store (local.get $block) (i32.load offset=256 (local.get $list)))
+        (i32.store offset=256 (local.get $list) (local.get $block))
+        (i32.store offset=260 (local.get $list) (i32.add (local.get $count) (i32.const 1)))
+        (return)))))
+    (call $free (local.get $block)))
+  ;; Only a container can begin a long chain, which CPython's own function guards against. The offsets are those of
+  ;; ob_type, tp_flags and tp_dealloc, and the bit is Py_TPFLAGS_HAVE_GC.
+  (func (export "_Py_Dealloc") (param $object i32) (local $type i32)
+    (if (i32.and (i32.load offset=84 (local.tee $type (i32.load offset=4 (local.get $object)))) (i32.const 0x4000))
+      (then (call $deallocate_container (local.get $object)))
+      (else (call_indirect (param i32) (local.get $object) (i32.load offset=24 (local.get $type))))))
+
   ;; ---- one thread. A wait without a timeout could never end; it is left undefined, and so traps.
   (func (export "__wasi_init_tp"))
   (func (export "pthread_self") (result i32) (global.get $base))
@@ -66,11 +100,12 @@
     (export "pthread_mutex_destroy") (export "pthread_mutex_lock") (export "pthread_mutex_trylock")
     (export "pthread_mutex_unlock") (export "pthread_detach")
     (param i32) (result i32) (i32.const 0))
-  (func (export "pthread_attr_setstacksize") (export "pthread_cond_init") (export "pthread_condattr_setclock")
+  (func (export "pthread_attr_setstacksize") (export "pthread_cond_init")
     (export "pthread_getattr_np") (export "pthread_mutex_init") (export "pthread_join")
     (param i32 i32) (result i32) (i32.const 0))
+  (func (export "pthread_condattr_setclock") (param i32 i32) (result i32) (i32.const 58)) ;; so all use real time
   (func (export "pthread_cond_timedwait") (param i32 i32) (param $until i32) (result i32)
-    (drop (call $sleep (global.get $monotonic) (i32.const 1) (local.get $until) (i32.const 0))) ;; TIMER_ABSTIME
+    (drop (call $sleep (global.get $realtime) (i32.const 1) (local.get $until) (i32.const 0))) ;; TIMER_ABSTIME
     (i32.const 73)) ;; ETIMEDOUT
   ;; CPython raises RecursionError near the end of the stack that these two describe.
   (func (export "pthread_attr_getguardsize") (param i32 i32) (result i32)

@@ -43,6 +43,8 @@ class Builds:
         loaded: set[Build] = set()
         while True:
             for name in self._names:
+                if (in_use := self._in_use.get(name)) and not in_use[0].has(name, in_use[1]):  # a cleared cache
+                    self._in_use.drop(name)
                 in_use, build = self._in_use.get(name), self._wanted(name)
                 if build is not None and not (in_use and in_use[1] == build and build in loaded):
                     self._use(name, await self._obtain(name, build), build)

@@ -10,7 +10,9 @@ from dataclasses import dataclass
 from textwrap import dedent
 
 import pytest
+from typer.testing import CliRunner
 
+from edgora.cli import app
 from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.market.transactions import ResultCode
@@ -22,7 +24,7 @@ from varied_functions import PORTABLE_SCRIPTS, SCRIPTS
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
 
-BUILD = (1, "18df780dbb45f8ffc8a0762b6872e79cc0e6d0eafb436eddaf4d8544288d183c")
+BUILD = (1, "1a2e95fa214613dbce432059a1ccf86bce7cd174e1382f4d869178ab53b0670b")
 """The revision and the digest. A change of the digest after a release needs a higher revision."""
 LACKING = """bz2 ctypes curses ensurepip fcntl grp idlelib lzma mmap msvcrt nt pty pwd readline resource ssl syslog
 termios tkinter tty turtle turtledemo venv winreg winsound"""
@@ -181,7 +183,7 @@ def test_deep_recursion_works_or_raises_and_never_traps(printed):
 def test_a_script_that_runs_out_of_memory_is_told_so(launch, source):
     result = launch("-c", source, pages=PYTHON_PAGES)
     assert result.code is ResultCode.MEMORY
-    assert result.log.stderr.decode().endswith("\nMemoryError\n")
+    assert result.log.stderr.decode().splitlines()[-1] == "MemoryError"
 
 
 def test_asyncio_and_timeouts_wait_in_virtual_time(printed):
@@ -210,6 +212,18 @@ def test_a_task_sees_nothing_of_the_one_before_and_has_randomness_of_its_own(pri
     assert printed(source) == "False"
     draws = [printed("import random; print(random.random())", stdin=seed) for seed in (b"1", b"2", b"1")]
     assert draws[0] == draws[2] != draws[1]
+
+
+@pytest.mark.usefixtures("build")
+@pytest.mark.parametrize("script", ["app/main.py", "{}/app/main.py"])
+def test_the_command_line_tries_a_script_with_the_folder_that_it_is_in(script, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "app").mkdir()
+    (tmp_path / "app" / "main.py").write_text("import helper")
+    (tmp_path / "app" / "helper.py").write_text("print(__file__)")
+    ended = CliRunner().invoke(app, ["kernel", "check", script.format(tmp_path), "--file", "app", "--out", "printed"])
+    assert ended.exit_code == 0, ended.output
+    assert (tmp_path / "printed").read_text() == "/app/helper.py\n"
 
 
 def test_an_offer_that_names_a_module_is_not_run(launch):
