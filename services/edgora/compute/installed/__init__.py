@@ -5,6 +5,7 @@ recipes    the recipe of each runtime
 folder     where a machine keeps builds and their machine code
 installer  downloads what a recipe needs, and builds
 in_use     the builds that one server runs tasks with
+python/    builds the runtime `python`
 
 Another such runtime needs its name in `wire.tasks.runtimes.INSTALLED` and its recipe in `recipes`.
 """

@@ -1,7 +1,7 @@
 """The recipe of each installed runtime."""
 
 from edgora.compute.installed.builds import Recipe
-from edgora.compute.python_runtime.build import RECIPE as PYTHON_RECIPE
+from edgora.compute.installed.python.build import RECIPE as PYTHON_RECIPE
 from edgora.wire.tasks.runtimes import PYTHON
 
 __all__ = ["RECIPES"]

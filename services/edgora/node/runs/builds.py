@@ -56,7 +56,7 @@ class Builds:
         if self._member.market.version < 3:
             return []
         listed = self._member.market.execution.validator_terms()
-        return [terms and Build.parse(terms.engine(name) or "") for terms in listed]
+        return [Build.parse(terms.engine(name) or "") for terms in listed if terms is not None]
 
     def _wanted(self, name: str) -> Build | None:
         return preferred_build(self._shared.installed(name), self._listed(name), self._member.market.execution.f)

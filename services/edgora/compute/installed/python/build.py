@@ -15,8 +15,8 @@ from typing import Final
 
 from edgora.compute.engine import assemble
 from edgora.compute.installed.builds import Recipe
-from edgora.compute.python_runtime.linker import link
-from edgora.compute.python_runtime.sources import WHEELS, extract
+from edgora.compute.installed.python.linker import link
+from edgora.compute.installed.python.sources import WHEELS, extract
 from edgora.compute.wasi_runtime.snapshot import compile_quickly, run_once
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 

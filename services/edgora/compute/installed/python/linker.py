@@ -1,6 +1,6 @@
 """Links WebAssembly shared libraries into one WASI command, whose memory can then be replaced by a snapshot.
 
-The libraries follow DynamicLinking.md of WebAssembly/tool-conventions. Linking them ahead of time turns their addresses
+The libraries follow "Dynamic Linking" of WebAssembly/tool-conventions. Linking them ahead of time turns their addresses
 into constants and their calls of each other into direct ones, and drops the functions that nothing reaches. No published
 tool makes a core module of them: `wasm-tools component link` makes a component, whose memory a host cannot read.
 
