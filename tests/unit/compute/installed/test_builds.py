@@ -3,8 +3,14 @@
 import hashlib
 import itertools
 import json
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
@@ -122,3 +128,13 @@ def test_validators_end_on_one_build_if_two_of_them_begin_with_the_same():
         for index in [*range(4)] * 2:
             listed[index] = preferred_build(installed[index], listed, faulty=1)
         assert len(set(listed)) == 1 or max(installed.count(A), installed.count(B)) < 2, installed
+
+
+def test_the_installer_needs_only_the_packages_that_the_image_copies_for_it(tmp_path):
+    root = Path(__file__).parents[4]
+    for source, target in re.findall(
+        r"^COPY (\S+) /src/(edgora/\w+)$", (root / "deploy/images/Dockerfile").read_text(), re.M
+    ):
+        shutil.copytree(root / source, tmp_path / target)
+    paths = {"PYTHONPATH": f"{tmp_path}:{sysconfig.get_path('platlib')}"}  # with -S, Edgora itself is not found there
+    subprocess.run([sys.executable, "-SPc", "import edgora.compute.installed.installer"], env=paths, check=True)
