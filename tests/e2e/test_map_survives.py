@@ -16,17 +16,20 @@ from edgora.deploy.scenario import load
 from embedded import wallet
 from python_runtime import INSTALL_S, python_offered
 
-ITEMS = 24
+ITEMS = 16
 PROGRAM = f"""
+import sys
 from edgora import Client
 
 def slow_square(n):
-    return sum(n for _ in range(4_000_000)) // 4_000_000 * n
+    return sum(n for _ in range(2_000_000)) // 2_000_000 * n
 
 with Client() as edge:
     results = edge.map(slow_square, range({ITEMS}), proof="proof")
     for square in results:
         print(square, flush=True)
+        if square == 9:
+            sys.stdin.read()  # the first run is killed here
     print(results.progress.cost, flush=True)
 """
 
@@ -49,12 +52,13 @@ async def test_every_item_is_delivered_once_and_nothing_is_paid_twice(tmp_path: 
             environment = {**os.environ, "EDGORA_HOME": str(tmp_path), "EDGORA_NODE": " ".join(urls)}
 
             def start(*arguments: str):
-                return asyncio.create_subprocess_exec(*arguments, cwd=tmp_path, env=environment, stdout=PIPE)
+                return asyncio.create_subprocess_exec(
+                    *arguments, cwd=tmp_path, env=environment, stdin=PIPE, stdout=PIPE
+                )
 
             async with AsyncClient(urls, keys) as watcher:
                 first = await start(sys.executable, "program.py")
                 try:
-                    printed = [await first.stdout.readline()]
                     victim = None
                     while victim is None:  # one that is computing for the map
                         assert first.returncode is None
@@ -62,15 +66,17 @@ async def test_every_item_is_delivered_once_and_nothing_is_paid_twice(tmp_path: 
                         states = await asyncio.gather(*map(watcher.task, running), asyncio.sleep(0.05))
                         victim = next((s.executor for s in states[:-1] if s.state == "ASSIGNED"), None)
                     await nodes.kill(victim)
-                    printed += [await first.stdout.readline() for _ in range(3)]
+                    printed = [await first.stdout.readline() for _ in range(4)]
                 finally:
                     first.kill()
                     await first.wait()
                 assert list(map(int, printed)) == [0, 1, 4, 9]
                 done = {task for task, fields in journal.tasks().items() if "most" in fields and units_of(fields)}
                 before = set(journal.tasks())
+                assert len(done) > 0
 
                 second = await start(sys.executable, "program.py")
+                second.stdin.close()
                 *squares, cost = map(int, (await second.communicate())[0].split())
                 assert squares == [n * n for n in range(ITEMS)]
 
@@ -78,7 +84,8 @@ async def test_every_item_is_delivered_once_and_nothing_is_paid_twice(tmp_path: 
                 results = {task: units_of(fields) for task, fields in entries.items() if "most" in fields}
                 assert Counter(unit for units in results.values() for unit in units) == Counter(range(ITEMS))
                 assert all(results[task] for task in done), "what was done before the kill is what counts"
-                assert len(entries) > len(before), "the kill came in the middle"
+                again = [units_of(fields) for task, fields in entries.items() if task not in before]
+                assert not {unit for units in again for unit in units} & {u for task in done for u in results[task]}
                 # The ledger charges for the tasks whose results count, and for the losers that the map has shown.
                 states = {task: await watcher.task(task) for task in results}
                 assert 0 < sum(int(state.cost or 0) for state in states.values()) <= cost
