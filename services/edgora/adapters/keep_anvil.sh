@@ -52,8 +52,8 @@ adopt() {
   rm -f "$state.new"
 }
 
-# Keeps all accounts, the newest blocks with transactions, the last 80 (anvil calls the 64th final), and the first two, by which nodes know their chain.
-# anvil adds another block 0 at each start. A state in a layout that is not known here stays as it is.
+# Keeps all accounts, the newest blocks with transactions, the last 80 (anvil calls the 64th final), and the first two, by which
+# nodes know their chain. anvil adds another block 0 at each start. A state in a layout that is not known here stays as it is.
 trim() {
   local best oldest
   best=$(grep -o '"best_block_number":[0-9]*,"blocks":\[' "$state" | tr -cd 0-9) || return
@@ -93,9 +93,10 @@ changes() { # of anvil's log: a line for each block, and for each call that sets
 # Reads `changes` until anvil has ended. A save is in the log, too, and covers all lines before its own.
 watch() {
   local line is_covered blocks=0
-  while read -r line; do
-    if [[ $line == Block* ]] && ((++blocks == kept)); then
-      call evm_setIntervalMining 0 >/dev/null && kill $$ # first no more mining: a later block would have a receipt, and be lost
+  while read -r line && kill -0 $$; do
+    # Mining stops first: a later block would have its receipts, and be lost.
+    if [[ $line == Block* ]] && ((++blocks >= kept)) && call evm_setIntervalMining 0 >/dev/null; then
+      kill $$
       cat >/dev/null
     elif [[ $line == anvil_dumpState ]]; then
       is_covered=

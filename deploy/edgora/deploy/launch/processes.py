@@ -68,6 +68,8 @@ _POLL_S = 0.25
 """The interval for polling whether the chain or Redis has exited, and whether the nodes are ready."""
 _ANVIL_PORT = 8545
 """The usual port of a local chain. It is tried first if the scenario names none."""
+_ANVIL_START_S = 180.0
+"""How long anvil may take to come up. The state of an earlier release may have a gigabyte of empty blocks to drop."""
 _REDIS_START_S = 60.0
 """How long Redis may take to come up on a busy machine."""
 
@@ -231,6 +233,7 @@ def start_services(
         # Under any other id, nodes wait until a block is deep enough, so blocks must keep coming.
         block_time_s=None if setup.genesis.chain_id == DEVELOPMENT_CHAIN_ID else 2,
         state=folder / "anvil.json",
+        timeout_s=_ANVIL_START_S,
         arguments=("--chain-id", str(setup.genesis.chain_id)),
         group=group,
     )
