@@ -133,8 +133,10 @@ def test_a_fleet_follows_the_plans_of_the_allocator_service(tmp_path: Path) -> N
     small = ("fleet.tasks=6", "fleet.ues=3", "fleet.planning.tasks=3", "plan.cancelled=0", "plan.expired=0")
     settings = [word for setting in small for word in ("--set", setting)]
     with start_anvil(block_time_s=2) as chain:
-        by_url = ("--set", "chain.kind=rpc", "--set", f"chain.rpc_url={chain.url}")
+        secret_url = chain.url.replace("//", "//me:hunter2@") + "/?key=hunter2"
+        by_url = ("--set", "chain.kind=rpc", "--set", f"chain.rpc_url={secret_url}")
         with platform(tmp_path / "run", log, *scenario, *settings, *by_url) as (process, urls):
             assert not any("anvil" in command for command in children(process).values())
             follow(urls, log, *scenario, *settings)
         assert chain.exit_status() is None, "a chain that was running already is left running"
+    assert not [path for path in tmp_path.rglob("*") if path.is_file() and b"hunter2" in path.read_bytes()]

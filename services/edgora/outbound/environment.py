@@ -19,7 +19,7 @@ import httpx2
 from edgora.wire.errors import Refused
 from edgora.wire.urls import shown_url
 
-__all__ = ["CA_VARIABLES", "Proxy", "is_loopback", "proxy_for", "tls_context"]
+__all__ = ["CA_VARIABLES", "Proxy", "child_environment", "is_loopback", "proxy_for", "tls_context"]
 
 CA_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 
@@ -52,6 +52,15 @@ def proxy_for(url: str) -> Proxy | None:
     scheme = {"": "http", "socks": "socks5"}.get(scheme.lower(), scheme.lower())  # GNOME writes `socks://`
     variable = f"{kind}_proxy"
     return Proxy(f"{scheme}://{address}", variable if variable in set(os.environ) else variable.upper())
+
+
+def child_environment() -> dict[str, str]:
+    """Return the environment for a program that downloads for us, such as pip: it too reaches this machine directly."""
+    exceptions = getproxies().get("no", "")
+    has_proxy = any(name.lower() in {"http_proxy", "https_proxy", "all_proxy"} for name in os.environ)
+    if not has_proxy or exceptions == "*":  # on macOS and Windows, `no_proxy` alone would hide the system's settings
+        return dict(os.environ)
+    return {**os.environ, "no_proxy": f"{exceptions},localhost,127.0.0.0/8,::1"}
 
 
 def is_loopback(host: str) -> bool:

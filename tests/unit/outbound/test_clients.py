@@ -3,6 +3,8 @@
 import asyncio
 import gzip
 import itertools
+import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -10,7 +12,7 @@ import httpx2
 import pytest
 
 from edgora.outbound.clients import ENDLESS, ReplyTooLarge, async_http_client, describe, http_client
-from edgora.outbound.environment import proxy_for
+from edgora.outbound.environment import child_environment, proxy_for
 from edgora.outbound.requests_session import requests_session
 from http_peers import FAR, Answer, Certificates, Socks5, closed_port, peer
 
@@ -63,6 +65,15 @@ def test_which_hosts_are_reached_directly(
     monkeypatch.setenv("ALL_PROXY", "proxy.test:3128")
     monkeypatch.setenv("NO_PROXY", exceptions)
     assert (proxy_for(f"http://{host}/v1/info") is None) == is_direct
+
+
+def test_a_child_reaches_this_machine_directly(monkeypatch: pytest.MonkeyPatch) -> None:
+    """pip downloads with requests."""
+    with peer() as server, peer() as proxy:
+        monkeypatch.setenv("HTTP_PROXY", proxy.url)
+        program = f"import requests; requests.get('{server.url}/near'); requests.get('http://{FAR}/far')"
+        subprocess.run([sys.executable, "-c", program], env=child_environment(), check=True)
+    assert [target for target, _ in server.asked + proxy.asked] == ["/near", f"http://{FAR}/far"]
 
 
 def test_a_proxy_gets_its_login(get: Get, monkeypatch: pytest.MonkeyPatch) -> None:

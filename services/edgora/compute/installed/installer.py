@@ -17,6 +17,7 @@ from edgora.compute.installed.builds import Build, Wheel
 from edgora.compute.installed.folder import RuntimeFolder
 from edgora.compute.installed.recipes import RECIPES
 from edgora.compute.stop import Stop
+from edgora.outbound.environment import child_environment
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["install"]
@@ -69,7 +70,9 @@ def _download(name: str, parent: Path, wheel: Wheel) -> Path:
     folder, wanted = parent / wheel.sha256, f"{wheel.package}=={wheel.version}"
     command = [sys.executable, "-P", "-m", "pip", "download", *_PIP_OPTIONS.split()]
     command += ["--platform", wheel.platform, "--dest", str(folder), wanted]
-    ended = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
+    ended = subprocess.run(
+        command, capture_output=True, text=True, errors="replace", check=False, env=child_environment()
+    )
     if ended.returncode:
         cause = ended.stderr.strip().rpartition("\n")[2].removeprefix("ERROR: ")
         fix = f"run `edgora runtime install {name}` once the package index can be reached; PIP_FIND_LINKS may name a folder with the wheel"
