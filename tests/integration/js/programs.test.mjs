@@ -41,7 +41,7 @@ test("an upload that broke off goes on, is not repeated, and a large result come
   const sent = [];
   context.mock.method(globalThis, "fetch", (url, init) => {
     if (init?.method === "PUT" && url.includes("/chunks/")) {
-      sent.push(init.body);
+      sent.push(init.body.slice()); // the client frees the chunk once it is sent
       if (sent.length === 2) first.cancel();
     }
     return honestFetch(url, init);

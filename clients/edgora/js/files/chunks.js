@@ -13,6 +13,12 @@ export const CHUNK_TIMEOUT_MS = 50_000; // a little more than a node waits for o
 const NONCE_BYTES = 12;
 const HEAD_BYTES = 9;
 
+const closedPort = new MessageChannel().port1;
+closedPort.close();
+
+/** Free buffers now, by sending them nowhere. The collector would let dozens of them pile up first. @param {Octets[]} chunks */
+export const release = (...chunks) => closedPort.postMessage(null, [...new Set(chunks.map(({ buffer }) => buffer))]);
+
 /** The numbers of a file's chunks. @param {number} size */
 export const chunkIndices = (size) => Array.from({ length: Math.ceil(size / CHUNK_BYTES) }, (_, index) => index);
 
@@ -32,7 +38,10 @@ export async function fileCipher(key) {
     async seal(index, plaintext, digest) {
       const additionalData = bigEndian(index, 4);
       const iv = (await hmac(nonceKey, concat(additionalData, digest ?? (await sha256(plaintext))))).slice(0, NONCE_BYTES);
-      return concat(iv, new Uint8Array(await subtleCrypto().encrypt({ name: "AES-GCM", iv, additionalData }, aesKey, plaintext)));
+      const ciphertext = new Uint8Array(await subtleCrypto().encrypt({ name: "AES-GCM", iv, additionalData }, aesKey, plaintext));
+      const chunk = concat(iv, ciphertext);
+      release(ciphertext);
+      return chunk;
     },
     /** Throws if the chunk does not open. @param {number} index @param {Octets} chunk */
     async open(index, chunk) {

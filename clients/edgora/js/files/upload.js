@@ -10,7 +10,7 @@ import { monotonicMs, pause } from "../network/transport.js";
 import { formatBytes } from "../wire/amounts.js";
 import { concat, hex0x } from "../wire/bytes.js";
 import { EdgoraError, isTransient, refused, unavailable } from "../wire/errors.js";
-import { CHUNK_BYTES, CHUNK_TIMEOUT_MS, chunkIndices, fileCipher, forEachChunk, MEDIA_TYPE, packManifest } from "./chunks.js";
+import { CHUNK_BYTES, CHUNK_TIMEOUT_MS, chunkIndices, fileCipher, forEachChunk, MEDIA_TYPE, packManifest, release } from "./chunks.js";
 import { meter } from "./meter.js";
 
 /** @import { Report, Session } from "../account/session.js" */
@@ -90,10 +90,13 @@ export class Upload {
       signal?.throwIfAborted();
       const plaintext = await readChunk(file, index);
       const body = cipher ? await cipher.seal(index, plaintext) : plaintext;
+      const { length } = plaintext;
+      if (cipher) release(plaintext);
       await session.ask("PUT", `${path}/chunks/${index}`, { body, timeoutMs: CHUNK_TIMEOUT_MS, ...options });
       lacking.delete(index);
-      this.sent += plaintext.length;
-      advance(plaintext.length);
+      release(body);
+      this.sent += length;
+      advance(length);
     };
     try {
       await forEachChunk(missing, CHUNKS_AT_ONCE, send).catch(async (error) => {
@@ -131,8 +134,10 @@ async function scan(file, report, signal) {
     const plaintext = await readChunk(file, index);
     const digest = await sha256(plaintext);
     plainHashes[index] = digest;
-    chunkHashes[index] = cipher ? await sha256(await cipher.seal(index, plaintext, digest)) : digest;
+    const chunk = cipher ? await cipher.seal(index, plaintext, digest) : plaintext;
+    chunkHashes[index] = cipher ? await sha256(chunk) : digest;
     advance(plaintext.length);
+    release(plaintext, chunk);
   });
   const manifest = packManifest(!file.isPublic, file.blob.size, chunkHashes);
   const content = await sha256(concat(Uint8Array.of(Number(file.isPublic)), ...plainHashes));
