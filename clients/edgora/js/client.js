@@ -3,7 +3,6 @@
 // stores an entry for each ticket and a record for each of its tasks.
 
 import { hex0x } from "./wire/bytes.js";
-import { leave, exitStatus, withdraw } from "./account/exits.js";
 import { deposit, totalDeposits } from "./account/funding.js";
 import { Journal } from "./tasks/journal.js";
 import { Wallet } from "./keys/wallet.js";
@@ -185,16 +184,19 @@ class UE {
     return balanceOf(await deposit(this.session, wei, (account) => totalDeposits(account) >= target, wallet, MAX_WAIT_MS, this.report));
   }
 
-  standing() {
+  async standing() {
+    const { exitStatus } = await import("./account/exits.js"); // few pages need it
     return exitStatus(this.session);
   }
 
   /** @param {Interface} [into] the client of another region, to move the deposit there */
-  leave(into) {
+  async leave(into) {
+    const { leave } = await import("./account/exits.js");
     return leave(this.session, MAX_WAIT_MS, this.report, /** @type {UE | undefined} */ (into)?.session.trust);
   }
 
-  withdraw() {
+  async withdraw() {
+    const { withdraw } = await import("./account/exits.js");
     return withdraw(this.session, MAX_WAIT_MS, this.report);
   }
 }
