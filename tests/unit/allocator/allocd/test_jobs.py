@@ -157,7 +157,7 @@ async def test_one_runs_at_a_time_others_wait_and_a_restart_forgets_neither(tmp_
         listed = jobs.listing()
         assert (listed.running, listed.queued, listed.most_running) == (1, 1, 1)
         assert [job.id for job in jobs.listing("queued").items] == [second.id]
-        with pytest.raises(TooMany, match="1 jobs wait"):
+        with pytest.raises(TooMany, match="1 jobs are already queued"):
             await jobs.submit(asked(QUICK))
         with pytest.raises(Conflict, match="cancel it first"):
             jobs.remove(second.id)
