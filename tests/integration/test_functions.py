@@ -132,7 +132,7 @@ async def test_programs_of_one_user_run_side_by_side(edge) -> None:
     with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE) as other:
         async with AsyncClient() as first, AsyncClient() as second:
             numbers = []
-            while other.poll() is None:
+            while other.poll() is None and len(numbers) < 40:
                 numbers += await asyncio.gather(first.call(random.random), second.call(random.random))
         theirs = list(map(float, other.stdout.read().split()))
     assert (other.returncode, len(theirs)) == (0, 4)
