@@ -53,10 +53,17 @@ def test_found_seeds_stay_found():
     Seed 941329: the replicas that are ahead restart at their checkpoint, and no block follows without those that lag.
 
     Seed 2001512: a twin shows a lagging replica other blocks for heights whose votes the others have dropped.
+
+    Seed 2011716: all crash, and then the primary proposes another block. Nobody has its signature on the first any more.
     """
-    run("seed", [209, 941_329, 2_001_512])
+    run("seed", [209, 941_329, 2_001_512, 2_011_716])
     run("scenario", [3_002_536, 3_003_415])
     run("seed", [900_041], app="market")
+
+
+def test_p8_an_equivocation_that_replicas_could_prove_and_do_not_is_a_finding(monkeypatch):
+    monkeypatch.setattr("edgora.ledger.agreement.evidence._store", lambda _replica, _item: False)
+    assert campaign.run_job(campaign.Job("seed", 2_001_512)).rule == "P8"
 
 
 @pytest.mark.parametrize("numbers", [range(6), pytest.param(range(6, 100), marks=pytest.mark.slow)], ids=str)

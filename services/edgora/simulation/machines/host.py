@@ -171,6 +171,8 @@ class Host:
         snapshot, records = self.disk.boot()
         self._sync_target = self.disk.written
         self._report_durable(records)
+        if self.conduct is not None:
+            self.conduct.note_boot()
         nonce = self._rng.getrandbits(63)  # lets peers notice two replicas with the same key
         self.step(Boot(DurableState(snapshot, records, nonce, self.disk.has_complete_log)))
 
@@ -192,6 +194,8 @@ class Host:
         self._syncing = False
         self.boots += 1  # cancels pending fsyncs and signature checks
         self.disk.crash()
+        if self.conduct is not None:
+            self.conduct.note_crash()
 
     def pause(self, until_ms: int) -> None:
         """Suspend the process until `until_ms`, as SIGSTOP does. Inputs are queued meanwhile."""

@@ -46,15 +46,22 @@ class SharedObservations:
     def __init__(self) -> None:
         self.highest_view: Counter[int] = Counter()
         """The highest view that any correct replica has requested, by epoch."""
-        self.saw_equivocation = False
-        """Whether correct replicas prepared different blocks at one (epoch, view, height): the primary equivocated."""
-        self._prepared: dict[tuple[int, int, int], bytes] = {}
+        self._proposals: dict[int, set[tuple[tuple[int, int, int], bytes]]] = {}
+        """What each correct replica has prepared since it last started, as (position, block hash)."""
 
-    def note_prepared(self, position: tuple[int, int, int], block_hash: bytes) -> None:
-        """Note that a correct replica prepared a block at `position`, which is (epoch, view, height)."""
-        if not self.saw_equivocation:
-            first_hash = self._prepared.setdefault(position, block_hash)
-            self.saw_equivocation = first_hash != block_hash
+    @property
+    def saw_equivocation(self) -> bool:
+        """Whether correct replicas hold a primary's signatures on two blocks at one position, which convict it."""
+        held = {proposal for proposals in self._proposals.values() for proposal in proposals}
+        return len({position for position, _ in held}) < len(held)
+
+    def note_prepared(self, position: tuple[int, int, int], block_hash: bytes, index: int = 0) -> None:
+        """Note that the correct replica `index` prepared a block at `position`, which is (epoch, view, height)."""
+        self._proposals.setdefault(index, set()).add((position, block_hash))
+
+    def note_crash(self, index: int) -> None:
+        """A replica logs its own vote, but not the primary's signature, so a crash loses that (ledger.md 14)."""
+        self._proposals.pop(index, None)
 
 
 class MessageChecker:
@@ -62,6 +69,7 @@ class MessageChecker:
         self.index = index
         self._observations = frontier
         self._durable: set[_DurableKey] = set()
+        self._durable_at_boot: frozenset[_DurableKey] = frozenset()
         self._votes: dict[tuple[int, int, int, int], bytes] = {}
         """The block hash that this replica voted for, by (phase, epoch, view, height)."""
         self._requested_view: Counter[int] = Counter()
@@ -72,6 +80,13 @@ class MessageChecker:
     def note_durable(self, record: pbft.WalRecord) -> None:
         """Note that `record` has become durable."""
         self._durable.update(_durable_keys(record))
+
+    def note_crash(self) -> None:
+        self._observations.note_crash(self.index)
+
+    def note_boot(self) -> None:
+        """Note that the process starts from the records that are durable now."""
+        self._durable_at_boot = frozenset(self._durable)
 
     def check_outgoing(self, message: pbft.Message) -> None:
         """Record an outgoing message. Raises Violation if a correct replica must not send it now."""
@@ -106,8 +121,8 @@ class MessageChecker:
         earlier_hash = self._votes.get((phase, epoch, view, height))
         if earlier_hash is None:
             self._votes[phase, epoch, view, height] = block_hash
-            if phase == Phase.PREPARE:
-                self._observations.note_prepared((epoch, view, height), block_hash)
+            if phase == Phase.PREPARE and ("accepted", epoch, view, height, block_hash) not in self._durable_at_boot:
+                self._observations.note_prepared((epoch, view, height), block_hash, self.index)
         elif earlier_hash != block_hash:
             raise Violation("P3", f"replica {self.index} signs two hashes: {description}")
         if earlier_hash is None and view < self._requested_view[epoch]:  # resending an identical old vote is allowed
