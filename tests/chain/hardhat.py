@@ -23,7 +23,7 @@ QUESTION = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
 
 @contextmanager
 def hardhat_node() -> Iterator[str]:
-    """Its URL. Hardhat's Amsterdam is experimental, and the only one at hand with that fork's costs of gas."""
+    """Its URL. Hardhat's Amsterdam is experimental, and has the dearer calldata and new accounts, not the dearer writes."""
     (FOLDER / "hardhat.config.js").write_text(CONFIG)
     (FOLDER / "package.json").write_text('{"type": "module", "private": true}\n')
     port = free_port()

@@ -4,13 +4,13 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 import pytest
 
 from chain.hardhat import HARDHAT, hardhat_node
-from edgora.client import Client
-from edgora.wire import rest
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.wire.market.transactions import OfferFlag
 from embedded import Embedded, spin
 
@@ -29,50 +29,45 @@ def platform() -> Iterator[Embedded]:
         yield running
 
 
-@pytest.fixture(scope="module")
-def users(platform: Embedded) -> Iterator[list[Client]]:
-    with ExitStack() as clients:
-        yield [clients.enter_context(platform.client(wallet)) for wallet in platform.funded_all(4)]
-
-
-def settle_together(platform: Embedded, users: list[Client]) -> list[rest.Task]:
-    with platform.runs_held():  # so that they end together
-        tickets = [user.submit(spin()) for user in users]
-    return [user.finish(ticket.task) for user, ticket in zip(users, tickets, strict=True)]
-
-
 @pytest.mark.timeout(300)
-def test_users_repay_the_dearer_gas(platform: Embedded, users: list[Client]) -> None:
-    assert users[0].quote(spin()).settling == 103_924 * GAS_WEI
-    while platform.get("/v1/info").json()["gas_cost"] <= 1_100:  # until half of the validators have measured a batch
-        settle_together(platform, users)
-    assert users[0].quote(spin()).settling == 2 * 103_924 * GAS_WEI
-    ends = settle_together(platform, users)
-    shown = (platform.get(f"/v1/batches/{ends[0].batch}", node).json() for node in range(4))
-    [batch] = (batch for batch in shown if batch["gas_used"])
-    repaid = sum(int(ended.settling) for ended in ends if ended.batch == batch["id"]) // GAS_WEI
-    print(repaid, batch["gas_used"], batch["gas"], batch["lines"], platform.get("/v1/info").json()["gas_cost"])
-    assert repaid == pytest.approx(batch["gas_used"], rel=0.25)  # the last batch had other servers, maybe fewer users
-    assert repaid > 1.1 * batch["gas"], "which is what it would take under Cancun's rules"
-    program = f"""
-        import {{ connect }} from "{JS}";
-        await (await connect("{platform.urls[0]}")).submit("spin", undefined, {{ args: {{ rounds: 20_000 }} }}).settled();
-        process.exit();
-    """
-    subprocess.run(["node", "--input-type=module", "--eval", program], check=True)
+def test_users_repay_what_validators_measure_and_both_clients_sign_for_it(platform: Embedded) -> None:
+    estimate = RpcChain.settle_gas
+
+    async def dearer(*arguments: Any) -> int:
+        """Hardhat lacks Amsterdam's dearer writes (EIP-8038), so its small batches cost about what the model says."""
+        return await estimate(*arguments) * 3 // 2
+
+    with platform.client(platform.funded()) as user, mock.patch.object(RpcChain, "settle_gas", dearer):
+        assert user.quote(spin()).settling == 103_924 * GAS_WEI
+        for _ in range(5):  # until half of the validators have measured a batch
+            user.finish(user.compute(spin()).task)
+            if platform.get("/v1/info").json()["gas_cost"] > 1_300:
+                break
+        terms = user.quote(spin())
+        ended = user.finish(user.compute(spin()).task)
+        assert 103_924 * GAS_WEI < int(ended.settling) <= terms.settling == 2 * 103_924 * GAS_WEI
+        program = f"""
+            import {{ connect }} from "{JS}";
+            const ue = await connect("{platform.urls[0]}");
+            await ue.submit("spin", undefined, {{ args: {{ rounds: 20_000 }} }}).settled();
+            process.exit();
+        """
+        subprocess.run(["node", "--input-type=module", "--eval", program], check=True)
     of_the_page = platform.get("/v1/tasks").json()["items"][0]
-    assert of_the_page["id"] not in {ended.id for ended in ends}
+    assert of_the_page["id"] != ended.id
     assert of_the_page["offer"]["flags"] & OfferFlag.DEAR_GAS
 
 
 @pytest.mark.timeout(300)
-def test_all_are_paid_when_blocks_become_too_small_for_their_batch(platform: Embedded, users: list[Client]) -> None:
-    platform.run(platform.chain.rpc("evm_setBlockGasLimit", hex(140_000)))  # one user fits, and four do not
+def test_all_are_paid_when_blocks_become_too_small_for_their_batch(platform: Embedded) -> None:
+    wallets = platform.funded_all(10)
+    platform.run(platform.chain.rpc("evm_setBlockGasLimit", hex(165_000)))  # one user fits, and ten do not
     platform.run(platform.chain.rpc("evm_mine"))
-    addresses = [user.session.wallet.address for user in users]
-    before = sum(platform.run(platform.chain.account(address)).spent for address in addresses)
-    ends = settle_together(platform, users)
+    with ExitStack() as clients:
+        users = [clients.enter_context(platform.client(wallet)) for wallet in wallets]
+        with platform.runs_held():  # so that they end together
+            tickets = [user.submit(spin()) for user in users]
+        ends = [user.finish(ticket.task) for user, ticket in zip(users, tickets, strict=True)]
     assert {ended.state for ended in ends} == {"SETTLED"}
-    after = sum(platform.run(platform.chain.account(address)).spent for address in addresses)
-    print([(b["id"], b["lines"], b["reason"]["code"]) for b in platform.get("/v1/batches").json()["items"]])
-    assert after - before == sum(int(ended.amount) + int(ended.settling) for ended in ends)
+    for wallet, ended in zip(wallets, ends, strict=True):
+        assert platform.run(platform.chain.account(wallet.address)).spent == int(ended.amount) + int(ended.settling)
