@@ -40,6 +40,8 @@ $(VENV)/.dev: pyproject.toml constraints.txt | $(BIN)/uv
 $(VENV)/.collected: $(VENV)/.dev | node_modules/.ready
 	@# Python compiles what is imported. Processes of pytest that begin at the same time would each compile all of it.
 	$(BIN)/pytest -q --collect-only --ignore tests/browser >/dev/null
+	@# Or several of them would wait for the first that needs the runtime.
+	$(BIN)/edgora runtime install
 	@touch $@
 
 $(VENV)/.references: $(VENV)/.dev
@@ -133,7 +135,8 @@ check: $(VENV)/.dev node_modules/.ready layers ## lint, types, layers, committed
 
 layers: $(VENV)/.dev
 	@rm -rf $(VENV)/layers && mkdir -p $(VENV)/layers/edgora
-	@for folder in contracts services allocator clients deploy cli; do ln -s $(CURDIR)/$$folder/edgora/* $(VENV)/layers/edgora/; done
+	@for folder in contracts services allocator clients deploy cli; do \
+	  find $(CURDIR)/$$folder/edgora/* -maxdepth 0 ! -name __pycache__ -exec ln -s {} $(VENV)/layers/edgora/ \; ; done
 	PYTHONPATH=$(VENV)/layers $(BIN)/lint-imports --no-cache
 
 house: layers ## the picture of docs/house.md, drawn from the imports

@@ -39,6 +39,7 @@ RUN sh /lists/install.sh node
 # The runtime `python`, built and compiled, so that a node starts with it and needs no network. Every build gives the
 # same bytes. Only what the build imports is copied, so a change elsewhere leaves this layer as it is.
 FROM node-packages AS runtimes
+COPY services/edgora/fsync.py /src/edgora/
 COPY services/edgora/wire /src/edgora/wire
 COPY services/edgora/compute /src/edgora/compute
 RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 \

@@ -143,12 +143,16 @@ class FakeChain:
         fact = ServerRegistered(number, owner, key.address, meta_hash, to_u96(stake))
         return self.put(ChainFact(bytes(32), 0, 0, fact))
 
-    async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes) -> Mined:
+    async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes, nonce: int | None = None) -> Mined:
         assert self.registered[key.address] == server
         self.metas[server] = meta_hash
         return self.put(ChainFact(bytes(32), 0, 0, ServerMetaChanged(server, meta_hash)))
 
-    async def deposit_for(self, key: SigningKey, ue: bytes, wei: int) -> Mined:
+    async def wait_for_pending(self, sender: bytes) -> int:
+        self._up()
+        return 0  # every transaction is mined at once, and none has a nonce
+
+    async def deposit_for(self, key: SigningKey, ue: bytes, wei: int, nonce: int | None = None) -> Mined:
         self._up()
         return self.put(self.dev.deposit(ue, wei))
 

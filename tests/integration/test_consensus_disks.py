@@ -126,7 +126,7 @@ async def test_a_failed_sync_stops_one_node_and_the_others_go_on(
 async def test_a_crash_between_a_checkpoint_and_its_snapshot_loses_nothing(
     embedded: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The log says that the checkpoint was signed, the snapshot never became durable: the boot makes it again."""
+    """The log says that the checkpoint was signed, the snapshot never became durable: the blocks in the log suffice."""
     real = SqliteStore.save_snapshot
     crashed: list[int] = []
 
@@ -148,12 +148,14 @@ async def test_a_crash_between_a_checkpoint_and_its_snapshot_loses_nothing(
         await asyncio.wait_for(embedded.nodes[2].failed(), LIMIT_S)
     await embedded.stop(2)
     await embedded.start(2)
-    tx, tx_hash = embedded.consortium.tx(seq)
-    await embedded.send(0, tx, tx_hash)
-    await embedded.stored(2, tx_hash)
-    snapshot = embedded.nodes[2].store.newest_snapshot()
-    assert snapshot is not None
+    store = embedded.nodes[2].store
+    while (snapshot := store.newest_snapshot()) is None:  # it is stored when a checkpoint becomes stable again
+        tx, tx_hash = embedded.consortium.tx(seq)
+        await embedded.send(0, tx, tx_hash)
+        await embedded.stored(2, tx_hash)
+        seq += 1
     assert snapshot.header.height >= crashed[0]
+    assert all(store.block(height) is not None for height in range(1, store.height() + 1))
     embedded.agree(0, 1, 2, 3)
 
 

@@ -21,7 +21,8 @@ def sources(tmp_path_factory: pytest.TempPathFactory) -> Path:
     allocator.mkdir(parents=True)
     for room in ("contracts", "services", "clients", "deploy", "cli"):
         for path in (ROOT / room / "edgora").iterdir():
-            (made / "edgora" / path.name).symlink_to(path)
+            if path.name != "__pycache__":
+                (made / "edgora" / path.name).symlink_to(path)
     for path in (ROOT / "allocator" / "edgora" / "allocator").iterdir():
         if path.name not in PAPERS:
             (allocator / path.name).symlink_to(path)

@@ -4,11 +4,12 @@ The "spine" is a task's whole path through the platform. `causes` is a profile: 
 A result's `checks` is CPU time in units of one signature check, which makes it independent of the CPU's speed.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from msgspec import Struct
 from msgspec.structs import astuple
 from rich.table import Table
 
@@ -331,7 +332,11 @@ def bench_retention(
     from edgora.deploy.benchmarks.retention import bench_retention as measure
 
     result = measure(seconds, days, tasks, history_mib * 2**20, progress)
-    parts = {"an idle platform": result.platform, "an idle ledger": result.idle, "a busy ledger": result.busy}
+    parts: dict[str, Sequence[Struct]] = {
+        "an idle platform": result.platform,
+        "an idle ledger": result.idle,
+        "a busy ledger": result.busy,
+    }
     tables = [
         build_table(title, [name.replace("_", " ") for name in rows[0].__struct_fields__], map(astuple, rows))
         for title, rows in parts.items()

@@ -135,7 +135,7 @@ class Function:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
             raise Refused(detail, field="function", fix="pass the function itself, and then its arguments")
-        inner = function
+        inner: object = function
         while isinstance(inner, functools.partial):
             inner = inner.func
         self.name: str = getattr(inner, "__name__", type(inner).__name__).strip("<>")

@@ -173,8 +173,9 @@ class Capture(pickle.Pickler):
             return NotImplemented
         # `random.randint` is a method of a hidden generator. A copy of that would give each task the same numbers.
         module = type(owner).__module__
-        if not self._is_own(module) and getattr(sys.modules.get(module), method.__name__, None) is method:
-            return getattr, (sys.modules[module], method.__name__)
+        name: str = method.__name__
+        if not self._is_own(module) and getattr(sys.modules.get(module), name, None) is method:
+            return getattr, (sys.modules[module], name)
         if isinstance(method, MethodType) and getattr(owner, method.__name__, None) != method:  # private, or a lambda
             return classes.bound, (method.__func__, owner)
         return NotImplemented
