@@ -41,6 +41,7 @@ RUN sh /lists/install.sh node
 FROM node-packages AS runtimes
 COPY services/edgora/fsync.py /src/edgora/
 COPY services/edgora/wire /src/edgora/wire
+COPY services/edgora/outbound /src/edgora/outbound
 COPY services/edgora/compute /src/edgora/compute
 RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 \
     python -c "from edgora.compute.installed.installer import install; install('python', report=print)" \
