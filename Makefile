@@ -17,7 +17,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo test test-all test-processes test-programs test-maps test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
+.PHONY: help demo test test-all test-processes test-programs test-maps test-functions test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -76,6 +76,12 @@ test-programs: $(VENV)/.dev node_modules/.ready ## programs of seconds on a plat
 
 test-maps: $(VENV)/.dev node_modules/.ready ## maps of functions, the executor with Dask, a server that hangs, and a map that survives two kills
 	$(BIN)/pytest -q -m slow tests/integration/test_maps.py tests/integration/test_function_maps.py tests/e2e/test_map_survives.py
+
+test-functions: $(VENV)/.dev node_modules/.ready ## calls and scripts on a platform, with packages and files; members that share a build of Python
+	$(BIN)/pytest -q -m slow tests/integration/test_functions.py tests/integration/test_python_runtime.py
+
+test-once: $(VENV)/.dev node_modules/.ready ## every flow that sends a transaction, with each of its calls lost, delayed, repeated, garbled or killed
+	$(BIN)/pytest -q -m slow tests/chain/test_once.py
 
 test-docker: $(VENV)/.dev node_modules/.ready ## the container tests: needs a running engine
 	EDGORA_REQUIRE_DOCKER=1 $(BIN)/pytest -q -m docker tests/e2e
