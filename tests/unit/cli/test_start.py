@@ -16,7 +16,9 @@ from edgora import __version__, cli
 
 START = {"edgora", "edgora.cli", "edgora.compat"}
 MESSAGES = START | {"edgora.wire"}
-CLIENT = MESSAGES | {"edgora.client", "edgora.kernels", "edgora.crypto", "edgora.ports", "edgora.telemetry"}
+CLIENT = MESSAGES | {
+    f"edgora.{name}" for name in ("client", "kernels", "crypto", "outbound", "fsync", "ports", "telemetry")
+}
 
 LIST = """
 import atexit, sys

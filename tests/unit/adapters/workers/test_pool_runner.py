@@ -275,5 +275,5 @@ async def test_a_kernel_shows_its_fuel_and_is_cancelled_for_what_it_used(runner)
 
 
 async def test_an_unknown_runtime_is_unavailable_here(runner):
-    result = await runner.run(replace(program(1), runtime="python"))
-    assert (result.code, result.reason) == (ResultCode.UNAVAILABLE, "this server has no runtime 'python'")
+    result = await runner.run(replace(program(1), runtime="cobol"))
+    assert (result.code, result.reason) == (ResultCode.UNAVAILABLE, "this server has no runtime 'cobol'")

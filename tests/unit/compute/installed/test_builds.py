@@ -4,7 +4,6 @@ import hashlib
 import itertools
 import json
 import re
-import shutil
 import subprocess
 import sys
 import sysconfig
@@ -132,9 +131,8 @@ def test_validators_end_on_one_build_if_two_of_them_begin_with_the_same():
 
 def test_the_installer_needs_only_the_packages_that_the_image_copies_for_it(tmp_path):
     root = Path(__file__).parents[4]
-    for source, target in re.findall(
-        r"^COPY (\S+) /src/(edgora/\w+)$", (root / "deploy/images/Dockerfile").read_text(), re.M
-    ):
-        shutil.copytree(root / source, tmp_path / target)
+    (tmp_path / "edgora").mkdir()
+    for name in re.findall(r"^COPY services/edgora/(\S+) /src/", (root / "deploy/images/Dockerfile").read_text(), re.M):
+        (tmp_path / "edgora" / name).symlink_to(root / "services/edgora" / name)
     paths = {"PYTHONPATH": f"{tmp_path}:{sysconfig.get_path('platlib')}"}  # with -S, Edgora itself is not found there
     subprocess.run([sys.executable, "-SPc", "import edgora.compute.installed.installer"], env=paths, check=True)
