@@ -5,6 +5,7 @@ proves that the request did not arrive.
 """
 
 import logging
+import re
 import ssl
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, Final, Generic, TypeVar
@@ -90,8 +91,10 @@ def failure_name(error: BaseException) -> str:
 
 def describe(error: BaseException, *urls: str) -> str:
     """Say why a request failed, without any password or key of `urls`."""
-    if isinstance(error, httpx2.InvalidURL):  # its text quotes the part that it stumbled over, often a password
-        return f"the URL is malformed; {ESCAPE_FIX}"
+    if isinstance(error, httpx2.InvalidURL):
+        cause = re.split("[:,'\"]", str(error))[0]  # the rest quotes the part that it stumbled over, often a password
+        has_login = not urls or any("@" in url for url in urls)
+        return f"the URL is malformed ({cause})" + (f"; {ESCAPE_FIX}" if has_login else "")
     text = redact(str(error), *urls)
     return text if isinstance(error, _EXPLAINED) else f"{type(error).__name__}: {text}".removesuffix(": ")
 
