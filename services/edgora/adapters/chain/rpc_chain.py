@@ -120,8 +120,12 @@ class RpcChain(ContractChain):
         return self._record_interval(block)
 
     async def time_s(self) -> int:
-        pending = await self._block("pending") if await self.chain_id() == DEVELOPMENT_CHAIN_ID else None
-        return (pending or await self.latest()).time_s
+        async def read_pending() -> int | None:  # a pending block need not have a hash or a number
+            block = await self.rpc("eth_getBlockByNumber", "pending", False, tries=1)
+            return None if block is None else _int(block["timestamp"])
+
+        pending_s = await self._ask(read_pending) if await self.chain_id() == DEVELOPMENT_CHAIN_ID else None
+        return (await self.latest()).time_s if pending_s is None else pending_s
 
     async def block(self, number: int) -> ChainBlock | None:
         return await self._block(hex(number))
