@@ -9,6 +9,7 @@ import hashlib
 import itertools
 import json
 import struct
+import threading
 from functools import cache
 from importlib.metadata import version
 from typing import Final
@@ -49,10 +50,14 @@ def new_engine(*, parallel: bool = False, optimise: bool = True) -> wasmtime.Eng
     return wasmtime.Engine(config)
 
 
-@cache
+_first_engine = cache(new_engine)
+_making_engine = threading.Lock()
+
+
 def shared_engine() -> wasmtime.Engine:
     """Return the engine of all runs in this process."""
-    return new_engine()
+    with _making_engine:  # `cache` alone gives each of the first threads its own, and modules work only with theirs
+        return _first_engine()
 
 
 @cache

@@ -1,5 +1,8 @@
 """Modules are compiled once, in a child process, into a folder that nodes may share."""
 
+import subprocess
+import sys
+
 import pytest
 
 from edgora.compute.engine import assemble, compile_module
@@ -79,3 +82,15 @@ def test_the_largest_module_runs_and_one_byte_more_is_refused():
     assert run(sandbox, largest, module_digest(largest)).code is ResultCode.OK
     with pytest.raises(BadModule, match="67,108,865 bytes; at most 67,108,864"):
         sandbox.check(module_of(limit + 1), WASI)
+
+
+def test_threads_that_begin_at_once_share_one_engine():
+    program = """
+from concurrent.futures import ThreadPoolExecutor
+from threading import Barrier
+from edgora.compute.wasi_runtime.engine import shared_engine
+start = Barrier(8)
+engines = list(ThreadPoolExecutor(8).map(lambda _: (start.wait(), shared_engine())[1], range(8)))
+print(len(set(map(id, engines))))
+"""
+    assert subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout == "1\n"
