@@ -16,4 +16,4 @@ def _keccak(data: bytes) -> bytes:
     from edgora.wire.encoding.hashing import keccak
 
     # Released callers pass any buffer.
-    return keccak(data if isinstance(data, bytes) else memoryview(data).tobytes())  # type: ignore[redundant-expr]
+    return keccak(data if isinstance(data, bytes) else memoryview(data).tobytes())  # type: ignore[redundant-expr]  # released callers pass other buffers
