@@ -215,14 +215,14 @@ def a_report(**changes: Any) -> Report:
     return Report(**{**fields, **changes})
 
 
-def exit_status(report: Report, monkeypatch: pytest.MonkeyPatch) -> tuple[int, str]:
+def exit_status(report: Report, monkeypatch: pytest.MonkeyPatch, *options: str) -> tuple[int, str]:
     from edgora.deploy import demo
 
-    def ready(*_: Any) -> Report:
+    def ready(*_: Any, **__: Any) -> Report:
         return report
 
     monkeypatch.setattr(demo, "run_demo", ready)
-    told = CliRunner().invoke(app, ["demo"])
+    told = CliRunner().invoke(app, ["demo", *options])
     return told.exit_code, told.stdout
 
 
@@ -233,6 +233,33 @@ def test_a_problem_makes_it_exit_1(monkeypatch: pytest.MonkeyPatch) -> None:
     bad, text = exit_status(a_report(problems=["task 3 ended neither settled nor refunded"]), monkeypatch)
     assert bad == 1
     assert "PROBLEM: task 3 ended neither settled nor refunded" in text
+
+
+@pytest.mark.parametrize("problems", [0, 1, 200])
+def test_the_report_fits_one_screen_and_verbose_has_the_rest(monkeypatch: pytest.MonkeyPatch, problems: int) -> None:
+    records = [
+        record(kernel=f"kernel{n % 30}", amount=12_345_678_901_234, seen_ms={"delivered": 500 * (1 + n // 30)})
+        for n in range(90)
+    ]
+    report = a_report(records=records, problems=[f"task {n} went wrong, {'very ' * 30}" for n in range(problems)])
+    _, text = exit_status(report, monkeypatch)
+    lines = text.splitlines()
+    assert len(lines) <= 40
+    assert max(map(len, lines)) <= 80
+    assert "kernel0 3 1 s 1.5 s 12,350 gwei" in " ".join(text.split())
+    assert "sums agree" in text
+    assert "edgora demo --serve" in text
+    assert ("PROBLEM: task 0" in text) == (problems > 0)
+    _, whole = exit_status(report, monkeypatch, "--verbose")
+    assert "latency" in whole
+    assert whole.count("PROBLEM") == problems
+
+
+def test_sums_that_differ_are_not_said_to_agree(monkeypatch: pytest.MonkeyPatch) -> None:
+    money = msgspec.structs.replace(a_report().money, checks={"account 7": (5, 4), "all": (9, 9)})
+    _, text = exit_status(a_report(money=money), monkeypatch)
+    assert "1 of 2 sums DIFFER" in text
+    assert "agree" not in text
 
 
 def test_an_experiment_runs_the_platform_with_each_setting_and_keeps_the_reports_figures(

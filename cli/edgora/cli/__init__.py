@@ -67,17 +67,41 @@ COMMAND_MODULES = {
     "bench": "measure.bench",
     "version": "version",
 }
-"""Maps each command name to the module that defines it, in the order of `edgora --help`."""
+"""Maps each command name to the module that defines it, in the order of `edgora --help` within a group."""
+
+_START = "Start here"
+_GROUP_OF_ROOM = {
+    "use": "For users: have work done",
+    "observe": "For everybody: watch a platform",
+    "operate": "For operators: run servers",
+    "research": "For researchers: allocate, learn, experiment",
+    "measure": "For developers: test and measure",
+}
+"""`edgora --help` lists a command under the heading of its module's room."""
+_GROUP_OF_COMMAND = {
+    **dict.fromkeys(("demo", "up", "version"), _START),
+    **dict.fromkeys(("reproduce", "fleet"), _GROUP_OF_ROOM["research"]),
+    **dict.fromkeys(("break", "faults"), _GROUP_OF_ROOM["measure"]),
+    "doctor": _GROUP_OF_ROOM["operate"],
+}
+"""Commands that other people need than those of their room."""
+
+
+def _group_of(name: str) -> str:
+    return _GROUP_OF_COMMAND.get(name) or _GROUP_OF_ROOM[COMMAND_MODULES[name].partition(".")[0]]
 
 
 class _LazyCommands(Mapping[str, Any]):
     """A lazy mapping from command names to commands: looking up a command imports its module."""
 
     def __getitem__(self, name: str) -> Any:
-        return _load_commands(COMMAND_MODULES[name])[name]
+        command = _load_commands(COMMAND_MODULES[name])[name]
+        command.rich_help_panel = _group_of(name)
+        return command
 
     def __iter__(self) -> Iterator[str]:
-        return iter(COMMAND_MODULES)
+        groups = [_START, *_GROUP_OF_ROOM.values()]
+        return iter(sorted(COMMAND_MODULES, key=lambda name: groups.index(_group_of(name))))
 
     def __len__(self) -> int:
         return len(COMMAND_MODULES)

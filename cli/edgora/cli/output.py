@@ -2,7 +2,7 @@
 
 Results go to stdout, as text or, with --json, as one JSON document. Progress and errors go to stderr.
 
-Much of the text comes from nodes, UEs and files, and is untrusted. Terminals interpret control characters and rich
+Much of the text comes from nodes, devices and files, and is untrusted. Terminals interpret control characters and rich
 interprets [markup], so both must be neutralised. The consoles `console` (stdout) and `progress` (stderr) do that for
 every string that they print. `sanitise` replaces the control characters of a single line.
 
@@ -30,6 +30,7 @@ from edgora.wire import extras
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused
 
 __all__ = [
+    "COLUMNS",
     "CommandResult",
     "announce_server",
     "build_table",
@@ -65,6 +66,8 @@ class _PlainConsole(Console):
         return super().render_str(sanitise(text.replace("\n", " ")), **settings)
 
 
+COLUMNS = 80
+"""The width that text for people is laid out for."""
 _PIPE_COLUMNS = 150
 """The width of the output where no terminal and no COLUMNS variable sets one."""
 

@@ -1,20 +1,20 @@
-"""`edgora demo`: runs a whole platform in one process, loads it with simulated UEs, and makes a report.
+"""`edgora demo`: runs a whole platform in one process, loads it with simulated devices, and makes a report.
 
-A UE is a phone or headset that hands out tasks. The "built-in city" is the default scenario, with four servers.
+A device (`ue`) is a phone or headset that hands out tasks. The "built-in city" is the default scenario, with four servers.
 
 Every result is recomputed outside the sandbox, and every balance is read from the contract. `edgora demo --serve` keeps
 the platform running instead.
 """
 
 import asyncio
+import signal
 import time
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from contextlib import suppress
 from pathlib import Path
 
+from msgspec.structs import replace
 from rich.console import Console
-from rich.live import Live
-from rich.table import Table
 
 from edgora.client import AsyncClient
 from edgora.client.account.sellers import advertisers
@@ -23,7 +23,7 @@ from edgora.deploy.launch.phones import choose_address, interface_addresses, pri
 from edgora.deploy.reports.run import CallLine, Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.runtimes import install_offered
-from edgora.ue.fleet import run_fleet, until_interrupted
+from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES, Arrival, Fleet, draw_arrivals, with_duration
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.errors import Unavailable
@@ -53,49 +53,29 @@ SERVED_PER_MINUTE = 30.0
 
 
 class _Progress:
-    """Shows progress: a live table on a terminal, otherwise one line for each finished task."""
+    """Shows progress in one line that updates on a terminal. With `verbose`, also a line for each finished task."""
 
-    def __init__(self, console: Console, total: int) -> None:
+    def __init__(self, console: Console, total: int, *, verbose: bool) -> None:
         self._console = console
         self._total = total
-        self._records: dict[int, TaskRecord] = {}
+        self._verbose = verbose
+        self._ended: set[int] = set()
         self._start = time.monotonic()
-        self.live = Live(console=console, refresh_per_second=4, transient=True) if console.is_terminal else None
+        self.status = console.status(f"0 of {total} tasks have ended")
 
     def update(self, record: TaskRecord) -> None:
-        self._records[record.number] = record
-        if self.live is not None:
-            self.live.update(self._table())
-        elif record.done:
+        if not record.done:
+            return
+        self._ended.add(record.number)
+        self.status.update(f"{len(self._ended)} of {self._total} tasks have ended")
+        if self._verbose:
             self._console.print(
-                f"{time.monotonic() - self._start:6.1f} s  task {record.number:2d}  UE {record.ue}  {record.kernel:<10} "
-                f"{record.state:<9} {record.error or record.reason}",
+                f"{time.monotonic() - self._start:6.1f} s  task {record.number:2d}  device {record.ue}  "
+                f"{record.kernel:<10} {record.state:<9} {record.error or record.reason}",
                 markup=False,
                 highlight=False,
                 soft_wrap=True,
             )
-
-    def _table(self) -> Table:
-        ended = sum(r.done for r in self._records.values())
-        grid = Table(
-            title=f"{ended} of {self._total} tasks ended, {time.monotonic() - self._start:.0f} s", title_justify="left"
-        )
-        for name in ("task", "UE", "kernel", "from", "to", "state", "fuel", "wei", "seen"):
-            grid.add_column(name)
-        for r in sorted(self._records.values(), key=lambda r: r.number):
-            stages = " ".join(f"{name} {ms}" for name, ms in list(r.seen_ms.items())[-3:])  # the latest three
-            grid.add_row(
-                str(r.number),
-                str(r.ue),
-                r.kernel,
-                "-" if r.source is None else str(r.source),
-                "-" if r.executor is None else str(r.executor),
-                r.state,
-                f"{r.fuel_used:,}",
-                str(r.amount),
-                stages,
-            )
-        return grid
 
 
 async def wait_live(urls: Sequence[str]) -> None:
@@ -113,21 +93,18 @@ async def wait_live(urls: Sequence[str]) -> None:
     raise Unavailable(f"not every server went live within {_LIVE_S:.0f} s", fix="look at GET /v1/status of each node")
 
 
-async def _announce_when_live(cluster: Cluster, progress: Console) -> None:
+async def _announce_when_live(cluster: Cluster, progress: Console, *, with_urls: bool = True) -> None:
     began = time.monotonic()
     await wait_live(list(cluster.urls.values()))
     elapsed_s = time.monotonic() - began
     progress.print(f"{len(cluster.nodes)} nodes live on {cluster.chain.kind} after {elapsed_s:.1f} s", highlight=False)
-    for index, url in cluster.urls.items():
-        progress.print(f"node {index}: {url}  (API: {url}/openapi.json)", highlight=False)
+    if with_urls:
+        for index, url in cluster.urls.items():
+            progress.print(f"node {index}: {url}  (API: {url}/docs)", highlight=False)
 
 
 async def _run_load(
-    cluster: Cluster,
-    fleet: Fleet,
-    arrivals: Sequence[Arrival],
-    on_change: Callable[[TaskRecord], None],
-    stop: asyncio.Event | None = None,
+    cluster: Cluster, fleet: Fleet, arrivals: Sequence[Arrival], on_change: Callable[[TaskRecord], None]
 ) -> FleetRun:
     return await run_fleet(
         fleet,
@@ -138,7 +115,6 @@ async def _run_load(
         genesis_id="0x" + cluster.setup.genesis.id.hex(),
         on_change=on_change,
         planner=cluster.planner,
-        enough=stop,
         on_done=cluster.on_done,
     )
 
@@ -168,17 +144,19 @@ async def _call_function(cluster: Cluster) -> CallLine | None:
     )
 
 
-async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console, *, with_call: bool = False) -> Report:
+async def run_scenario(
+    scenario: Scenario, keep: Path | None, progress: Console, *, with_call: bool = False, verbose: bool = False
+) -> Report:
     """Run a scenario once, in this process, and report. `keep` is the folder for the ledgers; None is temporary.
 
-    `with_call` adds the call of a Python function to the scenario's tasks.
+    `with_call` adds the call of a Python function to the scenario's tasks. `verbose` prints a line for each task.
     """
     began = time.monotonic()
     arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
     async with Cluster(scenario, keep) as cluster:
-        await _announce_when_live(cluster, progress)
-        display = _Progress(progress, len(arrivals))
-        with display.live if display.live is not None else nullcontext():
+        await _announce_when_live(cluster, progress, with_urls=verbose)
+        display = _Progress(progress, len(arrivals), verbose=verbose)
+        with display.status:
             run = await _run_load(cluster, scenario.fleet, arrivals, display.update)
         call = await _call_function(cluster) if with_call else None
         report = await report_run(
@@ -207,13 +185,15 @@ def load_demo_scenario(path: Path | None, settings: Sequence[str]) -> Scenario:
     return load(None, [*DEMO_SETTINGS, *_MINING_SETTINGS, f"fleet.long_tasks={long_tasks}", *settings])
 
 
-def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console) -> Report:
+def run_demo(
+    scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console, *, verbose: bool = False
+) -> Report:
     """Run `edgora demo`. `settings` are overrides of the scenario, each as a.b=value."""
     loaded = load_demo_scenario(scenario, settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
     install_offered(progress)
-    return asyncio.run(run_scenario(loaded, keep, progress, with_call=scenario is None))
+    return asyncio.run(run_scenario(loaded, keep, progress, with_call=scenario is None, verbose=verbose))
 
 
 async def serve(
@@ -230,18 +210,54 @@ async def serve(
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
     async with Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phone_address) as cluster:
         await _announce_when_live(cluster, progress)
+        interrupted = _on_interrupt()
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phone_address:
             print_invitation(cluster.phones_url, interfaces, progress)
+        return await _load_until(interrupted, cluster, fleet, arrivals, progress)
 
-        def print_error(record: TaskRecord) -> None:
-            if record.done and record.error is not None:
-                progress.print(f"task {record.number}: {record.error}", markup=False, highlight=False)
 
-        interrupted = until_interrupted(progress.print)
-        run = await _run_load(cluster, fleet, arrivals, print_error, interrupted)
+def _on_interrupt() -> asyncio.Event:
+    """Return an event that the first SIGINT or SIGTERM sets. A second signal ends the process as usual."""
+    interrupted, loop = asyncio.Event(), asyncio.get_running_loop()
+
+    def interrupt() -> None:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.remove_signal_handler(number)
+        interrupted.set()
+
+    for number in (signal.SIGINT, signal.SIGTERM):
+        loop.add_signal_handler(number, interrupt)
+    return interrupted
+
+
+async def _load_until(
+    interrupted: asyncio.Event, cluster: Cluster, fleet: Fleet, arrivals: Sequence[Arrival], progress: Console
+) -> FleetRun:
+    """Send tasks until `interrupted`, then stop the nodes. Nobody waits for tasks under way: they cost play money."""
+    began = time.monotonic()
+    records: dict[int, TaskRecord] = {}
+
+    def note(record: TaskRecord) -> None:
+        if interrupted.is_set():
+            return
+        records[record.number] = replace(record)  # a copy, because cancelling marks a record as done
+        if record.done and record.error is not None:
+            progress.print(f"task {record.number}: {record.error}", markup=False, highlight=False)
+
+    load = asyncio.create_task(_run_load(cluster, fleet, arrivals, note))
+    load.add_done_callback(lambda _: interrupted.set() if not load.cancelled() and load.exception() else None)
+    try:
         await interrupted.wait()  # keep serving if the load has ended first
-        return run
+    finally:
+        load.cancel()
+        with suppress(asyncio.CancelledError):
+            await load
+    wall_ms = int(1000 * (time.monotonic() - began))
+    if cluster.faults is not None:
+        cluster.faults.resume_all()
+    await asyncio.gather(*(node.kill() for node in cluster.nodes))  # `stop` would wait for each node's long polls
+    return FleetRun(records=list(records.values()), addresses=[], rates_bits_s=[], positions_m=[], wall_ms=wall_ms)
 
 
 def run_serving(

@@ -2,6 +2,7 @@
 
 import importlib
 import pkgutil
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ import pytest
 import typer
 from typer import main
 from typer.core import TyperGroup
+from typer.testing import CliRunner
 
 from edgora import __version__, cli
 
@@ -60,6 +62,15 @@ def test_every_verb_is_listed_with_its_module() -> None:
             register(room)
             found |= dict.fromkeys(main.get_group(room).commands, module.name.removeprefix("edgora.cli."))
     assert found == cli.COMMAND_MODULES
+
+
+def test_the_help_groups_verbs_by_who_needs_them() -> None:
+    panels = CliRunner().invoke(cli.app, ["--help"]).stdout.split("╭─ ")[2:]
+    verbs = {re.split(":| ─", panel)[0]: re.findall(r"^│ (\w+)", panel, re.MULTILINE) for panel in panels}
+    assert list(verbs)[:2] == ["Start here", "For users"]
+    assert sorted(verb for group in verbs.values() for verb in group) == sorted(cli.COMMAND_MODULES)
+    for group, verb in (("Start here", "demo"), ("For users", "submit"), ("For operators", "doctor")):
+        assert verb in verbs[group]
 
 
 def leaves(name: str, command: Any) -> Iterator[tuple[str, Any]]:

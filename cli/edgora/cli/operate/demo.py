@@ -30,6 +30,9 @@ def demo(
     ] = None,
     lan: Lan = False,
     address: LanAddress = None,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", "-v", help="Show each task, and report every stage, round and balance.")
+    ] = False,
 ) -> CommandResult:
     """Run a complete platform in this process.
 
@@ -45,11 +48,11 @@ def demo(
         raise Refused("--lan needs --serve", field="lan")
     if not serve:
         from edgora.cli.operate.report import format_report
+        from edgora.cli.operate.summary import format_summary
 
-        report = run_demo(scenario, settings or [], keep, progress)
-        return CommandResult(
-            {**msgspec.structs.asdict(report), "good": report.good}, *format_report(report), success=report.good
-        )
+        report = run_demo(scenario, settings or [], keep, progress, verbose=verbose)
+        parts = format_report(report) if verbose else format_summary(report)
+        return CommandResult({**msgspec.structs.asdict(report), "good": report.good}, *parts, success=report.good)
     tasks_per_minute = SERVED_PER_MINUTE if rate is None else rate
     run = run_serving(scenario, settings or [], keep, progress, tasks_per_minute, lan_host)
     states = Counter(record.state for record in run.records)
@@ -57,7 +60,10 @@ def demo(
     ended = states["SETTLED"] + states["REFUNDED"]
     document = {"tasks": tasks, "settled": states["SETTLED"], "refunded": states["REFUNDED"], "wall_ms": run.wall_ms}
     summary = f"{ended} of {tasks} tasks settled or refunded in {run.wall_ms / 1000:.0f} s"
-    return CommandResult(document, summary, success=ended == tasks)
+    under_way = sum(not record.done for record in run.records)
+    if under_way:
+        summary += f"; {under_way} still under way"
+    return CommandResult(document, summary, success=ended + under_way == tasks)
 
 
 def app_commands(app: typer.Typer) -> None:

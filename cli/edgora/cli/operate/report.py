@@ -1,9 +1,9 @@
-"""Formats the report of a run as tables.
+"""The report of a run in full, as tables. `summary` has what fits on one screen.
 
-Terms: a wave is one allocation plan for the simulated UEs, with the tasks sent under it. "met" means measured, as
+Terms: a wave is one allocation plan for the simulated devices, with the tasks sent under it. "met" means measured, as
 opposed to planned. `phi` is the share of a task that the server computes. "at source" counts the tasks
 that ran on the planned server. A work round is the servers' race by proof of work to publish a batch; a grant is a
-server's hash power in it. Mining is unrelated: in each time slot, a UE sends a puzzle to a server or keeps its data.
+server's hash power in it. Mining is unrelated: in each time slot, a device sends a puzzle to a server or keeps its data.
 """
 
 from collections.abc import Iterator, Mapping
@@ -11,7 +11,9 @@ from collections.abc import Iterator, Mapping
 from rich.table import Table
 
 from edgora.cli.output import build_table, format_gwei
+from edgora.client.amounts import format_money
 from edgora.deploy.reports.run import Report
+from edgora.wire.chain.coins import format_ether
 
 __all__ = ["format_report"]
 
@@ -30,10 +32,10 @@ def format_report(report: Report) -> Iterator[str | Table]:
     if report.papers:
         yield build_table("papers", "paper | its part", list(report.papers.items()))
     rows = [
-        (what, ledger, chain, "equal" if ledger == chain else "NOT EQUAL")
+        (what, format_ether(ledger), format_ether(chain), "equal" if ledger == chain else "NOT EQUAL")
         for what, (ledger, chain) in report.money.checks.items()
     ]
-    yield build_table("money, wei", "what | by the ledger | on the chain | ", rows)
+    yield build_table("money", "what | by the ledger | on the chain | ", rows)
     if computed := [record for record in report.records if record.verified]:
         largest = max(computed, key=lambda record: record.fuel_used)
         yield (
@@ -47,7 +49,7 @@ def format_report(report: Report) -> Iterator[str | Table]:
         vs_optimum = f"{100 * report.utility / report.optimum:.2f} % of the proven optimum"
     yield (
         f"{report.tasks} tasks: {report.settled} settled, {report.refunded} refunded ({report.refunds_planned} planned), "
-        f"{report.verified} results recomputed and right; utility {report.utility} wei, {vs_optimum}; "
+        f"{report.verified} results recomputed and right; utility {format_money(report.utility)}, {vs_optimum}; "
         f"{report.gas.get('per_settled_task', 0):.0f} gas a task in {report.gas['settled_batches']:.0f} batches on {report.chain}; "
         f"{report.height} blocks, {report.wall_s} s"
     )
@@ -62,7 +64,7 @@ def _round_tables(report: Report) -> Iterator[Table]:
         vs_optimum = f"{100 * r.value / r.optimum:.2f} %" if r.optimum else "-"
         proposals = f"{r.proposals}, {r.refused}, {r.late}"
         rows.append((r.round, r.tasks, r.winner, value, greedy, optimum_or_bound, vs_optimum, proposals, r.why))
-    columns = "round | tasks | winner | Gwei | greedy | optimum | share | taken, refused, late | why"
+    columns = "round | tasks | winner | gwei | greedy | optimum | share | taken, refused, late | why"
     yield build_table("rounds", columns, rows)
     skipped = [(r.round, reason) for r in report.rounds if not r.proposals for reason in r.skipped]
     if skipped:
@@ -70,7 +72,7 @@ def _round_tables(report: Report) -> Iterator[Table]:
 
 
 def _wave_tables(report: Report) -> Iterator[Table]:
-    """Yield tables of the fleet's allocation plans, with planned and measured values for each UE."""
+    """Yield tables of the fleet's allocation plans, with planned and measured values for each device."""
     rows: list[tuple[object, ...]] = []
     for wave in report.waves:
         objectives = (
@@ -91,7 +93,7 @@ def _wave_tables(report: Report) -> Iterator[Table]:
                 wave.why,
             )
         )
-    columns = "wave | at ms | policy | objective | bound | of its tasks | as met | status | s | UEs | tasks | at source | split | why"
+    columns = "wave | at ms | policy | objective | bound | of its tasks | as met | status | s | devices | tasks | at source | split | why"
     yield build_table("waves", columns, rows)
     rows = []
     for plan in report.plans:
@@ -116,11 +118,11 @@ def _wave_tables(report: Report) -> Iterator[Table]:
                 *times,
             )
         )
-    columns = "wave | UE | server | tasks | phi | MHz | up, down mW | up, down Mbit/s | Mfuel/s | own Mfuel/s"
+    columns = "wave | device | server | tasks | phi | MHz | up, down mW | up, down Mbit/s | Mfuel/s | own Mfuel/s"
     yield build_table("plan (planned / met; ms)", f"{columns} | upload | run | download | local | total", rows)
     deviations = sorted({(plan.ue, reason) for plan in report.plans for reason in plan.reasons})
     if deviations:
-        yield build_table("not as it was solved", "UE | why", deviations)
+        yield build_table("not as it was solved", "device | why", deviations)
 
 
 def _planned_and_measured(planned: Mapping[str, float], measured: Mapping[str, float], part: str) -> str:
@@ -160,7 +162,7 @@ def _work_round_tables(report: Report) -> Iterator[Table]:
 
 
 def _mining_tables(report: Report) -> Iterator[Table]:
-    """Yield tables of the mining UEs' decisions, and of how other policies would have done on the same data."""
+    """Yield tables of the mining devices' decisions, and of how other policies would have done on the same data."""
     rows: list[tuple[object, ...]] = []
     for slot in report.mined:
         channel = "good" if slot.good else "bad"
@@ -181,7 +183,7 @@ def _mining_tables(report: Report) -> Iterator[Table]:
             )
         )
     columns = (
-        "UE | slot | new kb | waiting kb | channel | load | decision | privacy | cost | mJ | ms (model) | ms (met)"
+        "device | slot | new kb | waiting kb | channel | load | decision | privacy | cost | mJ | ms (model) | ms (met)"
     )
     yield build_table("mining: what is sent and what is kept", columns, rows)
     rows = []

@@ -1,0 +1,82 @@
+"""The report of a run on one screen. `report` has its tables in full."""
+
+import statistics
+import textwrap
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+
+from edgora.cli.output import COLUMNS
+from edgora.client.amounts import format_money, format_ms
+from edgora.deploy.reports.run import Report
+from edgora.ue.records import TaskRecord
+
+__all__ = ["format_summary"]
+
+_MAX_LINES = 40
+_MAX_KERNELS = 8
+"""Leaves room on the screen for the first problems of any run."""
+_INDENT = 11
+_NEXT = (
+    ("edgora demo --serve", "keep it running, with a live page; then:"),
+    ("edgora submit photo.png --kernel sobel --out edges.png", ""),
+    ("edgora demo --verbose", "every stage, round and balance of a run"),
+)
+
+
+def format_summary(report: Report) -> list[str]:
+    """Return at most 40 lines of 80 columns: what was computed, how fast, at what cost, and whether all adds up."""
+    head = [*_headline(report), "", *_kernel_rows(report.records), ""]
+    head += [line for label, text in _findings(report) for line in _labelled(label, text)[:3]]
+    tail = ["", "Try next:", *(f"  {command:<24}{what}".rstrip() for command, what in _NEXT)]
+    problems = [line for problem in report.problems for line in _labelled("PROBLEM:", problem, indent=9)]
+    room = _MAX_LINES - len(head) - len(tail)
+    if len(problems) > room:
+        problems[room - 1 :] = [f"... {len(report.problems)} problems in all; --verbose lists them"]
+    return [*head, *problems, *tail]
+
+
+def _labelled(label: str, text: str, indent: int = _INDENT) -> list[str]:
+    return textwrap.wrap(text, COLUMNS, initial_indent=label.ljust(indent), subsequent_indent=" " * indent)
+
+
+def _headline(report: Report) -> list[str]:
+    refunds = "as planned" if report.refunded == report.refunds_planned else f"({report.refunds_planned:,} planned)"
+    refunded = f", {report.refunded:,} refunded {refunds}" if report.refunded or report.refunds_planned else ""
+    took = format_ms(round(1000 * report.wall_s))
+    return textwrap.wrap(f"{report.tasks:,} tasks in {took}: {report.settled:,} settled{refunded}.", COLUMNS)
+
+
+def _kernel_rows(records: Sequence[TaskRecord]) -> Iterator[str]:
+    row = "  {:<14.14}{:>7}{:>17}{:>12}{:>18}".format
+    yield row("computed", "tasks", "median wait", "longest", "mean cost")
+    delivered = sorted((r for r in records if "delivered" in r.seen_ms), key=lambda r: r.kernel)
+    kernels = [(kernel, list(tasks)) for kernel, tasks in groupby(delivered, key=lambda r: r.kernel)]
+    for kernel, tasks in sorted(kernels, key=lambda entry: -len(entry[1]))[:_MAX_KERNELS]:
+        waits = [task.seen_ms["delivered"] for task in tasks]
+        cost = format_money(sum(task.amount for task in tasks) // len(tasks))
+        yield row(kernel, f"{len(tasks):,}", format_ms(round(statistics.median(waits))), format_ms(max(waits)), cost)
+
+
+def _findings(report: Report) -> Iterator[tuple[str, str]]:
+    if (call := report.call) is not None:
+        yield "Python", f"a server computed {call.call} = {call.value}, for {format_money(call.amount)}"
+    yield "Results", f"{report.verified:,} were computed again outside the sandbox, and are right"
+    if report.optimum:
+        share = 100 * report.utility / report.optimum
+        best = "the proven optimum" if all(line.proven for line in report.rounds) else "a bound on the optimum"
+        yield "Allocation", f"{len(report.rounds):,} rounds reached {share:.1f} % of {best}"
+    if report.waves:
+        policies = Counter(wave.policy for wave in report.waves)
+        yield "Radio", "plans by " + ", ".join(f"{policy} ({count:,})" for policy, count in policies.items())
+    if report.papers:
+        yield "Papers", f"methods at work: {', '.join(report.papers)}"
+    money = report.money
+    yield (
+        "Cost",
+        f"{format_money(money.charged)} in all; settling took {report.gas.get('per_settled_task', 0):,.0f} gas a task",
+    )
+    if wrong := len(money.mismatches()):
+        yield "Money", f"{wrong} of {len(money.checks)} sums DIFFER between the ledger and the chain"
+    else:
+        yield "Money", f"all {len(money.checks)} sums agree between the ledger and the chain, to the wei"
