@@ -36,6 +36,7 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.transactions import Offer, OfferFlag
+from edgora.wire.tasks.classes import is_class
 from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.runtimes import INSTALLED
 from edgora.wire.units import whole_price
@@ -151,7 +152,7 @@ def _upload_options(session: Session, octets: int, *, is_retry: bool) -> dict[st
 def upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool) -> Flow[None]:
     """Upload the order's module to the quote's source, unless that has it."""
     name = module_name(order)
-    if order.runtime in INSTALLED or (bid.source_url, name) in session.stored_modules:
+    if order.runtime in INSTALLED or is_class(order.runtime) or (bid.source_url, name) in session.stored_modules:
         return
     path = f"/v1/modules/{name}"
     try:

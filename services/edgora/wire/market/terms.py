@@ -17,6 +17,7 @@ from edgora.wire.units import FINE_PER_WHOLE, ceil_div
 
 __all__ = [
     "DEFAULT_CREDIT",
+    "MAX_NAME_LENGTH",
     "MAX_RUNTIMES",
     "WHOLE_CORE",
     "AnyAdvert",
@@ -33,6 +34,8 @@ __all__ = [
 WHOLE_CORE = 1000
 """Shares of cores are in thousandths."""
 MAX_RUNTIMES = 32
+MAX_NAME_LENGTH = 512
+"""Of a runtime or an engine. That of a class holds its model's tariff."""
 DEFAULT_CREDIT = 2 * RUNTIMES[WASI].fuel
 """`credit0` for servers that sell their processors: the largest task fits, and leaves as much room to others."""
 _CAPACITY_RUNS = 6
@@ -80,7 +83,7 @@ class TaskLimits(WireStruct, frozen=True):
         return "file_bytes" if offer.file_bytes > self.file_bytes else None
 
 
-_Name = Annotated[str, msgspec.Meta(max_length=256)]
+_Name = Annotated[str, msgspec.Meta(max_length=MAX_NAME_LENGTH)]
 _NO_LIMITS = TaskLimits()
 
 

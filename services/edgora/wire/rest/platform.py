@@ -23,11 +23,13 @@ __all__ = [
     "Membership",
     "MoveOrder",
     "NextValidators",
+    "OwnModel",
     "Reputation",
     "Rules",
     "Runtime",
     "Server",
     "ServerList",
+    "TariffTerm",
     "TaskLimits",
     "Terms",
     "Upgrade",
@@ -118,6 +120,27 @@ class TaskLimits:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TariffTerm:
+    """`factor` times the lengths of `axes`."""
+
+    factor: int
+    axes: list[list[int]]
+    """Each is [input, axis]. Inputs are counted in the order of their names."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OwnModel:
+    """A model that operators have installed, and what a native run of it takes. Each figure is the sum of its terms."""
+
+    digest: Hex32
+    """For a model in one file, the SHA-256 of that file."""
+    fuel: list[TariffTerm]
+    memory_bytes: list[TariffTerm]
+    output_bytes: list[TariffTerm]
+    """An estimate."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Runtime:
     """A runtime that a task can name. The classic one has the empty name."""
 
@@ -125,6 +148,8 @@ class Runtime:
     engine: str | None
     """The build of it that counts. Null while too few validators have the same one; its tasks then wait."""
     limits: TaskLimits
+    model: OwnModel | None = None
+    """Set if the runtime is a class, which runs this model natively."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -32,6 +32,7 @@ from edgora.wire.market.events import ProposalAccepted, ProposalRefused
 from edgora.wire.market.state_records import server_key, terms_key
 from edgora.wire.market.terms import Terms, runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, TaskState
+from edgora.wire.tasks.classes import ModelClass
 from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES
 from edgora.wire.versions import NEWEST_VERSION
 
@@ -269,9 +270,21 @@ def _runtimes(engines: Mapping[str, str]) -> list[rest.Runtime]:
             name=name,
             engine=engines.get(name),
             limits=resources.build(rest.TaskLimits, runtime_limits(name), run_ms=MAX_RUN_MS),
+            model=_own_model(ModelClass.parse(name, engines.get(name))),
         )
         for name in sorted({*(RUNTIMES.keys() - INSTALLED), *engines})
     ]
+
+
+def _own_model(model_class: ModelClass | None) -> rest.OwnModel | None:
+    if model_class is None:
+        return None
+    tariff = model_class.tariff
+    fuel, memory, output = (
+        [rest.TariffTerm(factor=factor, axes=[list(axis) for axis in axes]) for factor, axes in formula.terms]
+        for formula in (tariff.fuel, tariff.memory, tariff.output)
+    )
+    return rest.OwnModel(digest=f"0x{model_class.model.hex()}", fuel=fuel, memory_bytes=memory, output_bytes=output)
 
 
 def _rules(upgrades: Upgrades, height: int, members: ValidatorSets) -> rest.Rules:

@@ -1,0 +1,139 @@
+"""Classes: the runtimes in which models that operators have installed run natively (own_models.md).
+
+A class is one model on the servers that compute the same bits for it. Adverts list it like any runtime:
+
+    runtime   native/DIGEST/MARK       the model's digest, and what the self-test gave
+    engine    MARK fuel=5000+31*0.0*0.1 memory=... output=...
+
+The engine holds the model's tariff, so 2f + 1 validators agree on it, and a client needs no model to price a task. In a
+formula, 0.1 is the length of axis 1 of input 0, with the inputs in the order of their names.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from hashlib import sha256
+from math import prod
+from typing import Final, NamedTuple, Self
+
+from edgora.wire.tasks.runtimes import PAGE
+from edgora.wire.units import ceil_div
+
+__all__ = [
+    "MARK_BYTES",
+    "Axis",
+    "Formula",
+    "ModelClass",
+    "Shapes",
+    "Tariff",
+    "Term",
+    "classes_of",
+    "is_class",
+    "model_digest",
+]
+
+MARK_BYTES: Final = 8
+"""Enough that two honest classes never meet by chance. A liar gains nothing by a collision: it can list any name."""
+_PREFIX: Final = "native/"
+_RUNTIME: Final = re.compile(rf"{_PREFIX}([0-9a-f]{{64}})/([0-9a-f]{{{2 * MARK_BYTES}}})")
+_TERM: Final = r"[0-9]{1,18}(?:\*[0-9]{1,3}\.[0-9]{1,2})*"
+_FORMULA: Final = rf"({_TERM}(?:\+{_TERM})*)"
+_ENGINE: Final = re.compile(rf"([0-9a-f]+) fuel={_FORMULA} memory={_FORMULA} output={_FORMULA}")
+
+Shapes = Mapping[str, Sequence[int]]
+"""The shape of each of a model's inputs, by name. Inputs that have a default value are left out."""
+
+
+def is_class(runtime: str) -> bool:
+    return runtime.startswith(_PREFIX)
+
+
+def model_digest(graph_sha256: bytes, weights_sha256: Iterable[bytes] = ()) -> bytes:
+    """Return what names a model, from the SHA-256 of its ONNX file and those of its files of external weights.
+
+    These come in the order of their locations. For a model in one file, it is what `sha256sum` prints.
+    """
+    joined = b"".join(weights_sha256)
+    return sha256(graph_sha256 + joined).digest() if joined else graph_sha256
+
+
+class Axis(NamedTuple):
+    input: int
+    """The index among the model's inputs, in the order of their names."""
+    axis: int
+
+
+class Term(NamedTuple):
+    """`factor` times the lengths of `axes`. An axis that stands twice counts squared."""
+
+    factor: int
+    axes: tuple[Axis, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Formula:
+    """A polynomial in the lengths of a model's inputs."""
+
+    terms: tuple[Term, ...]
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        terms = (term.split("*") for term in text.split("+"))
+        return cls(tuple(Term(int(f), tuple(Axis(*map(int, a.split("."))) for a in axes)) for f, *axes in terms))
+
+    def __str__(self) -> str:
+        return "+".join("*".join([str(factor), *(f"{i}.{axis}" for i, axis in axes)]) for factor, axes in self.terms)
+
+    def at(self, shapes: Shapes) -> int:
+        """Raises IndexError if the shapes lack an input or an axis, so check them against the model first."""
+        ordered = [shapes[name] for name in sorted(shapes)]
+        return sum(factor * prod(ordered[i][axis] for i, axis in axes) for factor, axes in self.terms)
+
+
+@dataclass(frozen=True, slots=True)
+class Tariff:
+    """What a native run of one model takes, by the shapes of its inputs."""
+
+    fuel: Formula
+    """Exactly what a run is charged."""
+    memory: Formula
+    """The bytes that an offer must allow. The weights are not among them, because they stay loaded."""
+    output: Formula
+    """An estimate of the output's bytes. It is too low if their number depends on the input's values."""
+
+    def memory_pages(self, shapes: Shapes) -> int:
+        return ceil_div(self.memory.at(shapes), PAGE)
+
+    def __str__(self) -> str:
+        return f"fuel={self.fuel} memory={self.memory} output={self.output}"
+
+
+@dataclass(frozen=True, slots=True)
+class ModelClass:
+    model: bytes
+    """The model's digest."""
+    mark: bytes
+    tariff: Tariff
+
+    @classmethod
+    def parse(cls, runtime: str, engine: str | None) -> Self | None:
+        """Return the class that a pair of an advert names; None if it names none."""
+        name, build = _RUNTIME.fullmatch(runtime), _ENGINE.fullmatch(engine or "")
+        if name is None or build is None or name[2] != build[1]:
+            return None
+        return cls(bytes.fromhex(name[1]), bytes.fromhex(name[2]), Tariff(*map(Formula.parse, build.groups()[1:])))
+
+    @property
+    def runtime(self) -> str:
+        """What an offer names. It names the empty module, and no file for the model."""
+        return f"{_PREFIX}{self.model.hex()}/{self.mark.hex()}"
+
+    @property
+    def engine(self) -> str:
+        return f"{self.mark.hex()} {self.tariff}"
+
+
+def classes_of(model: bytes, engines: Iterable[tuple[str, str | None]]) -> list[ModelClass]:
+    """Return the model's classes among pairs of (runtime, engine). Those of `Info.runtimes` are the ones that count."""
+    parsed = (ModelClass.parse(runtime, engine) for runtime, engine in engines)
+    return [found for found in parsed if found is not None and found.model == model]
