@@ -21,6 +21,7 @@ export class Layout {
   servers = new Map(); // id -> {x, y} in points
   ues = new Map();
   hasGuessedPositions = false; // true if some UE reported no position and was placed on a ring
+  #extent = []; // two corners around all reported positions so far. It only grows: the map holds still while devices move
 
   constructor() {
     this.world = { servers: new Map(), ues: new Map(), sources: new Map() };
@@ -45,7 +46,8 @@ export class Layout {
   #layOut() {
     const serverPositions = this.#serverPositions();
     const uePositions = this.#uePositions(serverPositions);
-    const positions = [...serverPositions.values(), ...uePositions.values()];
+    this.#extent = corners([...this.#extent, ...this.world.ues.values()]);
+    const positions = [...serverPositions.values(), ...uePositions.values(), ...this.#extent];
     if (!positions.length) return;
     const pad = { x: this.size.width < NARROW_WIDTH ? 46 : 84, top: 44, bottom: 64 };
     const xs = positions.map(([x]) => x);
@@ -206,4 +208,5 @@ export class Layout {
 }
 
 const span = (values) => (values.length ? Math.max(...values) - Math.min(...values) : 0);
+const corners = (points) => (points.length ? [Math.min, Math.max].map((end) => [0, 1].map((axis) => end(...points.map((point) => point[axis])))) : []);
 const ease = (progress) => (progress < 0.5 ? 2 * progress * progress : 1 - (2 - 2 * progress) ** 2 / 2);

@@ -11,12 +11,14 @@ import { Filters } from "../city/filters.js";
 import { Layout } from "../city/layout.js";
 import { TaskList } from "../city/list.js";
 import { CityModel } from "../city/model.js";
+import { Movement } from "../city/movement.js";
 import { PaperActivity } from "../city/paper-activity.js";
 import { Scene } from "../city/scene.js";
 import { Timeline } from "../city/timeline.js";
 
 const LIST_REFRESH_MS = 500;
-const POSITIONS_POLL_MS = 5_000;
+const MAP_POLL_MS = 5_000;
+const MOVING_POLL_MS = 1_000; // less than the picture lags, so a device is drawn between two reports
 const TASKS_POLL_MS = 3_000;
 const LISTED_TASKS = 60; // as many as the table lists; each task's `why`, a node's explanation of its state, is fetched
 const REDUCED_MOTION_MS = 500; // frame interval with reduced motion; #draw also uses it for two time limits
@@ -40,7 +42,8 @@ class CityView {
   #lastFrameMs = 0;
   #stopped = new AbortController();
   #servers = [];
-  #positions = new Map();
+  #movement = new Movement();
+  #positions = null; // of the devices, as they are drawn
   #dirty = true; // whether a paused scene still needs redrawing
 
   constructor(root, platform, params) {
@@ -78,7 +81,8 @@ class CityView {
     document.addEventListener("keydown", onKey);
     this.#cleanups.push(() => resizeObserver.disconnect(), () => document.removeEventListener("keydown", onKey));
     this.#repeat(LIST_REFRESH_MS, () => this.#refreshPanels());
-    this.#repeat(POSITIONS_POLL_MS, () => this.#fetchPositions());
+    this.#repeat(MAP_POLL_MS, () => this.#fetchMap());
+    this.#repeat(MOVING_POLL_MS, () => this.#movement.isUnderWay(this.platform.now()) && this.#fetchPositions());
     this.#repeat(TASKS_POLL_MS, () => this.#fetchTasks());
     this.#runFrame();
   }
@@ -117,6 +121,7 @@ class CityView {
     const t = this.timeline.shownTime();
     // A paused scene is redrawn only for half a second after a change, which is enough for gliding to end.
     this.#dirty = this.#dirty && now - this.changedMs < REDUCED_MOTION_MS;
+    if (this.#movement.at(t) !== this.#positions) this.#updateMap();
     const elapsed = now - this.#lastFrameMs;
     this.#lastFrameMs = now;
     const frameMs = !this.#animating && elapsed < REDUCED_MOTION_MS ? FRAME_MS : elapsed; // no jump after an idle period
@@ -159,18 +164,23 @@ class CityView {
     if (this.model.tracks.size !== trackCount && event.type === "TaskOpened" && !this.layout.ues.has(event.data.offer.ue)) this.#updateMap();
   }
 
-  async #fetchPositions() {
+  async #fetchMap() {
     const servers = await this.#tryGet("/v1/servers");
     if (!servers) return;
     this.#servers = servers.items;
     for (const { id, advert } of servers.items) if (advert) this.model.uplinks.set(id, advert.uplink);
     this.#updateMap();
-    const positions = await this.#tryGet("/v1/positions");
+    const positions = await this.#fetchPositions();
     if (!positions) return;
-    this.#positions = new Map(positions.items.map(({ ue, x_m, y_m }) => [ue, [x_m, y_m]]));
     this.#updateMap();
     // `parts` is the simulated UEs' report of what each research paper's algorithms did for them.
     await this.papers.refresh(positions.parts ?? [], (path) => this.#tryGet(path));
+  }
+
+  async #fetchPositions() {
+    const positions = await this.#tryGet("/v1/positions");
+    if (positions) this.#movement.record(new Map(positions.items.map(({ ue, x_m, y_m }) => [ue, [x_m, y_m]])), this.platform.now());
+    return positions;
   }
 
   async #fetchTasks() {
@@ -196,7 +206,8 @@ class CityView {
   #updateMap() {
     if (!this.#servers.length) return;
     const sources = new Map([...this.model.tracks.values()].map((track) => [track.ue, track.source]));
-    const ues = new Map([...this.#positions].filter(([ue]) => sources.has(ue)));
+    this.#positions = this.#movement.at(this.timeline.shownTime());
+    const ues = new Map([...this.#positions ?? []].filter(([ue]) => sources.has(ue)));
     this.layout.setPositions({ servers: new Map(this.#servers.map(({ id, position_m }) => [id, position_m])), ues, sources });
     this.scene.drawMap(new Map(this.#servers.map((server) => {
       const pollState = this.platform.statuses.get(server.id);
