@@ -36,7 +36,7 @@ def _keep(page: Page, path: Path) -> None:
     picture = Image.open(BytesIO(page.screenshot())).convert("RGB")
     # Cover all colours, however few pixels have one: a mark's colour is not to turn into its neighbour's.
     picture.quantize(256, Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE).save(path, optimize=True)
-    sys.stdout.write(f"{path}: {path.stat().st_size:,} octets\n")
+    sys.stdout.write(f"{path}: {path.stat().st_size:,} bytes\n")
 
 
 def _show(page: Page, url: str) -> None:

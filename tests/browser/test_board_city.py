@@ -148,7 +148,7 @@ def test_filters_show_what_fits_and_stand_in_the_address(platform: BoardPlatform
     ue, kernel, source = (picked["offer"][name] for name in ("ue", "module_digest", "source"))
     rows = page.locator("#city-tasks tbody tr")
     for label, value, fitting in (
-        ("UE", ue, {id for id, task in tasks.items() if task["offer"]["ue"] == ue}),
+        ("Device", ue, {id for id, task in tasks.items() if task["offer"]["ue"] == ue}),
         ("Kernel", kernel, {id for id, task in tasks.items() if task["offer"]["module_digest"] == kernel}),
         ("Server", source, {id for id, task in tasks.items() if source in (task["offer"]["source"], task["executor"])}),
     ):

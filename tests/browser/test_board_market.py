@@ -12,6 +12,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from board_platform import BoardPlatform
 from browser import canvas
+from edgora.client.amounts import format_money
 
 pytestmark = pytest.mark.browser
 PAID = {"FINAL", "CERTIFIED", "SETTLED"}
@@ -40,9 +41,8 @@ def everything(platform: BoardPlatform, path: str) -> list[dict[str, Any]]:
         cursor = f"&cursor={found['cursor']}"
 
 
-def gwei(wei: str) -> str:
-    whole, rest = divmod(int(wei), 10**9)
-    return f"{whole:,}" + (f".{rest:09d}".rstrip("0") if rest else "") + " gwei"
+def money(wei: str) -> str:
+    return format_money(int(wei))
 
 
 def values_along(figure: Locator) -> list[str]:
@@ -91,7 +91,7 @@ def test_rounds_show_the_winner_against_greedy_and_the_bound(
     assert closed
     for truth in closed[:8]:
         row = page.locator(f'.rounds tr[data-round="{truth["round"]}"] td')
-        expect(row.nth(4)).to_have_text(gwei(truth["value"]))
+        expect(row.nth(4)).to_have_text(money(truth["value"]))
         expect(row.nth(8)).to_have_text(truth["verdict"]["sentence"])
         by = truth["winner_validator"]
         expect(row.nth(3)).to_have_text("greedy (built in)" if by is None else f"{truth['winner']}, by node {by}")
@@ -195,7 +195,7 @@ def test_spending_and_gas_equal_tasks_and_batches(
     platform: BoardPlatform, page: Page, shot: Callable[[str], Path]
 ) -> None:
     page.goto(f"{platform.url}/#/market")
-    spending = plot(page, "UEs' spending")
+    spending = plot(page, "Devices' spending")
     canvas.wait_for_series(spending)
     sums: dict[str, tuple[int, int]] = {}
     for task in everything(platform, "/v1/tasks"):
@@ -250,7 +250,7 @@ def test_a_round_tells_its_proposals_and_alternatives(
     for index, proposal in enumerate(truth["proposals"]):
         expect(proposals.nth(index)).to_contain_text(f"node {proposal['validator']}")
         expect(proposals.nth(index)).to_contain_text(
-            gwei(proposal["value"]) if proposal["accepted"] else proposal["reason"]["sentence"]
+            money(proposal["value"]) if proposal["accepted"] else proposal["reason"]["sentence"]
         )
     for choice in truth["choices"]:
         place = page.locator(".choice").filter(has=page.locator(f'a[href="#/task/{choice["task"]}"]'))
@@ -279,7 +279,7 @@ def test_servers_show_load_earnings_and_reputation(
     for server in truth:
         row = page.locator(f'.servers tr[data-server="{server["id"]}"] td')
         expect(row.nth(1)).to_have_text("live" if server["live"] else "not live: gets no new work")
-        expect(row.nth(8)).to_have_text(gwei(server["earned"]))
+        expect(row.nth(8)).to_have_text(money(server["earned"]))
         score = server["reputation"]["score"]
         expect(row.nth(9)).to_have_text("no task yet" if score is None else f"{score:.3f}")
     earned = data_of(page, plot(page, "Earned"))

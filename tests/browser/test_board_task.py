@@ -10,6 +10,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from board_platform import BoardPlatform
+from edgora.client.amounts import format_money
 from edgora.client.proofs import check_document, read_document
 from edgora.wire.encoding.codec import decode
 from edgora.wire.ledger.blocks import TxProof
@@ -89,7 +90,9 @@ def test_money_is_exact(platform: BoardPlatform, page: Page, paid: Any) -> None:
         data["TaskSettled"]["paid"],
         data["TaskSettled"]["free"],
     ]
-    expect(page.locator("#money [data-wei]")).to_have_text([f"{int(wei):,} wei" for wei in wanted])
+    expect(page.locator("#money [data-wei]")).to_have_text([format_money(int(wei)) for wei in wanted])
+    exact = page.eval_on_selector_all("#money [data-wei]", "all => all.map(one => one.title)")
+    assert exact == [f"{int(wei):,} wei" for wei in wanted]
     thousands, price = -(-paid["result"]["fuel_used"] // 1000), paid["offer"]["long"]["fine_price"]
     assert int(paid["amount"]) == 1000 * thousands * price
     expect(page.locator("#money .disagrees")).to_have_count(0)

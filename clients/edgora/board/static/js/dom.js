@@ -166,29 +166,31 @@ export function shortHex(hex, head = 6, tail = 4) {
   return hex.length <= head + tail + 4 ? hex : `${hex.slice(0, 2 + head)}..${hex.slice(-tail)}`;
 }
 
-// Format an amount in wei.
-export function formatWei(amount) {
-  return amount === null || amount === undefined ? "none" : `${formatInteger(amount)} wei`;
+// Format an amount in wei exactly, for tooltips and formulas.
+export const formatWei = (amount) => `${formatInteger(amount)} wei`;
+
+// Return `value` divided by 10 to the power of `places`, with as many decimals as it needs.
+function shifted(value, places) {
+  const unit = 10n ** BigInt(places);
+  const decimals = String(value % unit).padStart(places, "0").replace(/0+$/, "");
+  return `${formatInteger(value / unit)}${decimals ? `.${decimals}` : ""}`;
 }
 
-// Format an amount of wei in gwei, with as many decimals as it needs to be exact.
-export function formatGwei(amount) {
+// Format an amount of wei as the command line does: in the unit that keeps it short, and rounded up to four digits.
+export function formatMoney(amount) {
   if (amount === null || amount === undefined) return "none";
-  const value = BigInt(amount);
-  const magnitude = value < 0n ? -value : value;
-  const decimals = String(magnitude % 1_000_000_000n).padStart(9, "0").replace(/0+$/, "");
-  return `${value < 0n ? "-" : ""}${formatInteger(magnitude / 1_000_000_000n)}${decimals ? `.${decimals}` : ""} gwei`;
+  const exact = BigInt(amount);
+  if (exact < 0n) return `-${formatMoney(-exact)}`;
+  const step = 10n ** BigInt(Math.max(0, String(exact).length - 4));
+  const wei = ((exact + step - 1n) / step) * step;
+  return wei >= 10n ** 14n ? `${shifted(wei, 18)} ether` : wei >= 10n ** 6n ? `${shifted(wei, 9)} gwei` : formatWei(wei);
 }
 
-// Format an amount of wei as a price: rounded up to whole gwei from 100 gwei on, and to three decimals from 1 gwei on.
-export function formatPrice(amount) {
-  const value = BigInt(amount);
-  const step = value >= 100_000_000_000n ? 1_000_000_000n : value >= 1_000_000_000n ? 1_000_000n : 1n;
-  return formatGwei(((value + step - 1n) / step) * step);
-}
+// Show an amount of wei, with the exact one as tooltip.
+export const money = (amount, tag = "span") => h(tag, { title: formatWei(amount), "data-wei": String(amount) }, formatMoney(amount));
 
 // Format a fine price, which is in wei per fuel, as a number of gwei per Mfuel: 24 is "0.024".
-export const formatFinePrice = (fine) => formatGwei(BigInt(fine) * 1_000_000n).replace(" gwei", "");
+export const formatFinePrice = (fine) => shifted(BigInt(fine), 3);
 
 // Format fuel to three digits: "3.12 Gfuel".
 export function formatRoundFuel(fuel) {
@@ -215,11 +217,12 @@ export function formatFuel(amount) {
   return amount === null || amount === undefined ? "none" : `${formatInteger(amount)} fuel`;
 }
 
-export function formatOctets(count) {
+// Format a size as the command line does. Limits are mostly whole binary units, and are shown as such.
+export function formatBytes(count) {
   if (count === null || count === undefined) return "none";
-  if (count < 1024) return `${count} B`;
-  if (count >= 1024 ** 3) return `${(count / 1024 ** 3).toFixed(2)} GiB`;
-  return count < 1024 * 1024 ? `${(count / 1024).toFixed(1)} KiB` : `${(count / 1024 / 1024).toFixed(2)} MiB`;
+  for (const [unit, size] of [["GiB", 2 ** 30], ["MiB", 2 ** 20]]) if (count && !(count % size)) return `${formatInteger(count / size)} ${unit}`;
+  const power = [3, 2, 1].find((each) => count >= 1000 ** each);
+  return power ? `${Number((count / 1000 ** power).toPrecision(3))} ${" kMG"[power]}B` : `${count} bytes`;
 }
 
 const timeFormat = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3, hourCycle: "h23" });

@@ -9,7 +9,7 @@ export class DecodeError extends Error {}
 export function decodeMsgpack(hex) {
   const reader = new Reader(hex);
   const value = reader.readValue();
-  if (reader.offset !== reader.octets.length) throw new DecodeError("octets are left over");
+  if (reader.offset !== reader.octets.length) throw new DecodeError("bytes are left over");
   return value;
 }
 
@@ -25,7 +25,7 @@ class Reader {
   #advance(count) {
     const start = this.offset;
     this.offset += count;
-    if (this.offset > this.octets.length) throw new DecodeError("octets are missing");
+    if (this.offset > this.octets.length) throw new DecodeError("bytes are missing");
     return start;
   }
 
@@ -60,7 +60,7 @@ class Reader {
   }
 
   #array(count) {
-    if (count > this.octets.length) throw new DecodeError("an array is longer than its octets");
+    if (count > this.octets.length) throw new DecodeError("an array is longer than its bytes");
     return Array.from({ length: count }, () => this.readValue());
   }
 

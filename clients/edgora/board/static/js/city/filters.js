@@ -42,7 +42,7 @@ export class Filters {
 
   // Update the options of the drop-down lists and the task count of each phase.
   updateOptions({ ues, servers, kernels, counts }) {
-    this.#fillSelect(this.selects.ue, "every UE", ues.map((ue) => [ue, shortHex(ue)]));
+    this.#fillSelect(this.selects.ue, "every device", ues.map((ue) => [ue, shortHex(ue)]));
     this.#fillSelect(this.selects.server, "every server", servers.map((id) => [String(id), `server ${id}`]));
     this.#fillSelect(this.selects.kernel, "every kernel", kernels.map((digest) => [digest, this.#kernelName(digest)]));
     for (const [name, { count, button }] of this.phaseButtons) {
@@ -76,7 +76,7 @@ export class Filters {
       const element = h("select", { name, id: `city-${name}`, onchange: () => this.set(name, element.value) });
       return [element, h("div", { class: "city-filter" }, h("label", { for: `city-${name}` }, text), element)];
     };
-    const [ue, ueBox] = makeSelect("ue", "UE");
+    const [ue, ueBox] = makeSelect("ue", "Device");
     const [server, serverBox] = makeSelect("server", "Server");
     const [kernel, kernelBox] = makeSelect("kernel", "Kernel");
     this.selects = { ue, server, kernel };

@@ -3,7 +3,7 @@
 import { formatDuration, h, setText, shortHex, taskLink } from "../dom.js";
 import { PHASE_BY_NAME } from "./phases.js";
 
-const HEADINGS = ["Task", "State", "UE", "Kernel", "Source", "Executor", "For", "Why"];
+const HEADINGS = ["Task", "State", "Device", "Kernel", "Source", "Executor", "For", "Why"];
 const MAX_ROWS = 60;
 
 export class TaskList {

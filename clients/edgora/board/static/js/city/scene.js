@@ -36,7 +36,7 @@ export class Scene {
     };
     this.caption = h("p", { class: "city-round" }, "no round yet");
     this.scale = svg("g", { class: "city-scale" });
-    this.picture = svg("svg", { class: "city-picture", role: "img", "aria-label": "Map of servers, UEs and tasks; the table of tasks below tells the same" },
+    this.picture = svg("svg", { class: "city-picture", role: "img", "aria-label": "Map of servers, devices and tasks; the table of tasks below tells the same" },
       svg("defs", {}, svg("marker", { id: "city-arrow", viewBox: "0 0 10 10", refX: 9, refY: 5, markerWidth: 6, markerHeight: 6, orient: "auto-start-reverse" },
         svg("path", { d: "M0 0 10 5 0 10z", class: "city-arrow" }))),
       ...Object.values(this.layers), this.scale);
@@ -152,7 +152,7 @@ export class Scene {
   }
 
   #newUe(ue) {
-    const element = svg("g", { class: "ue", "data-pick": "ue", "data-id": ue }, svg("title", {}, `UE ${ue}; pick to filter by it`),
+    const element = svg("g", { class: "ue", "data-pick": "ue", "data-id": ue }, svg("title", {}, `device ${ue}; pick to filter by it`),
       svg("circle", { class: "grip", r: 11 }), svg("circle", { class: "ue-dot", r: 4.5 }), svg("text", { y: -9 }, ue.slice(0, 6)));
     return { element };
   }

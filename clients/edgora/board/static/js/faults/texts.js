@@ -19,11 +19,11 @@ export const LIES = {
   },
   false_result: {
     name: "False result", state: "files false results",
-    effect: "Whatever it runs, for a user or as an auditor, comes out with a wrong octet, sealed and signed as usual. Only another run can tell: where a task is audited the user does not pay, and the liar does.",
+    effect: "Whatever it runs, for a user or as an auditor, comes out with a wrong byte, sealed and signed as usual. Only another run can tell: where a task is audited the user does not pay, and the liar does.",
   },
   false_seal: {
     name: "False seal", state: "seals results that it did not compute",
-    effect: "Whatever it runs is computed and digested as it should be, but other octets are sealed to the user, who cannot open them. Whoever runs the task again seals the same octets as every honest server, and so finds the lie.",
+    effect: "Whatever it runs is computed and digested as it should be, but other bytes are sealed to the user, who cannot open them. Whoever runs the task again seals the same bytes as every honest server, and so finds the lie.",
   },
   false_slow: {
     name: "False slowness", state: "claims that its runs were slow",

@@ -1,8 +1,8 @@
 // The page of one round: the winner and why it won, all proposals, each task's server and the alternatives to it, and
 // the instance (tasks and servers) that the allocators were given. "Ordered" means included in a block.
 
-import { append, copyableHex, factList, formatDuration, formatFinePrice, formatFuel, formatGwei, formatInteger,
-  formatOctets, formatSpeed, formatWei, h, link, setChildren, table, taskLink, timeWithUtc } from "../dom.js";
+import { append, copyableHex, factList, formatDuration, formatFinePrice, formatFuel, formatMoney, formatInteger,
+  formatBytes, formatSpeed, h, link, money, setChildren, table, taskLink, timeWithUtc } from "../dom.js";
 import { getFromAllNodes, Poller } from "../requests.js";
 import { bars } from "../plot.js";
 import { formatGainOverGreedy, formatPercent, weiToGwei } from "./amounts.js";
@@ -49,9 +49,9 @@ function roundSections(round, skipped) {
     factList([
       ["opened", [timeWithUtc(round.opened_ms), " in ", link(`#/block/${round.opened_height}`, `block ${round.opened_height}`)]],
       ["closed", closed ? [timeWithUtc(round.closed_ms), " in ", link(`#/block/${round.closed_height}`, `block ${round.closed_height}`)] : "not yet"],
-      ["winner", winnerText(round)], ["value", closed ? `${formatGwei(round.value)} = ${formatWei(round.value)}` : null],
-      ["greedy's value", closed ? formatGwei(round.greedy_value) : null], ["against greedy", closed ? formatGainOverGreedy(round.value, round.greedy_value) : null],
-      ["proven bound", closed ? (round.bound === null ? "no proposal proved one" : formatGwei(round.bound)) : null],
+      ["winner", winnerText(round)], ["value", closed ? money(round.value) : null],
+      ["greedy's value", closed ? formatMoney(round.greedy_value) : null], ["against greedy", closed ? formatGainOverGreedy(round.value, round.greedy_value) : null],
+      ["proven bound", closed ? (round.bound === null ? "no proposal proved one" : formatMoney(round.bound)) : null],
       ["of the bound", closed && round.bound !== null ? formatPercent(round.value, round.bound) : null],
       ["asked about", `${round.tasks} tasks, ${round.servers} servers`], ["instance", copyableHex(round.digest, "instance digest")],
     ]),
@@ -80,8 +80,8 @@ function proposalTable({ proposals: submitted }) {
   if (!submitted.length) return h("p", {}, "None was ordered.");
   return table("All that were ordered", ["Node", "Policy", "Outcome", { text: "Value", class: "num" }, { text: "Proven bound", class: "num" },
     { text: "Solver time", class: "num" }, "Why it was refused"], submitted.map((proposal) => (proposal.accepted
-    ? [`node ${proposal.validator}`, proposal.policy, "accepted", formatGwei(proposal.value),
-      proposal.bound === null ? "none" : formatGwei(proposal.bound), formatDuration(proposal.solver_ms), ""]
+    ? [`node ${proposal.validator}`, proposal.policy, "accepted", formatMoney(proposal.value),
+      proposal.bound === null ? "none" : formatMoney(proposal.bound), formatDuration(proposal.solver_ms), ""]
     : [`node ${proposal.validator}`, proposal.policy, "refused", "", "", "", h("span", { title: proposal.reason.code }, proposal.reason.sentence)])));
 }
 
@@ -95,17 +95,17 @@ function choiceTable({ task, server, alternatives }) {
   return h("div", { class: "choice" },
     h("p", {}, taskLink(task), server === null ? " went nowhere in this round." : ` went to server ${server}.`),
     alternatives.length ? table("The best alternatives, and what made them worse", ["Server", { text: "Worth", class: "num" }, "Why not"],
-      alternatives.map((alternative) => [`server ${alternative.server}`, formatGwei(alternative.value),
+      alternatives.map((alternative) => [`server ${alternative.server}`, formatMoney(alternative.value),
         h("span", { title: alternative.reason.code }, alternative.reason.sentence)])) : h("p", { class: "muted" }, "There was no alternative."));
 }
 
 function instanceTables(instance) {
   if (!instance) return h("p", {}, "This node no longer has it.");
   return [
-    table("Tasks, in order of arrival", ["Task", "UE", "Source", { text: "Fuel limit", class: "num" },
+    table("Tasks, in order of arrival", ["Task", "Device", "Source", { text: "Fuel limit", class: "num" },
       { text: "Price, gwei/Mfuel", class: "num" }, { text: "Input", class: "num" }, "Deadline"], instance.tasks.map((task) => [
       taskLink(task.offer_id), copyableHex(task.ue, "address"), `server ${task.source}`, formatFuel(task.fuel_limit),
-      formatFinePrice(finePrice(task)), formatOctets(task.input_octets + (task.file_bytes ?? 0)), timeWithUtc(task.deadline_ms),
+      formatFinePrice(finePrice(task)), formatBytes(task.input_octets + (task.file_bytes ?? 0)), timeWithUtc(task.deadline_ms),
     ])),
     table("Servers", ["Server", { text: "Speed", class: "num" }, { text: "Cores", class: "num" },
       { text: "Slots", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" },

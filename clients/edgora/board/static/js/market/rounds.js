@@ -2,7 +2,7 @@
 // In a round, each node's allocator proposes plans, each made by a policy (an algorithm). A plan's value is its utility.
 // `bound` is an upper bound on any plan's value. The ledger's own greedy plan wins unless a proposal beats it.
 
-import { formatGwei, h, link, timeWithUtc } from "../dom.js";
+import { formatMoney, h, link, timeWithUtc } from "../dom.js";
 import { getFromAllNodes } from "../requests.js";
 import { lines } from "../plot.js";
 import { LiveTable } from "../live-table.js";
@@ -146,7 +146,7 @@ function proposalSummary({ proposals }) {
 function roundCells(round) {
   const open = round.closed_ms === null;
   return [
-    link(`#/round/${round.round}`, String(round.round)), open ? "open" : timeWithUtc(round.closed_ms), round.tasks, winnerText(round), open ? "" : formatGwei(round.value),
+    link(`#/round/${round.round}`, String(round.round)), open ? "open" : timeWithUtc(round.closed_ms), round.tasks, winnerText(round), open ? "" : formatMoney(round.value),
     open ? "" : formatGainOverGreedy(round.value, round.greedy_value),
     open ? "" : round.bound === null ? "no bound" : formatPercent(round.value, round.bound) ?? "bound 0", proposalSummary(round), round.verdict?.sentence ?? "",
   ];

@@ -22,8 +22,8 @@ export class SpendingPlots {
   constructor(platform) {
     this.platform = platform;
     this.totalsPlot = bars({
-      title: "UEs' spending", xLabel: "UE", yLabel: "gwei", unit: "gwei", names: [],
-      series: [{ name: "charged", values: [] }, { name: "reserved", values: [] }], empty: "no UE has offered a task yet",
+      title: "Devices' spending", xLabel: "device", yLabel: "gwei", unit: "gwei", names: [],
+      series: [{ name: "charged", values: [] }, { name: "reserved", values: [] }], empty: "no device has offered a task yet",
       csv: { name: "spending.csv", headings: ["ue", "tasks", "charged_wei", "reserved_wei"],
         rows: () => this.#ueTotals().map(({ ue, tasks, charged, reserved }) => [ue, tasks, charged, reserved]) },
     });
@@ -61,7 +61,7 @@ export class SpendingPlots {
     const ues = this.#ueTotals();
     const shown = ues.slice(0, MAX_BARS);
     this.totalsPlot.update({
-      title: ues.length > MAX_BARS ? `UEs' spending, the ${MAX_BARS} largest of ${ues.length}` : "UEs' spending", names: shown.map(({ ue }) => shortHex(ue, 4, 2)),
+      title: ues.length > MAX_BARS ? `Devices' spending, the ${MAX_BARS} largest of ${ues.length}` : "Devices' spending", names: shown.map(({ ue }) => shortHex(ue, 4, 2)),
       series: [{ name: "charged", values: shown.map(({ charged }) => weiToGwei(charged)) }, { name: "reserved", values: shown.map(({ reserved }) => weiToGwei(reserved)) }],
     });
     const charges = this.#chargedTasks();

@@ -15,4 +15,5 @@ export const paidFuel = (offer, fuel) => (offer.long ? Math.ceil(fuel / 1000) * 
 // Describe a server's share of cores, which is in thousandths. One without any is paced: each slot keeps its speed.
 export const coresText = (cores) => (cores ? String(cores / 1000) : "paced");
 
-export const runtimeName = (runtime) => runtime || "classic";
+// A class of native runs is named by its model's digest and a mark, of which the beginnings are enough to read.
+export const runtimeName = (runtime) => (runtime ? runtime.replace(/([0-9a-f]{6})[0-9a-f]{10,}/g, "$1") : "classic");

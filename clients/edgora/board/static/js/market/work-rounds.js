@@ -1,7 +1,7 @@
 // Work rounds: races by proof of work for the first turn to publish a batch of payments. A grant is a server's hash power
 // in a round, and an orphan a valid proof that came after the winner's. Hidden unless the consortium uses work rounds.
 
-import { formatGwei, h } from "../dom.js";
+import { formatMoney, h } from "../dom.js";
 import { LiveTable } from "../live-table.js";
 
 const MAX_ROWS = 20;
@@ -32,7 +32,7 @@ export class WorkRounds {
 
 function minerCells({ server, reputation, power, limit, wins, orphans, published, reward, reasons }) {
   const recentReasons = reasons.slice(-3).map(({ sentence }) => sentence).reverse().join("; ");
-  return [server, reputation.toFixed(2), `${power} of ${limit}`, wins, orphans, published, formatGwei(reward), recentReasons || "no task yet"];
+  return [server, reputation.toFixed(2), `${power} of ${limit}`, wins, orphans, published, formatMoney(reward), recentReasons || "no task yet"];
 }
 
 function roundCells({ round, grants, policy, proposer, winner, took_ms, orphans, published }) {

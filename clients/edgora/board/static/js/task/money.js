@@ -1,6 +1,6 @@
-// The "Fuel and money" section of a task: the ledger's exact amounts, and how each is calculated (market.md 6).
+// The "Fuel and money" section of a task: the ledger's amounts, and how each is calculated (market.md 6).
 
-import { factList, formatFinePrice, formatFuel, formatGwei, formatInteger, formatWei, h } from "../dom.js";
+import { factList, formatFinePrice, formatFuel, formatInteger, formatMoney, formatWei, h, money } from "../dom.js";
 import { fineAsk, finePrice, paidFuel } from "../market/terms.js";
 
 // `round` allocated the task, and `info` describes the platform; either may be missing. The source, the server that
@@ -20,7 +20,7 @@ export function drawMoney({ task, events, round, info }) {
   const gas = BigInt(info?.params.gas_price ?? 0) ? BigInt(task.maximum) - maxFuelCost : 0n;
   const fuelUsed = task.result?.fuel_used ?? null;
   const executor = round?.instance?.servers.find((server) => server.id === task.executor);
-  const amountLines = (value) => [h("b", { "data-wei": String(value) }, formatWei(value)), h("br"), h("span", { class: "muted" }, formatGwei(value))];
+  const amount = (value) => money(value, "b");
   // The ledger may charge a stopped run for less than its filing says.
   const charged = judged?.charged ?? (["SLOW", "CANCELLED"].includes(task.result?.code) ? null : fuelUsed);
   return factList([
@@ -30,16 +30,16 @@ export function drawMoney({ task, events, round, info }) {
     ["Fuel charged", judged ? `${formatFuel(judged.charged)}, by the processor time that auditors measured` : null],
     ["Price", [`${formatFinePrice(finePrice(offer))} gwei/Mfuel`,
       executor && h("span", { class: "muted" }, `; server ${task.executor} asked ${formatFinePrice(fineAsk(executor))}`)]],
-    ["Reserved", [amountLines(task.maximum),
-      formulaLine(`${runs > 1 ? `${runs} runs x ` : ""}${productOf(offer.fuel_limit)}${gas ? ` + ${formatWei(gas)} for gas` : ""}`, maxFuelCost + gas, task.maximum)]],
-    ["Cost", final ? [amountLines(final.amount), charged === null ? null : formulaLine(productOf(charged), costOf(charged), final.amount)] : "none yet"],
-    ["To the executor", final ? amountLines(final.executor_share) : null],
-    ["To the source", final ? [amountLines(final.source_share),
+    ["Reserved", [amount(task.maximum),
+      formulaLine(`${runs > 1 ? `${runs} runs x ` : ""}${productOf(offer.fuel_limit)}${gas ? ` + ${formatMoney(gas)} for gas` : ""}`, maxFuelCost + gas, task.maximum)]],
+    ["Cost", final ? [amount(final.amount), charged === null ? null : formulaLine(productOf(charged), costOf(charged), final.amount)] : "none yet"],
+    ["To the executor", final ? amount(final.executor_share) : null],
+    ["To the source", final ? [amount(final.source_share),
       info ? formulaLine(`floor(cost x ${info.params.lambda_bps} / 10,000)`, (BigInt(final.amount) * BigInt(info.params.lambda_bps)) / 10_000n, final.source_share) : null] : null],
-    ["For auditors", auditors.length ? amountLines(auditors.reduce((sum, { wei }) => sum + BigInt(wei), 0n)) : null],
-    ["For settling", BigInt(task.settling ?? 0) ? amountLines(task.settling) : null],
-    ["Paid on the chain", settled ? amountLines(settled.paid) : null],
-    ["Free again", settled ? amountLines(settled.free) : refunded ? amountLines(refunded.wei) : null],
+    ["For auditors", auditors.length ? amount(auditors.reduce((sum, { wei }) => sum + BigInt(wei), 0n)) : null],
+    ["For settling", BigInt(task.settling ?? 0) ? amount(task.settling) : null],
+    ["Paid on the chain", settled ? amount(settled.paid) : null],
+    ["Free again", settled ? amount(settled.free) : refunded ? amount(refunded.wei) : null],
   ], { id: "money" });
 }
 

@@ -3,7 +3,7 @@
 // The three best alternatives, with their values and reasons, come from the ledger. Each pair's time and the chosen
 // pair's value are computed here from the round's instance, with the same integer formulas that the replicas use.
 
-import { formatDuration, formatFinePrice, formatGwei, formatWei, h, link, table } from "../dom.js";
+import { formatDuration, formatFinePrice, h, link, money, table } from "../dom.js";
 import { fineAsk, finePrice } from "../market/terms.js";
 
 const ceilDiv = (numerator, denominator) => (numerator + denominator - 1n) / denominator;
@@ -43,7 +43,7 @@ export function drawServerChoice({ task, why, round }) {
     return [
       { cell: [link("#/servers", `server ${id}`), isChosen ? " " : null, isChosen ? h("span", { class: "tag", "data-kind": "good" }, "chosen") : null] },
       { cell: server ? formatFinePrice(fineAsk(server)) : "" }, { cell: metrics ? formatDuration(metrics.timeMs) : "" },
-      { cell: value === null ? "" : h("span", { title: formatWei(value), "data-wei": String(value) }, formatGwei(value)) }, reason,
+      { cell: value === null ? "" : money(value) }, reason,
     ];
   };
   const rows = [];

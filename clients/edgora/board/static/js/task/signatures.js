@@ -3,7 +3,7 @@
 // Nothing is verified here. The page only shows the signatures; the offline check verifies them (task/proof.js).
 
 import { decodeMsgpack } from "../msgpack.js";
-import { copyableHex, formatInteger, formatWei, h, link, table, timeWithUtc } from "../dom.js";
+import { copyableHex, formatInteger, formatMoney, h, link, table, timeWithUtc } from "../dom.js";
 
 // `tx` is a node's answer about the TASK transaction; `proofs` lists the task's proofs of inclusion. Either may be null.
 // Return {task, stored, voucher, result, held, settlement, certificates}. Parts that are not known yet are null or
@@ -54,9 +54,9 @@ export function drawSignatures(signed, { offer, executor }) {
   const blockLink = (height) => (height === null || height === undefined ? "" : link(`#/block/${height}`, `block ${formatInteger(height)}`));
   if (signed.stored) addRow("Stored: the sealed input is kept", `server ${offer.source}`, "", signed.stored);
   if (signed.voucher) {
-    addRow(`Voucher up to ${formatWei(signed.voucher.cap)} in all`, "UE", ["valid until ", timeWithUtc(signed.voucher.valid_until_s * 1000)], signed.voucher.signature);
+    addRow(`Voucher up to ${formatMoney(signed.voucher.cap)} in all`, "device", ["valid until ", timeWithUtc(signed.voucher.valid_until_s * 1000)], signed.voucher.signature);
   }
-  if (signed.task) addRow("TASK: the offer", ["UE ", copyableHex(signed.task.sender, "UE's address")], blockLink(signed.task.height), signed.task.signature);
+  if (signed.task) addRow("TASK: the offer", ["device ", copyableHex(signed.task.sender, "device's address")], blockLink(signed.task.height), signed.task.signature);
   for (const { server, seen_ms: seenMs, signature } of signed.held) {
     const isHolder = server !== executor;
     addRow(isHolder ? "Held: the sealed result is kept" : "Computed: proof of the run", `server ${server}`, isHolder ? timeWithUtc(seenMs) : "", signature);

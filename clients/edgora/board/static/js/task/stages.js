@@ -3,7 +3,7 @@
 // A stage's time is the header time of its block. The exception is "Run ended", which is when the executor and the
 // result's holders signed (market.md 5). Steps that the ledger does not record are listed without a time.
 
-import { copyableHex, formatDuration, formatFinePrice, formatFuel, formatGwei, formatInteger, formatWei, h, link } from "../dom.js";
+import { copyableHex, formatBytes, formatDuration, formatFinePrice, formatFuel, formatInteger, formatMoney, h, link } from "../dom.js";
 import { kernelName } from "../kernel-names.js";
 import { finePrice } from "../market/terms.js";
 
@@ -18,7 +18,7 @@ export function buildStages(loader, signed) {
 
   add("sealed", "Sealed and stored", null, {
     notes: [
-      `Input sealed by its UE and uploaded to server ${offer.source}, which signed that it keeps the ${formatInteger(offer.input_octets)} octets.`,
+      `Input sealed by its device and uploaded to server ${offer.source}, which signed that it keeps the ${formatBytes(offer.input_octets)}.`,
       signed.stored ? ["Stored signature ", copyableHex(signed.stored, "Stored signature")] : null,
     ],
   });
@@ -42,8 +42,8 @@ const STAGE_BUILDERS = {
   TaskOpened(event, add, { task, signed }) {
     add("ordered", "Ordered on the ledger", event.time_ms, {
       height: event.height, notes: [
-        `${kernelName(task.offer.module_digest)}, at most ${formatFuel(task.offer.fuel_limit)} at ${formatFinePrice(finePrice(task.offer))} gwei/Mfuel; ${formatWei(task.maximum)} reserved.`,
-        signed.task ? ["signed by the UE ", copyableHex(signed.task.signature, "UE's signature"), ", transaction ", copyableHex(task.tx_hash, "TASK hash")] : null,
+        `${kernelName(task.offer.module_digest)}, at most ${formatFuel(task.offer.fuel_limit)} at ${formatFinePrice(finePrice(task.offer))} gwei/Mfuel; ${formatMoney(task.maximum)} reserved.`,
+        signed.task ? ["signed by the device ", copyableHex(signed.task.signature, "device's signature"), ", transaction ", copyableHex(task.tx_hash, "TASK hash")] : null,
       ],
     });
   },
@@ -107,7 +107,7 @@ const STAGE_BUILDERS = {
   },
   AuditorsPaid(event, add) {
     add("auditors", "Auditors paid by the user", event.time_ms, {
-      height: event.height, notes: [`${event.data.auditors.map(({ server, wei }) => `${formatWei(wei)} for server ${server}`).join(", ")}.`],
+      height: event.height, notes: [`${event.data.auditors.map(({ server, wei }) => `${formatMoney(wei)} for server ${server}`).join(", ")}.`],
     });
   },
   AuditDropped(event, add) {
@@ -134,7 +134,7 @@ const STAGE_BUILDERS = {
     });
   },
   TaskFinal(event, add) {
-    add("final", "Final", event.time_ms, { height: event.height, notes: [`It costs ${formatWei(event.data.amount)}.`] });
+    add("final", "Final", event.time_ms, { height: event.height, notes: [`It costs ${formatMoney(event.data.amount)}.`] });
   },
   TaskRequeued(event, add) {
     add(`requeued-${event.id}`, "Waits for a further batch", event.time_ms,
@@ -142,14 +142,14 @@ const STAGE_BUILDERS = {
   },
   TaskSettled(event, add) {
     add("paid", "Paid on the chain", event.time_ms, {
-      height: event.height, rank: 3, notes: [`${formatWei(event.data.paid)} moved (${formatGwei(event.data.paid)}), ${formatWei(event.data.free)} free again.`],
+      height: event.height, rank: 3, notes: [`${formatMoney(event.data.paid)} moved, ${formatMoney(event.data.free)} free again.`],
     });
   },
   TaskEnded(event, add) {
     add("ended", "Ended without pay", event.time_ms, { height: event.height, kind: "bad", notes: [`${event.data.reason.sentence}.`] });
   },
   TaskRefunded(event, add) {
-    add("refunded", "Refunded", event.time_ms, { height: event.height, rank: 3, notes: [`${formatWei(event.data.wei)} free again.`] });
+    add("refunded", "Refunded", event.time_ms, { height: event.height, rank: 3, notes: [`${formatMoney(event.data.wei)} free again.`] });
   },
 };
 

@@ -1,6 +1,6 @@
 // The visitor's key and balance: save or restore the key, use it in a terminal, deposit from a wallet, and withdraw.
 
-import { copyableCommand, copyableHex, download, formatPrice, h, setChildren, setText, timeElement } from "../dom.js";
+import { copyableCommand, copyableHex, download, formatMoney, h, setChildren, setText, timeElement } from "../dom.js";
 import { errorText } from "./rpc.js";
 
 const DEPOSIT_WEI = 10n ** 16n;
@@ -15,7 +15,7 @@ export class AccountPanel {
     this.keyInput = h("input", { type: "file", id: "try-key", onchange: () => this.#restoreKey() });
     this.exitNote = h("p");
     this.exitButton = h("button", { type: "button", hidden: true, onclick: () => this.#callWorker(this.nextExitStep) });
-    const amount = formatPrice(DEPOSIT_WEI);
+    const amount = formatMoney(DEPOSIT_WEI);
     this.element = h("details", { class: "account", ontoggle: () => this.refresh() },
       h("summary", {}, "Your key and money: ", this.balanceText),
       h("p", {}, "The key was made in this browser and stays here. Whoever has it can spend the money. ", this.address),
@@ -33,7 +33,7 @@ export class AccountPanel {
     // If the request fails, the page's banner reports it.
     const { free } = await this.client.call("balance").catch(() => ({}));
     if (free === undefined) return;
-    setText(this.balanceText, !this.isDevelopment ? formatPrice(free) : free ? `${formatPrice(free)} of play money` : "play money comes by itself");
+    setText(this.balanceText, !this.isDevelopment ? formatMoney(free) : free ? `${formatMoney(free)} of play money` : "play money comes by itself");
     if (!this.address.hasChildNodes()) this.address.append(copyableHex(address, "address"));
     if (this.element.open) await this.#showWithdrawal();
   }
@@ -43,7 +43,7 @@ export class AccountPanel {
     const { deposit, freeAtMs } = await this.client.call("exitStatus").catch(() => ({ deposit: 0n, freeAtMs: null }));
     this.nextExitStep = freeAtMs === null ? "requestExit" : "withdraw";
     this.exitButton.hidden = !deposit;
-    setText(this.exitButton, freeAtMs === null ? `Take ${formatPrice(deposit)} out` : `Have ${formatPrice(deposit)} paid to your address`);
+    setText(this.exitButton, freeAtMs === null ? `Take ${formatMoney(deposit)} out` : `Have ${formatMoney(deposit)} paid to your address`);
     setChildren(this.exitNote, ...(freeAtMs === null ? [] : ["Your deposit pays no new task. It is free from ", timeElement(freeAtMs), " on."]));
   }
 

@@ -9,7 +9,7 @@
 //   local         true if it is computed on this device
 //   ended         how it ended, such as "settled" or "refused"; unset while it is under way
 
-import { announce, download, formatClockSeconds, formatDuration, formatGwei, formatPrice, h, link, setChildren, setText, timeElement } from "../dom.js";
+import { announce, download, formatClockSeconds, formatDuration, h, link, money, setChildren, setText, timeElement } from "../dom.js";
 import { compareSlider } from "./compare-slider.js";
 
 const STEPS = ["seal", "order", "compute", "check", "pay"];
@@ -90,7 +90,7 @@ export class SubmissionCard {
     return [
       code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${reason ? `: ${reason}` : ""}${fix ? `; ${fix}` : ""}`),
       preview, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
-      h("p", {}, `Computed by server ${servers} for `, h("span", { title: formatGwei(cost) }, formatPrice(cost)),
+      h("p", {}, `Computed by server ${servers} for `, money(cost),
         ended === "settled" ? ", paid. " : ". ", link(`#/task/${kernel ? tasks[0] : tasks.at(-1)}`, "On the ledger")),
       h("div", { class: "slip-actions" },
         saveButton,

@@ -1,6 +1,6 @@
 // The form on which a visitor chooses a file, a kernel and its options, sees the price, and submits the task.
 
-import { copyableCommand, formatPrice, h, setChildren, setText } from "../dom.js";
+import { copyableCommand, formatMoney, h, setChildren, setText } from "../dom.js";
 import { optionError, resultName, submitCommand } from "./command.js";
 import { errorText } from "./rpc.js";
 
@@ -149,12 +149,12 @@ export class TaskForm {
       this.#missingWei = missing;
       this.depositButton.hidden = !missing;
       this.submitButton.hidden = Boolean(missing);
-      if (missing) return setText(this.priceLine, `This may cost ${formatPrice(maximum)}; your key lacks ${formatPrice(missing)}.`);
+      if (missing) return setText(this.priceLine, `This may cost ${formatMoney(maximum)}; your key lacks ${formatMoney(missing)}.`);
       this.submitButton.disabled = false;
       if (here) return setText(this.priceLine, why || "Free, and nothing is sent.");
       const moneyNote = this.platform.config.development ? " of play money" : "";
-      const gasNote = settling ? `, ${formatPrice(settling)} of that for gas` : "";
-      setText(this.priceLine, `At most ${formatPrice(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(limits?.seconds ?? expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
+      const gasNote = settling ? `, ${formatMoney(settling)} of that for gas` : "";
+      setText(this.priceLine, `At most ${formatMoney(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(limits?.seconds ?? expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
     } catch (error) {
       if (revision !== this.#revision) return;
       this.submitRow.hidden = false;

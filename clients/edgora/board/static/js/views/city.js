@@ -58,10 +58,10 @@ class CityView {
     this.list = new TaskList(kernelName);
     this.scene = new Scene(this.layout, { prefersReducedMotion: () => this.reducedMotion.matches, onPick: (kind, id) => this.#onPick(kind, id) });
     this.papers = new PaperActivity(platform);
-    this.note = h("p", { class: "muted city-note" }, "Reading where servers and UEs stand.");
+    this.note = h("p", { class: "muted city-note" }, "Reading where servers and devices stand.");
     append(root,
       h("div", { class: "view-head" }, h("h1", {}, "City"),
-        h("p", { class: "muted" }, "Each task from its UE to the server that runs it, and to its payment. The picture lags the ledger by 1.2 s.")),
+        h("p", { class: "muted" }, "Each task from its device to the server that runs it, and to its payment. The picture lags the ledger by 1.2 s.")),
       this.papers.element,
       h("div", { class: "city" },
         h("section", { class: "city-stage", "aria-label": "Map and time" }, this.scene.element, this.timeline.element,
@@ -214,7 +214,7 @@ class CityView {
       return [server.id, { ...server, reachable: pollState ? pollState.ok : null }];
     })));
     setText(this.note, this.layout.hasGuessedPositions
-      ? "UEs that told no position stand on a ring around the server that they upload to. "
+      ? "Devices that told no position stand on a ring around the server that they upload to. "
         + "The ledger does not record uploads: one is drawn over the 0.9 s before its task is ordered."
       : "The ledger does not record uploads: one is drawn over the 0.9 s before its task is ordered.");
   }

@@ -4,7 +4,7 @@
 // public REST API and events. Each action needs confirmation in a dialog that explains its effect. Elements are updated
 // in place, so that focus and selection are kept.
 
-import { announce, append, formatClockSeconds, formatDuration, formatInteger, formatWei, h, link, setChildren, setText, shortHex, taskLink, timeElement } from "../dom.js";
+import { announce, append, formatClockSeconds, formatDuration, formatInteger, formatMoney, h, link, setChildren, setText, shortHex, taskLink, timeElement } from "../dom.js";
 import { ACTION_NAMES, describeAction, describeFault, isFaulty, LIES, NODE_STATES, stateText } from "../faults/texts.js";
 import { sleep } from "../platform.js";
 import { FINISHED_STATES } from "../task/loader.js";
@@ -322,7 +322,7 @@ class TaskRow {
     this.server = h("td", { "data-label": "Server" });
     this.element = h("tr", { "data-task": task.id },
       h("td", { "data-label": "Task" }, taskLink(task.id)), h("td", { "data-label": "User", class: "mono", title: task.offer.ue }, shortHex(task.offer.ue)),
-      h("td", { "data-label": "Pays at most", class: "num" }, formatWei(task.maximum)), this.server, this.state, this.why);
+      h("td", { "data-label": "Pays at most", class: "num" }, formatMoney(task.maximum)), this.server, this.state, this.why);
   }
 
   draw(task, now) {

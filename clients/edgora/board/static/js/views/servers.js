@@ -1,6 +1,6 @@
 // The servers view: each server's advert, load, earnings and reputation.
 
-import { append, copyableHex, formatDuration, formatFinePrice, formatGwei, formatInteger, formatOctets, formatRoundFuel, formatSpeed, h, setText, timeWithUtc } from "../dom.js";
+import { append, copyableHex, formatDuration, formatFinePrice, formatMoney, formatInteger, formatBytes, formatRoundFuel, formatSpeed, h, setText, timeWithUtc } from "../dom.js";
 import { Poller } from "../requests.js";
 import { bars, lines } from "../plot.js";
 import { LiveTable } from "../live-table.js";
@@ -34,9 +34,9 @@ function standingText({ live, bonded, advert }) {
 
 function machineCells(id, { cores, memory_mib: memoryMib, runtimes, limits }) {
   return [
-    `server ${id}`, coresText(cores), memoryMib ? formatOctets(memoryMib * 2 ** 20) : "not allocated",
+    `server ${id}`, coresText(cores), memoryMib ? formatBytes(memoryMib * 2 ** 20) : "not allocated",
     Object.entries(runtimes).map(([name, engine], index) => [index ? ", " : "", h("span", { title: `engine ${engine}` }, runtimeName(name))]),
-    formatDuration(limits.run_ms), ...[limits.memory_pages * 65_536, limits.file_bytes, limits.output_bytes, limits.module_bytes].map(formatOctets),
+    formatDuration(limits.run_ms), ...[limits.memory_pages * 65_536, limits.file_bytes, limits.output_bytes, limits.module_bytes].map(formatBytes),
   ];
 }
 
@@ -110,7 +110,7 @@ class ServersView {
     return [
       `server ${server.id}`, standingText(server), server.tasks, `${loadPercent(server).toFixed(1)} %`, { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
       advert ? formatFinePrice(fineAsk(advert)) : "", advert ? formatSpeed(advert.speed) : "", advert?.slots ?? "",
-      formatGwei(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3),
+      formatMoney(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3),
       advert ? timeWithUtc(advert.until_ms) : "", copyableHex(server.signer, "address"),
     ];
   }

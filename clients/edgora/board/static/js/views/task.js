@@ -4,7 +4,7 @@
 // sentence at the top updates live.
 
 import { announce, append, capitalize, copyableHex, factList, formatClock, formatDuration, formatFuel,
-  formatOctets, h, link, setChildren, setText, shortHex, timeElement, timeWithUtc } from "../dom.js";
+  formatBytes, h, link, setChildren, setText, shortHex, timeElement, timeWithUtc } from "../dom.js";
 import { kernelName } from "../kernel-names.js";
 import { runtimeName } from "../market/terms.js";
 import { drawServerChoice } from "../task/server-choice.js";
@@ -133,16 +133,16 @@ class TaskView {
     const confirmedBy = task.confirmed_by?.map((id) => `server ${id}`).join(" and ");
     return factList([
       ["Task id", copyableHex(task.id, "task id")],
-      ["UE", copyableHex(offer.ue, "UE's address")],
+      ["Device", copyableHex(offer.ue, "device's address")],
       ["Kernel", [kernelName(offer.module_digest), " ", copyableHex(offer.module_digest, "module digest")]],
       ["Runtime", offer.long ? runtimeName(runtime) : null],
       ["Source", `server ${offer.source}`],
       ["Executor", task.executor === null ? "none yet" : `server ${task.executor}`],
-      ["Input", [formatOctets(offer.input_octets), ", sealed: ", copyableHex(offer.input_digest, "digest of the sealed input")]],
-      ["Files", files.length ? `${files.length}, ${formatOctets(files.reduce((sum, { size }) => sum + size, 0))} in all` : null],
+      ["Input", [formatBytes(offer.input_octets), ", sealed: ", copyableHex(offer.input_digest, "digest of the sealed input")]],
+      ["Files", files.length ? `${files.length}, ${formatBytes(files.reduce((sum, { size }) => sum + size, 0))} in all` : null],
       ["Deadline", timeWithUtc(offer.deadline_ms)],
       ["Desired", formatDuration(offer.desired_ms)],
-      ["Limits", `${formatFuel(offer.fuel_limit)}, ${runMs ? `${formatDuration(runMs)} of processor time, ` : ""}${formatOctets(offer.memory_pages * 65_536)} of memory, ${formatOctets(offer.output_octets)} out`],
+      ["Limits", `${formatFuel(offer.fuel_limit)}, ${runMs ? `${formatDuration(runMs)} of processor time, ` : ""}${formatBytes(offer.memory_pages * 65_536)} of memory, ${formatBytes(offer.output_octets)} out`],
       ["Result", task.result ? [h("code", {}, task.result.code), " ", copyableHex(task.result.result_digest, "result digest")] : "none yet"],
       ["Verified", confirmedBy ? `the same on ${confirmedBy}` : offer.flags & VERIFY ? "asked for" : null],
       ["Sealed result", task.result?.cipher_digest ? [copyableHex(task.result.cipher_digest, "digest of the sealed result"),
