@@ -26,6 +26,7 @@ ledger would refuse the proposal, `propose` returns a `Reason` instead.
 
 import math
 import time
+from collections.abc import Callable
 from fractions import Fraction
 from functools import cached_property
 from typing import Any, Protocol
@@ -33,9 +34,10 @@ from typing import Any, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.formats.arrays import Bools, Ints
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
+from edgora.allocator.view import RoundView, Surroundings
 from edgora.market.mining import grants
 from edgora.market.model.rules import MAX_POLICY_OCTETS, Refusal, long_seats, memory_weight
 from edgora.wire.encoding.codec import encode, to_u128
@@ -44,9 +46,9 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.times import LONG_MS
 from edgora.wire.market.transactions import Allocation, Reason, RoundInstance, refusal_sentence
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
-from edgora.wire.units import Digest
+from edgora.wire.units import FINE_PER_WHOLE, Digest
 
-__all__ = ["LivePolicy", "LiveRound", "propose", "propose_grants"]
+__all__ = ["LivePolicy", "LiveRound", "Survey", "propose", "propose_grants"]
 
 
 _BOUND_MARGIN = Fraction(1_000_000_001, 1_000_000_000)
@@ -55,6 +57,9 @@ _RESOLUTION = 10**9
 """A floating-point solver cannot distinguish plans whose values differ by less than one part in this many."""
 _REPLY_SHARE = 0.15
 """The share of the time budget that is reserved for sending the answer."""
+
+Survey = Callable[[RoundInstance], Surroundings]
+"""Looks up a round's surroundings. It is called only if a policy reads one of them."""
 
 
 class LivePolicy(Protocol):
@@ -65,17 +70,17 @@ class LivePolicy(Protocol):
     def propose(self, instance: object, budget_s: float) -> Found: ...
 
 
-class LiveRound:
+class LiveRound(RoundView):
     """A round's instance as arrays, with n servers (index i, ordered by id) and m tasks (index j, in arrival order)."""
 
-    def __init__(self, instance: RoundInstance) -> None:
+    def __init__(self, instance: RoundInstance, survey: Survey | None = None) -> None:
+        self._survey = survey
         tasks, servers = instance.tasks, instance.servers
         for server in servers:
             if not (server.speed and server.slots and server.uplink):
                 detail = f"server {server.id} of round {instance.round} has speed, slots or uplink 0"
                 raise Refused(detail, field="servers")
         self.instance = instance
-        self.digest: Digest = keccak(encode(instance))
         index = {server.id: i for i, server in enumerate(servers)}
         # Task arrays have shape (m,) and server arrays (n,1), so that they broadcast to (n,m).
         fuel, price, deadline, inputs, outputs, files, most_ms = (
@@ -128,6 +133,31 @@ class LiveRound:
         margin = fuel.astype(dtype) * (price.astype(dtype) - ask.astype(dtype))
         self.worth: Ints | NDArray[np.object_] = margin - np.where(is_source, 0, np.array(forward_cost, dtype=dtype))
         """The exact W_ij in wei (n,m). The array holds Python integers if int64 could overflow."""
+        # The fields of a `RoundView`.
+        self._fuel = fuel
+        self._used = used[:, 0]
+        self.deadline: Floats = (deadline - instance.now_ms) / 1000.0
+        self.time: Floats = self.time_ms / 1000.0
+        self.size: Floats = (inputs + files).astype(np.float64)
+        self.price: Floats = price / FINE_PER_WHOLE
+        self.origin: Plan = self.home
+        self.speed: Floats = speed[:, 0].astype(np.float64)
+
+    @property
+    def work(self) -> Floats:
+        return self._fuel.astype(np.float64)
+
+    @property
+    def queue(self) -> Floats:
+        return self._used.astype(np.float64)
+
+    @cached_property
+    def surroundings(self) -> Surroundings:
+        return super().surroundings if self._survey is None else self._survey(self.instance)
+
+    @cached_property
+    def digest(self) -> Digest:
+        return keccak(encode(self.instance))
 
     @cached_property
     def wanted(self) -> Bools:
@@ -169,6 +199,19 @@ class LiveRound:
         """Convert `found`, a solver's float bound, to wei, rounding up. It is never below the achieved `value`."""
         return max(value, math.ceil(Fraction(found) * self.scale * _BOUND_MARGIN))
 
+    def allocation(self, plan: Plan, bound: float | None, policy: str, solver_ms: int) -> Allocation:
+        """Return the proposal of a plan that the table allows. `bound` is the solver's, in the table's units."""
+        value = self.value(plan)
+        return Allocation(
+            round=self.instance.round,
+            digest=self.digest,
+            pairs=self.pairs(plan),
+            value=to_u128(value),
+            bound=None if bound is None else to_u128(self.bound(bound, value)),
+            policy=policy,
+            solver_ms=min(solver_ms, 2**32 - 1),  # the field is a u32
+        )
+
 
 def propose(
     instance: RoundInstance, policy: LivePolicy, budget_s: float, *, floor_bps: int = 10_000
@@ -202,15 +245,7 @@ def propose(
     if value * 10_000 < greedy_value * floor_bps:
         # The value and the required minimum, both in millionths of the greedy plan's value.
         return Reason("BELOW_FLOOR", policy.name, (instance.round, value * 1_000_000 // greedy_value, floor_bps * 100))
-    return Allocation(
-        round=instance.round,
-        digest=live.digest,
-        pairs=live.pairs(plan),
-        value=to_u128(value),
-        bound=None if found.bound is None else to_u128(live.bound(found.bound, value)),
-        policy=policy.name,
-        solver_ms=min(int((time.monotonic() - started) * 1000.0), 2**32 - 1),  # the field is a u32
-    )
+    return live.allocation(plan, found.bound, policy.name, int((time.monotonic() - started) * 1000.0))
 
 
 def _memory_weights(instance: RoundInstance) -> Ints:

@@ -23,7 +23,7 @@ from edgora.allocator.registry import PolicyRunner, policy, user_policy
 from edgora.allocator.solvers import Found, Search, read_table_answer, solver_of, table_of
 from edgora.wire.errors import Refused
 
-__all__ = ["live_policy"]
+__all__ = ["live_policy", "policy_runner"]
 
 _DEFAULT_PAPER = "mta"
 """The paper whose solvers need no `PAPER:` prefix."""
@@ -58,14 +58,20 @@ class _UnavailablePolicy:
 
 def live_policy(name: str, *, seed: int = 0) -> LivePolicy:
     """Return the named policy. Raises NotFound or Refused if the name is invalid."""
-    if name in _BUILT_IN:
-        return PolicyRunner(_BuiltInSolvers(), name, seed, {}, None)  # no settings, and not a user's policy
     paper, unprefixed = papers.split_policy_name(name, _DEFAULT_PAPER)
-    if ":" in name and unprefixed == name:  # module:object, without a paper
-        return PolicyRunner(_BuiltInSolvers(), name, seed, {}, user_policy(name))
-    if paper not in papers.names():
+    needs_paper = name not in _BUILT_IN and (":" not in name or unprefixed != name)
+    if needs_paper and paper not in papers.names():
         return _UnavailablePolicy(name, f"{paper} is not installed")
     try:
-        return policy(_DEFAULT_PAPER, name, seed=seed)  # a `PAPER:` prefix in `name` overrides the default
+        return policy_runner(name, seed, {})
     except papers.UnusablePaper as error:
         return _UnavailablePolicy(name, error.detail)
+
+
+def policy_runner(name: str, seed: int, settings: Settings) -> PolicyRunner:
+    """As `live_policy`, with a solver's options. Raises Refused, too, if the policy's paper cannot be used."""
+    if name in _BUILT_IN:
+        return PolicyRunner(_BuiltInSolvers(), name, seed, settings, None)
+    if ":" in name and papers.split_policy_name(name, _DEFAULT_PAPER)[1] == name:  # module:object, without a paper
+        return PolicyRunner(_BuiltInSolvers(), name, seed, settings, user_policy(name))
+    return policy(_DEFAULT_PAPER, name, seed=seed, settings=settings)  # a `PAPER:` prefix overrides the default

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Literal, TypeVar
 import msgspec
 
 from edgora.market.model.execution import check_params, check_work_params
+from edgora.market.model.rules import MAX_POLICY_OCTETS
 from edgora.market.payments.stakes import required_stake_at
 from edgora.ue.plan import Fleet, Refunds
 from edgora.wire.chain.coins import parse_address
@@ -221,6 +222,12 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     consensus: dict[str, int | str] = {}
     work: dict[str, int | str] | None = None
     """Parameters of work rounds (market.md 11) that differ from their defaults. No table means no work rounds."""
+    policy: str = ""
+    """The one policy that decides every round, exactly as it says: a solver, `PAPER:SOLVER` or `module:object`. If it
+    fails, the run ends. If empty, the policies of the servers compete with each other and with the built-in greedy.
+    """
+    enforce: bool = False
+    """Makes live servers as slow as the scenario says: in their speed, their uplink, and the delay between them."""
 
     def public(self) -> "Scenario":
         """Return the scenario as it may be stored or shown."""
@@ -250,7 +257,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     def market_params(self) -> MarketParams:
         # `max_faulty` gives f, the number of faulty validators that PBFT tolerates.
         defaults = {"auditors": max(2, 2 * max_faulty(self.consortium.nodes)), "audit_max_ms": _AUDIT_MAX_MS}
-        priced = _with_changes(PricedParams, {**defaults, **self.market}, "market")
+        sole = {"prefer": self.policy, "floor_bps": 0} if self.policy else {}
+        priced = _with_changes(PricedParams, {**defaults, **self.market, **sole}, "market")
         if not self.is_paced and "credit0" not in self.market:
             priced = msgspec.structs.replace(priced, credit0=self._default_credit(priced))
         if priced.gas_price:
@@ -328,6 +336,9 @@ def _check_rules(scenario: Scenario) -> None:
     for name, value, maximum in limits:
         if not 1 <= value <= maximum:
             raise Refused(f"{name} is {value}; it must be within 1..{maximum:,}", field=name)
+    if len(scenario.policy.encode()) > MAX_POLICY_OCTETS:
+        detail = f"policy {scenario.policy} has a name of over {MAX_POLICY_OCTETS} bytes"
+        raise Refused(detail, field="policy", fix="give its module or class a shorter name")
     if scenario.chain.regions not in {"", NEW_CONTRACT}:
         parse_address(scenario.chain.regions, "chain.regions")
     work = scenario.work_params()

@@ -26,6 +26,7 @@ import numpy as np
 from edgora.allocator.formats.arrays import Bools, Count, CountOrZero, Floats, Ints, NotNegative, Positive, StrictStruct
 from edgora.allocator.radio import shannon
 from edgora.allocator.table import REJECTED, Plan, Table
+from edgora.allocator.view import RoundView
 
 __all__ = ["TOLERANCE", "Audit", "DrawKind", "DrawSettings", "Instance", "Model", "Params"]
 
@@ -78,7 +79,7 @@ _MAX_EXACT_INTEGER = 2**53
 
 
 @dataclass(frozen=True, eq=False)
-class Instance:
+class Instance(RoundView):
     """One MTA problem. Arrays are read-only; shapes are (m,) for tasks and (n,) for servers."""
 
     seed: int | None
@@ -125,8 +126,24 @@ class Instance:
 
     @property
     def table(self) -> Table:
-        """The assignment table. `live.LiveRound` has one too, so a policy that reads only the table also runs live."""
         return self.model.table
+
+    @property
+    def work(self) -> Floats:
+        """D_j, since the cycles of a task are proportional to its size."""
+        return self.size
+
+    @property
+    def speed(self) -> Floats:
+        return self.freq / self.theta
+
+    @property
+    def time(self) -> Floats:
+        return self.model.time
+
+    @property
+    def energy(self) -> Floats:
+        return self.model.compute_energy
 
 
 @dataclass(frozen=True, slots=True)

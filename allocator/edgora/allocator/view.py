@@ -1,0 +1,98 @@
+"""What a policy sees of a round: the same fields for an instance on file, in virtual time and on a live platform.
+
+There are n servers (index i) and m tasks (index j, in order of arrival). On a platform, virtual or live, times are in
+seconds, work in fuel, sizes in bytes, positions in metres and energy in joules. A paper's instance keeps its own units.
+"""
+
+from abc import ABC, abstractmethod
+from typing import NamedTuple
+
+import numpy as np
+
+from edgora.allocator.formats.arrays import Floats
+from edgora.allocator.table import Table
+
+__all__ = ["FIELDS", "RoundView", "Surroundings"]
+
+FIELDS = {
+    "table": "the value and weight of each pair, each server's room, and which pairs are feasible",
+    "n": "the number of servers",
+    "m": "the number of tasks",
+    "now": "the time since the run began, at which the plan takes effect",
+    "deadline": "(m,) the time from `now` to the task's deadline",
+    "time": "(n,m) how long the pair takes: forwarding the input, computing, and sending the output",
+    "work": "(m,) the most that the task computes",
+    "size": "(m,) the size of its input",
+    "price": "(m,) what it bids for a unit of work",
+    "origin": "(m,) the server that holds its input; -1 if that server is not in the round",
+    "speed": "(n,) the work that a server does for one task in a unit of time",
+    "queue": "(n,) the room that the server's unfinished tasks take",
+    "energy": "(n,m) the energy with which the server computes the task",
+    "server_position": "(n,2) x and y of each server",
+    "user_position": "(m,2) x and y of the task's user",
+    "battery": "(m,) the share of that user's battery that is left",
+}
+"""The fields of a `RoundView`. What nobody knows is NaN, such as positions in a paper's instance."""
+
+
+class Surroundings(NamedTuple):
+    """What a scenario knows about a round and the ledger does not. Servers and tasks are in the round's order."""
+
+    now: float
+    server_position: Floats
+    user_position: Floats
+    battery: Floats
+    joules_per_fuel: Floats
+    """(n,) what computing costs each server."""
+
+    @classmethod
+    def unknown(cls, n: int, m: int) -> "Surroundings":
+        return cls(0.0, np.full((n, 2), np.nan), np.full((m, 2), np.nan), np.full(m, np.nan), np.full(n, np.nan))
+
+
+class RoundView(ABC):
+    """The base of everything that a policy for rounds is given. `FIELDS` says what each field means."""
+
+    @property
+    @abstractmethod
+    def table(self) -> Table: ...
+
+    @property
+    @abstractmethod
+    def work(self) -> Floats: ...
+
+    @property
+    def n(self) -> int:
+        return self.table.n
+
+    @property
+    def m(self) -> int:
+        return self.table.m
+
+    @property
+    def surroundings(self) -> Surroundings:
+        return Surroundings.unknown(self.n, self.m)
+
+    @property
+    def now(self) -> float:
+        return self.surroundings.now
+
+    @property
+    def queue(self) -> Floats:
+        return np.zeros(self.n)
+
+    @property
+    def energy(self) -> Floats:
+        return np.outer(self.surroundings.joules_per_fuel, self.work)
+
+    @property
+    def server_position(self) -> Floats:
+        return self.surroundings.server_position
+
+    @property
+    def user_position(self) -> Floats:
+        return self.surroundings.user_position
+
+    @property
+    def battery(self) -> Floats:
+        return self.surroundings.battery
