@@ -7,7 +7,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-__all__ = ["CLASSIC", "INSTALLED", "PAGE", "PYTHON", "PYTHON_PAGES", "RUNTIMES", "WASI", "RuntimeLimits", "host_bytes"]
+__all__ = [
+    "CLASSIC",
+    "INSTALLED",
+    "ONNX",
+    "PAGE",
+    "PYTHON",
+    "PYTHON_PAGES",
+    "RUNTIMES",
+    "WASI",
+    "RuntimeLimits",
+    "host_bytes",
+]
 
 CLASSIC: Final = ""
 """The runtime of offers that name none: standard streams, a frozen clock, small limits. It never changes."""
@@ -15,6 +26,8 @@ WASI: Final = "wasi"
 """The runtime for ordinary programs: files, environment, virtual time and exceptions."""
 PYTHON: Final = "python"
 """CPython, in the sandbox of `wasi`. A task's input has the command line of `python`."""
+ONNX: Final = "onnx"
+"""ONNX Runtime, in the sandbox of `wasi`. A task's files are a model, and its input is tensors (`models`)."""
 INSTALLED: Final = (PYTHON,)
 """The runtimes that a server has only if it installs them. The engine is their module, so an offer names the empty one."""
 
@@ -48,9 +61,10 @@ RUNTIMES: Final[Mapping[str, RuntimeLimits]] = {
     CLASSIC: RuntimeLimits(module_bytes=4 * _MIB, memory_pages=1024, output_bytes=16 * _MIB, file_bytes=0, fuel=10**12),
     WASI: _WASI_LIMITS,
     PYTHON: _WASI_LIMITS,
+    ONNX: _WASI_LIMITS,
 }
 
-_OVERHEAD_BYTES: Final = {CLASSIC: 4 * _MIB, WASI: 96 * _MIB, PYTHON: 96 * _MIB}
+_OVERHEAD_BYTES: Final = {CLASSIC: 4 * _MIB, WASI: 96 * _MIB, PYTHON: 96 * _MIB, ONNX: 96 * _MIB}
 """What a run takes whatever its limits. For `wasi`: a worker process, the stack, blocks of input files and the input."""
 
 
