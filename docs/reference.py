@@ -22,6 +22,7 @@ import typer
 from pydantic import BaseModel
 
 import edgora
+from edgora.city import settings as city
 from edgora.cli import app
 from edgora.deploy import scenario
 from edgora.node.host import settings
@@ -198,6 +199,9 @@ def configuration_page() -> Iterator[str]:
         "[chain]": scenario.Chain,
         "[ports]": scenario.Ports,
         "[faults]": scenario.Faults,
+        "[city]": city.CitySettings,
+        "[[workloads]]": city.Workload,
+        "[virtual]": scenario.Virtual,
         "[chaos]": scenario.Chaos,
         "[[chaos.faults]]": scenario.PlannedFault,
     }

@@ -1,13 +1,17 @@
 """The tasks of simulated UEs: a bundled WASM kernel, an input drawn from a seed, and a check of the result."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import NamedTuple
 
+from edgora.city.arrivals import Job
 from edgora.client import Order
 from edgora.client.kernels import demo_input, order_for_input
+from edgora.kernels import load
 from edgora.kernels.bundled import to_kernel_input, verify_output
+from edgora.wire.tasks.inputs import TaskInput
 
-__all__ = ["DrawnTask", "air_bits", "draw_task"]
+__all__ = ["DrawnTask", "air_bits", "draw_task", "job_task"]
 
 _OVERHEAD_OCTETS = 2_048
 """The bytes of overhead on a sealed (encrypted) input or result: keys, offer and header."""
@@ -35,3 +39,18 @@ def draw_task(kernel: str, seed: int, *, is_long: bool = False) -> DrawnTask:
         return verify_output(kernel, plaintext, output)
 
     return DrawnTask(kernel, order_for_input(kernel, plaintext), check)
+
+
+def job_task(job: Job) -> DrawnTask:
+    """Return a task with the fuel and the input size of a workload's job: arithmetic, with zeros as its data.
+
+    Its output has 8 bytes, whatever the job states. The offer, and so the market, has the stated size.
+    """
+    manifest = load("spin").manifest
+    base, first = (manifest.fuel_limit(0, {"rounds": rounds}) for rounds in (0, 1))
+    args = manifest.pack({"rounds": (job.fuel - base) // (first - base), "seed": job.number})
+    padding = max(0, job.input_bytes - len(TaskInput(args, b"").pack()))
+    plaintext = TaskInput(args, bytes(padding)).pack()
+    order = order_for_input("spin", plaintext)
+    order = replace(order, fuel_limit=job.fuel, output_octets=max(order.output_octets, job.output_bytes))
+    return DrawnTask("spin", order, lambda output: verify_output("spin", plaintext, output))

@@ -6,14 +6,15 @@ secrets. An unknown key or a value of the wrong type is refused, and the error n
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Annotated, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
 
 import msgspec
 
+from edgora.city.settings import CitySettings, Workload
 from edgora.market.model.execution import check_params, check_work_params
 from edgora.market.model.rules import MAX_POLICY_OCTETS
 from edgora.market.payments.stakes import required_stake_at
-from edgora.ue.plan import Fleet, Refunds
+from edgora.ue.plan import Fleet, Refunds, draw_positions
 from edgora.wire.chain.coins import parse_address
 from edgora.wire.consortium.genesis import ConsensusParams
 from edgora.wire.errors import Refused
@@ -26,6 +27,9 @@ from edgora.wire.text import parse_toml
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div, fine_price, whole_price
 from edgora.wire.urls import shown_url
 
+if TYPE_CHECKING:
+    from edgora.city.city import City
+
 __all__ = [
     "MAX_STAKE_GWEI",
     "NEW_CONTRACT",
@@ -37,6 +41,7 @@ __all__ = [
     "Ports",
     "Scenario",
     "Server",
+    "Virtual",
     "load",
     "override",
     "parse",
@@ -172,6 +177,12 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     """Forwarding fee, in wei per KiB. If unset, 1; paced, 1,000."""
     x_m: float = 0.0
     y_m: float = 0.0
+    radio: bool = True
+    """Whether phones connect to it. A cloud has no radio, and gets its tasks from other servers."""
+    delay_ms: Annotated[int, msgspec.Meta(ge=0, le=10_000)] = 0
+    """Its one-way delay to the other servers' network. The link between two servers has the sum of theirs."""
+    compute_w: Annotated[float, msgspec.Meta(gt=0)] | None = None
+    """Its power with all slots busy, in watts. If unset, `fleet.planning.server_compute_w`."""
     policy: str = "greedy-global"  # how its allocator assigns tasks to servers
 
     def __post_init__(self) -> None:
@@ -203,6 +214,27 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
         return {f"EDGORA_ADVERT__{name.upper()}": str(value) for name, value in self.advert_settings().items()}
 
 
+class Virtual(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
+    """The model of the platform in [virtual time](../virtual_time.md). The times are those of a live platform."""
+
+    thinking: Literal["stated", "measured"] = "stated"
+    """`stated`: a policy takes `think_ms`, its budget is counted in steps, and a seed always gives the same bits.
+    `measured`: it takes as long as it does on this machine, so a slow policy misses rounds.
+    """
+    think_ms: Annotated[int, msgspec.Meta(ge=0, le=3_600_000)] = 10
+    """The stated time that a policy takes for a round, and a planner for a plan."""
+    steps: Annotated[int, msgspec.Meta(ge=1, le=10**9)] = 200
+    """The stated budget of a solver: how often it may ask whether time is left."""
+    commit_ms: Annotated[int, msgspec.Meta(ge=1, le=60_000)] = 15
+    """From a block's proposal until the servers have executed it, without the delays of links."""
+    request_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 5
+    """The processor time of one request, from a phone or between servers."""
+    start_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 5
+    """What a server needs to open an input, start the sandbox and seal the result."""
+    processor_speed: Positive = 1_000_000_000
+    """The fuel per second of a server that states no `speed`."""
+
+
 class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
     name: str = "city"
     seed: Annotated[int, msgspec.Meta(ge=0)] = 7
@@ -216,6 +248,10 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     paced: bool = False
     """Gives the servers of the built-in city stated speeds of 2 to 4 million fuel a second, and asks of 12 to 24."""
     fleet: Fleet = Fleet()  # the simulated UEs
+    city: CitySettings = CitySettings()  # how they move, hear and drain
+    workloads: tuple[Workload, ...] = ()
+    """Classes of tasks. If there are any, they replace the fleet's `tasks` and `kernels`, and the table `plan`."""
+    virtual: Virtual = Virtual()
     plan: Refunds = Refunds()  # the tasks that are meant to end in a refund
     market: dict[str, int | str] = {}
     """Parameters of the market that differ from their defaults (market.md 9)."""
@@ -239,6 +275,20 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
             return self.servers[index]
         paced = _CITY_SERVERS[index % len(_CITY_SERVERS)]
         return paced if self.is_paced else paced.unpaced()
+
+    def build_city(self) -> "City":
+        """Return the city of this scenario and seed. Raises Refused for a model that cannot be made."""
+        import numpy as np  # a node reads a scenario too, and needs none of these
+
+        from edgora.city.city import City, Phones, Site
+        from edgora.ue.radio import draw_fading
+
+        fleet, ids = self.fleet, range(self.consortium.nodes)
+        sites = [Site(server.x_m, server.y_m, server.radio, server.delay_ms) for server in map(self.server, ids)]
+        fading = [list(factors.values()) for factors in draw_fading(fleet, self.seed, ids)]
+        starts = draw_positions(fleet, self.seed)
+        phones = Phones(starts, fleet.area_m, fleet.bandwidth_hz, fleet.power_w, np.array(fading) if fading else None)
+        return City(self.city, self.workloads, sites, phones, self.seed)
 
     def unpaced(self) -> "Scenario":
         """Return the scenario in which every server sells its processor."""

@@ -1,0 +1,15 @@
+"""The city of a scenario: where phones are, how well they hear the servers, what they ask for, and what that drains.
+
+Everything here is a function of the seed and the time, so a live run and one in virtual time meet the same city. Each
+model is a small class that a scenario can replace by `module:object` (city.md). A new model goes to the file of its kind,
+and into the table of names at that file's end.
+
+settings    the scenario's tables `[city]` and `[[workloads]]`
+models      makes a model from its name and settings
+city        `City`, which joins the models and steps them through time: the entry point
+mobility    how people move
+tracks      reads files of positions
+channel     path loss, shadowing, fading and handover
+energy      the papers' formulas of energy, and batteries
+arrivals    when tasks arrive, and the jobs that they are
+"""

@@ -1,0 +1,215 @@
+"""`City` joins the models of a scenario and steps them through time.
+
+Times are milliseconds since the start of the run, and may be asked for in any order: a step is computed once, from the
+step before it. Servers are numbered as in the scenario.
+"""
+
+import math
+from collections import deque
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from itertools import count, islice
+from typing import NamedTuple
+
+import numpy as np
+
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
+from edgora.allocator.radio import Channel, Fading, PathLoss, distances
+from edgora.city.arrivals import Job, draw_jobs
+from edgora.city.channel import FADING, HANDOVER, PATH_LOSS, SHADOWING, Handover, Shadowing
+from edgora.city.energy import ENERGY, Batteries, Energy
+from edgora.city.mobility import MOBILITY, Crowd, Mobility, Point
+from edgora.city.models import make_model
+from edgora.city.settings import CitySettings, Workload
+from edgora.wire.errors import Refused
+
+__all__ = ["MAX_PHONE_STEPS", "City", "Phones", "Site"]
+
+MAX_PHONE_STEPS = 20_000_000
+"""The most phones x steps of a run. Each takes 33 bytes."""
+_KEPT_GAINS = 32
+"""The gains of all links are large, so only those of the newest steps are kept. Older ones are computed again."""
+_GIVE_UP_MS = 60_000
+"""A transmission that has not ended after this long goes on at its mean rate so far."""
+_MOVING, _SHADOWING, _FADING = 19, 23, 29  # these separate the seed's streams of random numbers
+
+
+class Site(NamedTuple):
+    """A server as the city sees it."""
+
+    x_m: float
+    y_m: float
+    radio: bool = True
+    """Whether phones can connect to it. A cloud has none."""
+    delay_ms: int = 0
+
+
+class Phones(NamedTuple):
+    """The phones of a fleet."""
+
+    starts: Sequence[Point]
+    area_m: float
+    bandwidth_hz: float
+    """Of each server. Its phones share it evenly."""
+    power_w: float
+    fixed_fading: Floats | None = None
+    """A factor on each link's gain that never changes (ues, servers)."""
+
+
+class _Step(NamedTuple):
+    positions: Floats
+    serving: Ints
+    rate: Floats
+    changed: Bools
+    """Whether the phone has handed over at the start of this step."""
+
+
+class City:
+    """The phones and servers of one scenario with one seed. Raises Refused for a model that cannot be made."""
+
+    def __init__(
+        self, settings: CitySettings, workloads: Sequence[Workload], sites: Sequence[Site], phones: Phones, seed: int
+    ) -> None:
+        self.settings, self.sites, self.phones = settings, tuple(sites), phones
+        self.ues = len(phones.starts)
+        self._workloads, self._seed = workloads, seed
+        if not any(site.radio for site in sites):
+            raise Refused("no server has a radio", field="servers", fix="leave radio = true for at least one")
+        self._check_size(int(1000 * settings.seconds) // settings.step_ms if workloads else 0)
+        self.energy: Energy = make_model(ENERGY, settings.energy, "city.energy")
+        self._steps: list[_Step] = []
+        self._gains: deque[Floats] = deque(maxlen=_KEPT_GAINS)
+        self._coming = self._play()
+        self._step(0)  # a wrong model is refused before anything runs
+
+    @cached_property
+    def jobs(self) -> list[Job]:
+        """The tasks of the scenario's workloads, in order of arrival."""
+        return draw_jobs(self._workloads, self.settings.seconds, self.ues, self._seed)
+
+    def batteries(self) -> Batteries:
+        """Return full batteries."""
+        return Batteries(self.ues, self.settings.battery_j, self.energy)
+
+    def positions(self, at_ms: float) -> Floats:
+        """Return where all phones are, in metres (ues,2)."""
+        return self._step(at_ms).positions
+
+    def position(self, ue: int, at_ms: float) -> Point:
+        x, y = self._step(at_ms).positions[ue].tolist()
+        return x, y
+
+    def serving(self, ue: int, at_ms: float) -> int:
+        """Return the server that the phone is connected to."""
+        return int(self._step(at_ms).serving[ue])
+
+    def all_serving(self, at_ms: float) -> Ints:
+        return self._step(at_ms).serving
+
+    def rate(self, ue: int, at_ms: float) -> float:
+        """Return the bit/s between the phone and its server, in each direction."""
+        return float(self._step(at_ms).rate[ue])
+
+    def gains(self, at_ms: float) -> Floats:
+        """Return the power gain of every link (ues, servers); 0 for a server without radio."""
+        self._step(at_ms)
+        index = self._index(at_ms)
+        age = len(self._steps) - index
+        return self._gains[-age] if age <= len(self._gains) else next(islice(self._play(), index, None))[1]
+
+    def air_ms(self, ue: int, at_ms: float, bits: float) -> float:
+        """Return how long `bits` take from `at_ms` on, through changes of rate and the silence of handovers."""
+        step_ms, now_ms, left = self.settings.step_ms, max(0.0, at_ms), bits
+        while left > 0:
+            if now_ms - at_ms > _GIVE_UP_MS:
+                return (now_ms - at_ms) * bits / max(bits - left, 1.0)
+            step, began_ms = self._step(now_ms), self._index(now_ms) * step_ms
+            if step.changed[ue] and now_ms < began_ms + self.settings.handover_ms:
+                now_ms = began_ms + self.settings.handover_ms
+                continue
+            per_ms = float(step.rate[ue]) / 1000
+            if left <= per_ms * (began_ms + step_ms - now_ms):
+                return now_ms + left / per_ms - at_ms
+            left -= per_ms * (began_ms + step_ms - now_ms)
+            now_ms = began_ms + step_ms
+        return 0.0
+
+    def handovers(self, until_ms: float) -> int:
+        """Return how often phones have changed their server, all together."""
+        self._step(until_ms)
+        return sum(int(step.changed.sum()) for step in self._steps[: self._index(until_ms) + 1])
+
+    def delay_ms(self, one: int, other: int) -> int:
+        """Return the one-way delay between two servers."""
+        return 0 if one == other else self.sites[one].delay_ms + self.sites[other].delay_ms
+
+    def _index(self, at_ms: float) -> int:
+        return max(0, int(at_ms // self.settings.step_ms))
+
+    def _check_size(self, steps: int) -> None:
+        if steps * self.ues > MAX_PHONE_STEPS:
+            detail = f"{self.ues:,} phones in {steps:,} steps are more than {MAX_PHONE_STEPS:,} positions"
+            raise Refused(detail, field="city.step_ms", fix="raise city.step_ms, or shorten the run")
+
+    def _step(self, at_ms: float) -> _Step:
+        index = self._index(at_ms)
+        while len(self._steps) <= index:
+            self._check_size(index)
+            step, gains = next(self._coming)
+            self._steps.append(step)
+            self._gains.append(gains)
+        return self._steps[index]
+
+    def _play(self) -> Iterator[tuple[_Step, Floats]]:
+        """Yield each step with the gains of all links. It makes its own models, since a user's may keep a state."""
+        settings, phones, seed = self.settings, self.phones, self._seed
+        mobility: Mobility = make_model(MOBILITY, settings.mobility, "city.mobility")
+        path_loss: PathLoss = make_model(PATH_LOSS, settings.path_loss, "city.path_loss")
+        shadowing: Shadowing = make_model(SHADOWING, settings.shadowing, "city.shadowing")
+        fading: Fading = make_model(FADING, settings.fading, "city.fading")
+        handover: Handover = make_model(HANDOVER, settings.handover, "city.handover")
+        crowd = Crowd(
+            mobility.waypoints(ue, start, phones.area_m, np.random.default_rng([seed, _MOVING, ue]))
+            for ue, start in enumerate(phones.starts)
+        )
+        shadow_rng, fading_rng = (np.random.default_rng([seed, stream]) for stream in (_SHADOWING, _FADING))
+        places = [(site.x_m, site.y_m) for site in self.sites]
+        has_radio = np.array([site.radio for site in self.sites])
+        channel = Channel(bandwidth_hz=phones.bandwidth_hz)
+        shape = (self.ues, len(places))
+        shadow_db, everyone = np.zeros(shape), np.arange(self.ues)
+        before: _Step | None = None
+        for index in count():
+            positions = crowd.positions(index * settings.step_ms / 1000)
+            moved_m = np.full(self.ues, math.inf) if before is None else np.hypot(*(positions - before.positions).T)
+            shadow_db = _checked(shadowing.decibels(shadow_db, moved_m[:, None], shadow_rng), shape, "shadowing")
+            mean = _checked(path_loss.gain(distances(positions, places)), shape, "path_loss", least=0.0)
+            mean = mean * has_radio * (10.0 ** (shadow_db / 10.0) if shadow_db.any() else 1.0)
+            gain_db = 10.0 * np.log10(mean, out=np.full(shape, -math.inf), where=mean > 0)
+            serving = gain_db.argmax(axis=1)
+            if before is not None:
+                serving = _checked_servers(handover.choose(before.serving.copy(), gain_db), self.ues, has_radio)
+            gains = mean * _checked(fading.factor(fading_rng, shape), shape, "fading", least=0.0)
+            if phones.fixed_fading is not None:
+                gains *= phones.fixed_fading
+            rate = channel.rate(phones.power_w, gains[everyone, serving], 1.0 / np.bincount(serving)[serving])
+            changed = np.zeros(self.ues, np.bool_) if before is None else serving != before.serving
+            before = _Step(positions, serving, np.maximum(rate, 1.0), changed)
+            yield before, gains
+
+
+def _checked(answer: object, shape: tuple[int, int], model: str, least: float = -math.inf) -> Floats:
+    values = np.asarray(answer, dtype=np.float64)
+    if values.shape != shape or not (np.isfinite(values).all() and values.min() >= least):
+        fix = f"return finite numbers{', none negative,' if least == 0 else ''} of shape {shape}: phones by servers"
+        raise Refused(f"city.{model} gives {answer!r:.80}", field=f"city.{model}", fix=fix)
+    return values
+
+
+def _checked_servers(answer: object, ues: int, has_radio: Bools) -> Ints:
+    servers = np.asarray(answer)
+    is_index = servers.shape == (ues,) and servers.dtype.kind in "iu"
+    if not (is_index and servers.min() >= 0 and servers.max() < len(has_radio) and has_radio[servers].all()):
+        fix = f"return, for each of the {ues} phones, the number of a server that has a radio"
+        raise Refused(f"city.handover gives {answer!r:.80}", field="city.handover", fix=fix)
+    return servers.astype(np.int64)

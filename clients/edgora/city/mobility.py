@@ -1,0 +1,162 @@
+"""How people move. A model gives each phone's waypoints; between two of them it moves straight and steadily."""
+
+import math
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+from pathlib import Path
+from typing import Protocol
+
+import numpy as np
+
+from edgora.allocator.formats.arrays import Floats, NotNegative, Positive, Share, StrictStruct
+from edgora.city.models import Kind
+from edgora.city.settings import check_span, span
+from edgora.city.tracks import Tracks, read_tracks
+from edgora.wire.errors import Refused
+
+__all__ = ["MOBILITY", "Crowd", "Drive", "Follow", "Mobility", "Point", "Stand", "Walk", "Waypoint"]
+
+Point = tuple[float, float]
+Waypoint = tuple[float, float, float]
+"""Seconds since the start, and x and y in metres."""
+
+_MAX_WAYPOINTS_PER_STEP = 1_000_000
+"""A model whose time does not advance would otherwise hang the run."""
+
+
+class Mobility(Protocol):
+    def waypoints(self, ue: int, start: Point, area_m: float, rng: np.random.Generator) -> Iterable[Waypoint]:
+        """Yield a phone's waypoints in order of time, without end if need be. After the last one it stands.
+
+        `start` is a place drawn for this phone in the square of side `area_m`, and `rng` is this phone's own.
+        """
+        ...
+
+
+class Stand(StrictStruct, frozen=True):
+    """Nobody moves."""
+
+    def waypoints(self, ue: int, start: Point, area_m: float, rng: np.random.Generator) -> Iterator[Waypoint]:  # noqa: ARG002 - the Protocol's signature
+        yield 0.0, *start
+
+
+class Walk(StrictStruct, frozen=True):
+    """Random waypoint: go straight to a random place, pause, and go on."""
+
+    speed_m_s: Positive | tuple[Positive, ...] = (0.8, 1.8)
+    pause_s: NotNegative | tuple[NotNegative, ...] = (0.0, 10.0)
+
+    def __post_init__(self) -> None:
+        check_span("speed_m_s", self.speed_m_s)
+        check_span("pause_s", self.pause_s)
+
+    def waypoints(self, ue: int, start: Point, area_m: float, rng: np.random.Generator) -> Iterator[Waypoint]:  # noqa: ARG002 - the Protocol's signature
+        at_s, place = 0.0, start
+        while True:
+            yield at_s, *place
+            goal = (rng.uniform(0, area_m), rng.uniform(0, area_m))
+            at_s, place = at_s + math.dist(place, goal) / _draw(self.speed_m_s, rng), goal
+            yield at_s, *place
+            at_s += _draw(self.pause_s, rng)
+
+
+class Drive(StrictStruct, frozen=True):
+    """The Manhattan grid: drive along streets, and at each crossing go on or turn."""
+
+    speed_m_s: Positive | tuple[Positive, ...] = (8.0, 14.0)
+    block_m: Positive = 100.0
+    """The distance between streets. It is rounded so that whole blocks fill the area."""
+    turn: Share = 0.5
+    """The probability of turning at a crossing. At the edge of the area a car must turn."""
+
+    def __post_init__(self) -> None:
+        check_span("speed_m_s", self.speed_m_s)
+
+    def waypoints(self, ue: int, start: Point, area_m: float, rng: np.random.Generator) -> Iterator[Waypoint]:  # noqa: ARG002 - the Protocol's signature
+        blocks = max(1, round(area_m / self.block_m))
+        block_m = area_m / blocks
+        # A car begins between two crossings, on the street next to its place.
+        along, way = int(rng.integers(2)), int(rng.choice((-1, 1)))
+        crossing = [round(metres / block_m) for metres in start]
+        place = [index * block_m for index in crossing]
+        place[along] = start[along]
+        crossing[along] = min(blocks, (math.ceil if way > 0 else math.floor)(start[along] / block_m))
+        dx, dy = (way, 0) if along == 0 else (0, way)
+        (column, row), at_s = crossing, 0.0
+        yield at_s, place[0], place[1]
+        while True:
+            goal = [column * block_m, row * block_m]
+            at_s, place = at_s + math.dist(place, goal) / _draw(self.speed_m_s, rng), goal
+            yield at_s, place[0], place[1]
+            turns = [(x, y) for x, y in ((-dy, dx), (dy, -dx)) if 0 <= column + x <= blocks and 0 <= row + y <= blocks]
+            if rng.random() < self.turn or not (0 <= column + dx <= blocks and 0 <= row + dy <= blocks):
+                dx, dy = turns[int(rng.integers(len(turns)))]
+            column, row = column + dx, row + dy
+
+
+class Follow(StrictStruct, frozen=True, dict=True):
+    """Follow the tracks of a CSV or GPX file. If there are more phones than tracks, they share them in turn."""
+
+    file: str
+    origin: tuple[float, float] | None = None
+    """The latitude and longitude of the point (0, 0). If unset, the tracks are centred on the area."""
+    speed_m_s: Positive = 1.4
+    """The speed along a track that has no times."""
+    from_s: NotNegative = 0.0
+    """How much of the file's time has passed when the run begins."""
+
+    @cached_property
+    def _tracks(self) -> Tracks:
+        return read_tracks(Path(self.file), self.origin, self.speed_m_s)
+
+    def waypoints(self, ue: int, start: Point, area_m: float, rng: np.random.Generator) -> Iterator[Waypoint]:  # noqa: ARG002 - the Protocol's signature
+        tracks, is_centred = self._tracks
+        shift_m = area_m / 2 if is_centred else 0.0
+        track = tracks[ue % len(tracks)]
+        first = max(0, int(np.searchsorted(track[:, 0], self.from_s)) - 1)
+        for at_s, x, y in track[first:]:
+            yield at_s - self.from_s, x + shift_m, y + shift_m
+
+
+def _draw(value: float | tuple[float, ...], rng: np.random.Generator) -> float:
+    return rng.uniform(*span(value))
+
+
+MOBILITY = Kind({"stand": Stand, "walk": Walk, "drive": Drive, "file": Follow}, ("waypoints",))
+
+
+class Crowd:
+    """All phones on their ways. It holds only the leg that each is on, so its time cannot go back."""
+
+    def __init__(self, ways: Iterable[Iterable[Waypoint]]) -> None:
+        self._ways = [iter(way) for way in ways]
+        firsts = [self._next(ue, -math.inf) for ue in range(len(self._ways))]
+        if None in firsts:
+            raise Refused(f"city.mobility gives phone {firsts.index(None)} no waypoint", field="city.mobility")
+        self._to: Floats = np.array(firsts, dtype=np.float64)
+        self._from: Floats = self._to.copy()
+
+    def _next(self, ue: int, after_s: float) -> Waypoint | None:
+        waypoint = next(self._ways[ue], None)
+        if waypoint is not None and not (
+            np.shape(waypoint) == (3,) and all(map(math.isfinite, waypoint)) and waypoint[0] >= after_s
+        ):
+            detail = f"city.mobility gives phone {ue} the waypoint {waypoint!r:.80}"
+            raise Refused(detail, field="city.mobility", fix="yield (seconds, x, y), in order of time")
+        return waypoint
+
+    def positions(self, at_s: float) -> Floats:
+        """Return where all phones are, (ues,2)."""
+        for ue in np.flatnonzero(self._to[:, 0] <= at_s).tolist():
+            for _ in range(_MAX_WAYPOINTS_PER_STEP):
+                self._from[ue] = self._to[ue]
+                self._to[ue] = self._next(ue, self._from[ue, 0]) or (math.inf, *self._from[ue, 1:])
+                if self._to[ue, 0] > at_s:
+                    break
+            else:
+                detail = f"city.mobility keeps phone {ue} at second {self._to[ue, 0]:g} without end"
+                raise Refused(detail, field="city.mobility", fix="let the time of its waypoints grow")
+        leg = self._to - self._from
+        done = np.divide(at_s - self._from[:, 0], leg[:, 0], out=np.zeros(len(leg)), where=leg[:, 0] > 0)
+        places: Floats = self._from[:, 1:] + done[:, None] * leg[:, 1:]
+        return places

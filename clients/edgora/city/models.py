@@ -1,0 +1,58 @@
+"""Makes a model of the city from what a scenario says: a name, a file or `module:object`, with its settings."""
+
+import importlib
+import re
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from edgora.allocator.formats.files import read_settings
+from edgora.city.settings import Model
+from edgora.wire.errors import Refused
+
+__all__ = ["Kind", "make_model"]
+
+_USERS_OWN = re.compile(r"[A-Za-z_][\w.]*:[A-Za-z_][\w.]*")
+
+
+class Kind(NamedTuple):
+    """A kind of model, such as mobility."""
+
+    built_in: Mapping[str, type[Any]]
+    """The structs by name. The one named `file` reads files, and has the field `file`."""
+    methods: tuple[str, ...]
+    """What a user's model must have."""
+
+
+def make_model(kind: Kind, model: Model, field: str) -> Any:
+    """Return the model that the scenario's key `field` describes. Raises Refused."""
+    settings = {"model": model} if isinstance(model, str) else dict(model)
+    name = settings.pop("model", "file" if "file" in settings else next(iter(kind.built_in)))
+    if isinstance(name, str) and name not in kind.built_in:
+        if _USERS_OWN.fullmatch(name):
+            return _users_model(kind, name, settings, field)
+        if "file" in kind.built_in and ("." in name or "/" in name):
+            name, settings = "file", {**settings, "file": name}
+    if not isinstance(name, str) or name not in kind.built_in:
+        names = ", ".join("a file's path" if known == "file" else known for known in kind.built_in)
+        raise Refused(f"{field} is {name!r}, which is no model", field=field, fix=f"use {names}, or module:object")
+    try:
+        return read_settings(settings, kind.built_in[name], f"{field} ({name})")
+    except Refused as error:
+        error.field = f"{field}.{error.field}" if error.field in settings else field
+        raise
+
+
+def _users_model(kind: Kind, name: str, settings: dict[str, Any], field: str) -> Any:
+    module, _, attribute = name.partition(":")
+    try:
+        target: Any = importlib.import_module(module)
+        for part in attribute.split("."):
+            target = getattr(target, part)
+        model = target(**settings) if isinstance(target, type) or settings else target
+    except Exception as error:  # a user's module may raise anything
+        detail = f"{field} is {name!r}, which cannot be made: {type(error).__name__}: {error}"
+        raise Refused(detail, field=field, fix=f"put {module}.py into the working directory") from error
+    for method in kind.methods:
+        if not callable(getattr(model, method, None)):
+            raise Refused(f"{field} is {name!r}, which has no method {method}", field=field, fix="see docs/city.md")
+    return model
