@@ -1,0 +1,136 @@
+"""A ready model is a folder: `model.onnx`, a `card.json` that says how to use it, and for texts `tokenizer.json`.
+
+Normalising, pooling and softmax are inside the graph. So every model of one task has the same tensors:
+
+    classify   pixels uint8[batch, height, width, 3]           scores float32[batch, labels]
+    detect     pixels uint8[batch, height, width, 3]           scores float32[batch, n], labels int64[batch, n],
+                                                               boxes float32[batch, n, 4]
+    embed      input_ids, attention_mask int64[batch, tokens]  vectors float32[batch, size]
+
+A box is left, top, right and bottom, as fractions of the picture. Each object has one box.
+"""
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, Final, Literal, NamedTuple
+
+import msgspec
+
+from edgora.client.models import require_libraries
+from edgora.wire.errors import Refused
+
+__all__ = [
+    "CARD",
+    "DEFAULTS",
+    "GRAPH",
+    "TOKENIZER",
+    "Card",
+    "Default",
+    "Picture",
+    "Purpose",
+    "cache_folder",
+    "cached_folder",
+    "folder_for",
+    "read_card",
+    "ready_folder",
+]
+
+Purpose = Literal["classify", "embed", "detect"]
+_Side = Annotated[int, msgspec.Meta(ge=1, le=4096)]
+
+CARD: Final = "card.json"
+GRAPH: Final = "model.onnx"
+TOKENIZER: Final = "tokenizer.json"
+_EDITION: Final = 1
+"""Raise it when a conversion gives other bytes or another card, so that caches are made anew."""
+
+
+class Default(NamedTuple):
+    name: str
+    revision: str
+    title: str
+    licence: str
+
+
+DEFAULTS: Final[Mapping[str, Default]] = {
+    "classify": Default("microsoft/resnet-50", "34c2154c194f829b11125337b98c8f5f9965ff19", "ResNet-50", "Apache-2.0"),
+    "embed": Default(
+        "sentence-transformers/all-MiniLM-L6-v2", "1110a243fdf4706b3f48f1d95db1a4f5529b4d41", "MiniLM", "Apache-2.0"
+    ),
+    "detect": Default("facebook/detr-resnet-50", "1d5f47bd3bdd2c4bbfa585418ffe6da5028b4c0b", "DETR", "Apache-2.0"),
+}
+
+
+class Picture(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
+    """Scale a picture so that its shorter side is `shorter`, or less if its longer side would exceed `longer`."""
+
+    shorter: _Side
+    longer: _Side | None = None
+    crop: _Side | None = None
+    """Then keep only a square of this side, from the middle."""
+    resample: Literal["bilinear", "bicubic"] = "bilinear"
+
+
+class Card(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    task: Purpose
+    title: str
+    licence: str = ""
+    source: str = ""
+    """NAME@REVISION on Hugging Face."""
+    picture: Picture | None = None
+    labels: list[str] = []
+    max_tokens: Annotated[int, msgspec.Meta(ge=0)] = 0
+    """Longer texts are cut."""
+
+
+def read_card(folder: Path) -> Card:
+    """Raises Refused."""
+    try:
+        card = msgspec.json.decode((folder / CARD).read_bytes().removeprefix(b"\xef\xbb\xbf"), type=Card)
+    except OSError as error:
+        raise Refused(f"{folder / CARD}: {error.strerror}", field="model") from None
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise Refused(f"{folder / CARD}: {error}", field="model") from None
+    for key in ("max_tokens",) if card.task == "embed" else ("picture", "labels"):
+        if not getattr(card, key):
+            raise Refused(f"{folder / CARD} has no `{key}`, which {card.task} needs", field="model")
+    return card
+
+
+def cache_folder() -> Path:
+    """Return where converted models are kept."""
+    if named := os.environ.get("EDGORA_MODEL_CACHE"):
+        return Path(named).absolute()
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edgora" / "converted"
+
+
+def folder_for(name: str, revision: str) -> Path:
+    """Return the place in the cache for one revision of a model."""
+    return cache_folder() / f"{name.replace('/', '--')}--{revision[:16]}--{_EDITION}"
+
+
+def cached_folder(task: str) -> Path | None:
+    """Return the folder of a task's default model if this machine has it. Nothing is downloaded."""
+    folder = folder_for(*DEFAULTS[task][:2])
+    return folder if (folder / CARD).is_file() else None
+
+
+def ready_folder(model: str | os.PathLike[str], *, progress: bool | None = None) -> Path:
+    """Return the folder of a ready model, after downloading and converting it if need be.
+
+    Raises Refused, or Unavailable if Hugging Face cannot be reached.
+
+    model: "classify", "embed" or "detect" for the default; a name on Hugging Face; or a folder.
+    progress: Whether to show the download on stderr. None: on a terminal only.
+    """
+    if isinstance(model, str) and model in DEFAULTS:
+        if (folder := cached_folder(model)) is not None:
+            return folder
+        model = DEFAULTS[model].name
+    elif (Path(model) / CARD).is_file():
+        return Path(model)
+    require_libraries()
+    from edgora.client.models.sources import make_ready
+
+    return make_ready(model, progress)
