@@ -48,7 +48,7 @@ $(VENV)/.references: $(VENV)/.dev
 	@# torch first, and by pip: a resolver that may choose takes the newest build with gigabytes of CUDA.
 	$(PIP) torch==2.13.0
 	@# By their names: to install edgora again would take it away for a moment from what runs beside this.
-	$(INSTALL) stable-baselines3 sb3-contrib
+	$(INSTALL) stable-baselines3 sb3-contrib sentence-transformers
 	@touch $@
 
 node_modules/.ready: package.json package-lock.json
