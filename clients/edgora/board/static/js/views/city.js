@@ -43,6 +43,7 @@ class CityView {
   #stopped = new AbortController();
   #servers = [];
   #movement = new Movement();
+  #serving = new Map(); // the server of each device that tells it; it changes at a handover
   #positions = null; // of the devices, as they are drawn
   #dirty = true; // whether a paused scene still needs redrawing
 
@@ -179,7 +180,9 @@ class CityView {
 
   async #fetchPositions() {
     const positions = await this.#tryGet("/v1/positions");
-    if (positions) this.#movement.record(new Map(positions.items.map(({ ue, x_m, y_m }) => [ue, [x_m, y_m]])), this.platform.now());
+    if (!positions) return null;
+    this.#serving = new Map(positions.items.flatMap(({ ue, server }) => (Number.isInteger(server) ? [[ue, server]] : [])));
+    this.#movement.record(new Map(positions.items.map(({ ue, x_m, y_m }) => [ue, [x_m, y_m]])), this.platform.now());
     return positions;
   }
 
@@ -205,7 +208,7 @@ class CityView {
 
   #updateMap() {
     if (!this.#servers.length) return;
-    const sources = new Map([...this.model.tracks.values()].map((track) => [track.ue, track.source]));
+    const sources = new Map([...[...this.model.tracks.values()].map((track) => [track.ue, track.source]), ...this.#serving]);
     this.#positions = this.#movement.at(this.timeline.shownTime());
     const ues = new Map([...this.#positions ?? []].filter(([ue]) => sources.has(ue)));
     this.layout.setPositions({ servers: new Map(this.#servers.map(({ id, position_m }) => [id, position_m])), ues, sources });

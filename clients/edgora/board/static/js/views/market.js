@@ -3,6 +3,7 @@
 
 import { append, h, link } from "../dom.js";
 import { Poller } from "../requests.js";
+import { PolicyComparison } from "../market/policies.js";
 import { mountRound } from "../market/round-page.js";
 import { RefusedTable, RoundCache, RoundTable, UtilityPlots } from "../market/rounds.js";
 import { SpendingPlots } from "../market/spending.js";
@@ -19,13 +20,15 @@ export function mount(root, platform, params) {
 function mountMarket(root, platform) {
   const rounds = new RoundCache(platform);
   const plots = new UtilityPlots(rounds);
+  const policies = new PolicyComparison(rounds);
   const list = new RoundTable(rounds);
   const refused = new RefusedTable(rounds);
   const spending = new SpendingPlots(platform);
   const work = new WorkRounds(platform);
   append(root,
     h("div", { class: "view-head" }, h("h1", {}, "Market"),
-      h("p", { class: "muted" }, "Allocators compete in every round; the ledger checks each plan and takes the best, never one worse than greedy.")),
+      h("p", { class: "muted" }, "Allocators compete in every round; the ledger checks each plan and takes the best, or that of the policy which the consortium prefers.")),
+    policies.element,
     h("section", { "aria-label": "Utility" }, h("div", { class: "plots" }, plots.elements)),
     h("section", { "aria-labelledby": "rounds-title" }, h("h2", { id: "rounds-title" }, "Rounds"), list.element),
     h("section", { "aria-labelledby": "refused-title" }, h("h2", { id: "refused-title" }, "Refused and skipped"), refused.element),
@@ -38,6 +41,7 @@ function mountMarket(root, platform) {
     new Poller(ROUNDS_POLL_MS, async (signal) => {
       await rounds.refresh(signal);
       plots.paint();
+      policies.paint();
       list.paint();
       refused.paint();
     }),
