@@ -10,11 +10,12 @@ specification 3.0, chapter 5.
 """
 
 import re
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from edgora.wire.tasks.module import RESERVED_PREFIX, Reader, Section, sections
 
-__all__ = ["GROW_TABLE", "START", "instrument", "leb", "sized"]
+__all__ = ["GROW_TABLE", "START", "code_section", "function_bodies", "instrument", "leb", "rewrite", "sized"]
 
 GROW_TABLE: Final = RESERVED_PREFIX + "grow"
 """An exported table. The host puts its own `memory.grow` into the one element."""
@@ -23,6 +24,12 @@ START: Final = RESERVED_PREFIX + "start"
 _MEMORY_GROW: Final = 0x40
 _MAYBE_GROWS: Final = re.compile(rb"\x40\x80{0,4}\x00")
 """`memory.grow 0`. Few functions contain these bytes, and only those are decoded."""
+_COMMON: Final = re.compile(
+    rb"(?:[\x0c\x0d\x10\x20-\x24\x41\x42]N|[\x0b\x1a\x1b\x45-\xc4]|[\x28-\x3e][\x00-\x3f]N|[\x02-\x04]\x40){1,4096}".replace(
+        b"N", rb"[\x80-\xff]*[\x00-\x7f]"
+    )
+)
+"""A stretch of the most common instructions, which is passed twenty times as fast as it is decoded."""
 _FUNCTION, _TABLE = b"\x00", b"\x01"  # kinds of export
 
 # How many LEB128 integers follow an opcode, where that is all that follows it.
@@ -58,25 +65,42 @@ def instrument(wasm: bytes, imported_functions: int) -> bytes:
 
 
 def _redirect_grows(code: bytes, call: bytes) -> bytes:
+    def redirect(immediates: Reader) -> bytes:
+        immediates.u32()
+        return call
+
+    bodies = function_bodies(code)
+    return code_section([rewrite(b, _MEMORY_GROW, redirect) if _MAYBE_GROWS.search(b) else b for b in bodies])
+
+
+def function_bodies(code: bytes) -> list[bytes]:
+    """Split the content of a code section."""
     reader = Reader(code, 0, len(code))
-    count = reader.u32()
-    bodies = (reader.take(reader.u32()) for _ in range(count))
-    return leb(count) + b"".join(sized(_replace(body, call) if _MAYBE_GROWS.search(body) else body) for body in bodies)
+    return [reader.take(reader.u32()) for _ in range(reader.u32())]
 
 
-def _replace(body: bytes, call: bytes) -> bytes:
-    """Return a function's body with `call` in place of each `memory.grow`."""
+def code_section(bodies: Sequence[bytes]) -> bytes:
+    return leb(len(bodies)) + b"".join(map(sized, bodies))
+
+
+def rewrite(body: bytes, opcode: int, replacement: Callable[[Reader], bytes]) -> bytes:
+    """Return a function's body with each instruction of one opcode replaced: `memory.grow`, or a prefix.
+
+    `replacement` reads what follows the opcode, and returns the instructions to put there.
+    """
     reader = Reader(body, 0, len(body))
     for _ in range(reader.u32()):  # groups of locals
         reader.u32()
         _skip_type(reader)
     output, copied = bytearray(), 0
-    while (start := reader.offset) < reader.end:
-        opcode = reader.octet()
-        _skip_immediates(reader, opcode)
-        if opcode == _MEMORY_GROW:
-            output += body[copied:start] + call
+    while reader.offset < reader.end:
+        if common := _COMMON.match(body, start := reader.offset):
+            reader.offset = common.end()
+        elif (found := reader.octet()) == opcode:
+            output += body[copied:start] + replacement(reader)
             copied = reader.offset
+        else:
+            _skip_immediates(reader, found)
     return bytes(output) + body[copied:]
 
 
