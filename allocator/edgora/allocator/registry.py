@@ -178,12 +178,14 @@ def solve(
     settings: Settings | None = None,
     stopped: Callable[[], bool] | None = None,
     report: Callable[[float, float | None], None] | None = None,
+    clock: Callable[[], float] | None = None,
 ) -> Any:
     """Solve an instance and return the solution, checked against the problem's constraints.
 
     The solver polls `stopped`. Once it returns True, the best plan so far becomes the solution. If `stopped` is given,
     Ctrl-C ends the search in the same way. Otherwise KeyboardInterrupt propagates, so that a sweep does not record an
     unfinished search as a result. `report` is called with the objective and the bound of each improvement.
+    `clock` measures the time limit in place of the wall clock.
 
     Raises NotFound for an unknown name, Refused for an invalid setting or instance, and PolicyError if a user's policy
     fails.
@@ -197,7 +199,8 @@ def solve(
         name = f"{type(solver).__module__}:{type(solver).__qualname__}"
         chosen = PolicyRunner(paper_problem, name, seed, settings or {}, solver)
     limit_s = chosen.limit_s(time_limit_s)
-    search = Search(seed, None if limit_s is None else time.monotonic() + limit_s)
+    clock = clock or time.monotonic
+    search = Search(seed, None if limit_s is None else clock() + limit_s, clock=clock)
     search.stopped = stopped or search.stopped
     search.report = report or search.report
     wall_start, cpu_start = time.perf_counter(), time.process_time()

@@ -27,6 +27,7 @@ __all__ = [
     "Solver",
     "SolverOptions",
     "Status",
+    "StepClock",
     "Traced",
     "TracedProblem",
     "plan_and_bound",
@@ -58,6 +59,24 @@ def _no_report(objective: float, bound: float | None) -> None:
     """Report nothing."""
 
 
+class StepClock:
+    """A clock that advances only when it is read, so that a budget is a number of steps and the result repeats."""
+
+    def __init__(self, budget_s: float, steps: int) -> None:
+        """`budget_s` will have passed after `steps` readings."""
+        self.steps = steps
+        self._step_s = budget_s / steps
+        self._readings = 0
+
+    def __call__(self) -> float:
+        self._readings += 1
+        return self._readings * self._step_s
+
+    def rewind(self) -> None:
+        """Begin again at 0, so that rounding does not depend on how many searches came before."""
+        self._readings = 0
+
+
 @dataclass(slots=True)
 class Search:
     """The seed, limits and best result so far of one solver call."""
@@ -73,6 +92,11 @@ class Search:
     """The last result that the solver passed to `keep`."""
     clock: Callable[[], float] = time.monotonic
     """The clock for the deadline. Benchmarks that limit CPU time use `time.process_time`."""
+
+    @property
+    def steps(self) -> int | None:
+        """The budget in steps if the clock counts those. A solver must then not let real time decide anything."""
+        return self.clock.steps if isinstance(self.clock, StepClock) else None
 
     def left_s(self) -> float:
         """Seconds until the deadline, never negative; infinite without one."""

@@ -12,6 +12,7 @@ the rest makes blocks. A bit of data takes `eta` fuel to process, and `omega_b *
 """
 
 import time
+from collections.abc import Callable
 from typing import Any, Protocol
 
 import msgspec
@@ -53,8 +54,8 @@ def _converter(request: PlanRequest) -> PlanConverter:
     return converter
 
 
-def solve_plan(request: PlanRequest) -> RadioPlan:
-    """Return the policy's plan, or the fallback plan with its reason.
+def solve_plan(request: PlanRequest, clock: Callable[[], float] | None = None) -> RadioPlan:
+    """Return the policy's plan, or the fallback plan with its reason. `clock` measures the solver's budget.
 
     Raises Refused or NotFound if the request itself is invalid: it names an unknown policy or setting, or has values
     outside the paper's model.
@@ -70,7 +71,13 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
     registry.policy(problem, solver, seed=request.seed, settings=request.settings)
     try:
         solution = registry.solve(
-            problem, solver, instance, seed=request.seed, time_limit_s=request.budget_s, settings=request.settings
+            problem,
+            solver,
+            instance,
+            seed=request.seed,
+            time_limit_s=request.budget_s,
+            settings=request.settings,
+            clock=clock,
         )
         score = registry.problem(problem).score(instance, solution)
     except (EdgoraError, ArithmeticError, ValueError, RuntimeError) as error:

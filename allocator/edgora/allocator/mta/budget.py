@@ -80,13 +80,14 @@ class Budget:
         """
         clock = self._search.clock
         slice_s = min(_SLICE_FRACTION * self.horizon_s, _MAX_SLICE_S)
-        units = 1 if self.timed else max(1, _SLICE_ITERATIONS // cost)
+        adapts = self.timed and self._search.steps is None  # on a clock of steps, any amount of work takes one
+        units = 1 if adapts else max(1, _SLICE_ITERATIONS // cost)
         while self.fraction_spent() < until and not self.over():
             before = clock()
             done = work(units)
             elapsed = clock() - before
             self.spend(units * cost)
-            if self.timed:
+            if adapts:
                 units = max(1, min(2 * units, int(units * slice_s / max(elapsed, 1e-7))))
             if done:
                 return

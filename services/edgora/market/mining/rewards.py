@@ -9,7 +9,6 @@ the pool cannot cover the reward, the batch pays none.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from edgora.crypto.sign import recover
 from edgora.market.mining import work_rounds
 from edgora.market.mining.reputation import miner_of
 from edgora.market.model import since
@@ -55,7 +54,7 @@ def set_pool_voucher(execution: Execution, sender: bytes, voucher: VoucherPart, 
     previous_until_s = pool.voucher.valid_until_s if pool.voucher is not None and pool.unfinished else 0
     require(voucher.valid_until_s >= previous_until_s, Code.VOUCHER_TOO_EARLY, voucher.valid_until_s, previous_until_s)
     digest = Voucher(cap, voucher.valid_until_s).digest(execution.market_domain)
-    require(recover(digest, voucher.signature) == sender, Code.VOUCHER_SIGNATURE)
+    require(execution.recover(digest, voucher.signature) == sender, Code.VOUCHER_SIGNATURE)
     if not dry:
         execution.put_account(pool._replace(voucher=voucher))
 

@@ -8,11 +8,12 @@ the form that a round takes as input, a `LiveServer`. A task's source is the ser
 file is to report to the ledger, and a draw decides whether a result is audited, and by whom.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 import msgspec
 from msgspec.structs import astuple, replace
 
+from edgora.crypto.sign import recover
 from edgora.market.model import since
 from edgora.market.model.records import Account, Server, Task, ValidatorSet
 from edgora.market.model.rules import memory_weight
@@ -27,6 +28,7 @@ from edgora.wire.market.terms import Terms, counting_engine, memory_mib
 from edgora.wire.market.transactions import LiveServer, LongOffer, MarketParams, Offer, OfferFlag, OpenTask, TaskState
 from edgora.wire.market.work import WorkParams
 from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.units import Address
 
 __all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Execution", "check_params", "check_work_params"]
 
@@ -85,6 +87,8 @@ class Execution:
         check_params(self.params, self.genesis_validators)
         self.ledger_domain = ledger_domain or genesis.ledger_domain()
         self.market_domain = genesis.market_domain()
+        self.recover: Callable[[bytes, bytes], Address] = recover
+        """Returns who signed a digest. Virtual time, in which nobody forges, replaces it with a cheaper one."""
         self.chain_id = genesis.chain_id
         self.market_address = genesis.market_address
         self.work_params = work_params(genesis)

@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from edgora.crypto.sign import recover
 from edgora.market.model import gas, since
 from edgora.market.model.costs import MAX_WEI, auditable, gwei_down, gwei_up, is_paid_by_lock
 from edgora.market.model.execution import U48_MAX, Execution
@@ -119,11 +118,11 @@ def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOf
         _check_lock(execution, offer, offer_id, payload.voucher)
     else:
         _check_voucher(execution, offer, payload.voucher)
-    stored_by = recover(Stored(offer_id).digest(execution.ledger_domain), payload.stored)
+    stored_by = execution.recover(Stored(offer_id).digest(execution.ledger_domain), payload.stored)
     require(stored_by == source.signer, Code.STORED_INVALID, offer.source)
     if payload.voucher is not None:
         signed = Voucher(from_u96(payload.voucher.cap), payload.voucher.valid_until_s)
-        signer = recover(signed.digest(execution.market_domain), payload.voucher.signature)
+        signer = execution.recover(signed.digest(execution.market_domain), payload.voucher.signature)
         require(signer == offer.ue, Code.VOUCHER_SIGNATURE)
     return CheckedOffer(offer_id, offer, payload.voucher)
 
@@ -324,7 +323,7 @@ def sender_validator(execution: Execution, sender: bytes) -> Server:
 def evidence(execution: Execution, sender: bytes, item: Evidence) -> Server:
     """Check EVIDENCE that a server signed conflicting messages. Return that server."""
     sender_server(execution, sender)
-    offender = find_offender(item, execution.ledger_domain, recover)
+    offender = find_offender(item, execution.ledger_domain, execution.recover)
     server = execution.server_of(offender or b"")
     if server is None:
         raise Refusal(Code.EVIDENCE_WEAK)
@@ -435,7 +434,7 @@ def _recover_run_key(execution: Execution, server: Server, filing: ResultHash) -
     """Recover the address of the key with which the server proves its run; None unless there is exactly one proof."""
     digest = Computed(filing.offer_id, server.id).digest(execution.ledger_domain)
     # The proof travels in `held`, as the entry under the server's own id.
-    proofs = [recover(digest, part.signature) for part in filing.held if part.server == server.id]
+    proofs = [execution.recover(digest, part.signature) for part in filing.held if part.server == server.id]
     return proofs[0] if len(proofs) == 1 and proofs[0] != ZERO_ADDRESS else None
 
 
@@ -452,7 +451,7 @@ def _holder_times(execution: Execution, executor: Server, filing: ResultHash, ci
             continue
         checked.add(holder.id)
         held = Held(filing.offer_id, filing.result_digest, cipher_digest, part.seen_ms)
-        if recover(held.digest(execution.ledger_domain), part.signature) == holder.signer:
+        if execution.recover(held.digest(execution.ledger_domain), part.signature) == holder.signer:
             seen_ms[holder.id] = part.seen_ms
     return seen_ms
 

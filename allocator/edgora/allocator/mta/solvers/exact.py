@@ -203,6 +203,9 @@ class _HighsRun:
     def run(self) -> None:
         """Return when HiGHS has ended or the search is over, whichever is first."""
         finished = threading.Event()
+        if self._search.steps is not None:  # a limit on its nodes ends it, at the same point on any machine
+            self._solve(finished)
+            return
         # Not a daemon: the interpreter must not shut down while this thread is in C++ code.
         threading.Thread(target=self._solve, args=(finished,), name="highs").start()
         while not finished.wait(min(_POLL_S, self._search.left_s())) and not self._search.should_stop():
@@ -253,6 +256,8 @@ class _HighsRun:
         highs.silent()
         for option, setting in {**_OPTIONS, "random_seed": self._search.seed % 2**31}.items():
             highs.setOptionValue(option, setting)
+        if self._search.steps is not None:
+            highs.setOptionValue("mip_max_nodes", self._search.steps)
         highs.passModel(program.model(highspy))
         warm = highspy.HighsSolution()
         warm.col_value = program.start(self.plan).tolist()
@@ -267,6 +272,7 @@ class _HighsRun:
         self.nodes = max(0, int(info.mip_node_count))
         statuses: dict[Any, Status] = {
             highspy.HighsModelStatus.kOptimal: "optimal",
+            highspy.HighsModelStatus.kSolutionLimit: "time_limit",
             highspy.HighsModelStatus.kInterrupt: "interrupted",
         }
         self.status = statuses.get(highs.getModelStatus(), "numerical")
