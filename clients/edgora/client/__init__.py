@@ -18,6 +18,7 @@ from edgora.client.maps.blocking import Map
 from edgora.client.maps.executor import Executor
 from edgora.client.maps.kernels import KernelResult
 from edgora.client.maps.progress import MapProgress
+from edgora.client.models.results import Box, Label, Outputs
 from edgora.client.network.steps import Done, Tell
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
@@ -29,16 +30,19 @@ from edgora.client.tasks.journal import Journal, MemoryJournal
 __all__ = [
     "AsyncClient",
     "AsyncMap",
+    "Box",
     "Client",
     "Delivery",
     "Done",
     "Executor",
     "Journal",
     "KernelResult",
+    "Label",
     "Map",
     "MapProgress",
     "MemoryJournal",
     "Order",
+    "Outputs",
     "Plan",
     "Program",
     "ProgramFailed",

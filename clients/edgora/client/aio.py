@@ -8,7 +8,7 @@ import os
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from functools import cached_property
 from types import TracebackType
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, Self, TypeVar, overload
 
 import httpx2
 import msgspec
@@ -21,6 +21,8 @@ from edgora.client.maps import kernels
 from edgora.client.maps.arguments import Mappable, ProofPath, ShowsProgress, kernel_driver, map_driver
 from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
+from edgora.client.models import require_libraries
+from edgora.client.models.results import Box, Found, Label, ModelSource, Photo
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
@@ -47,6 +49,10 @@ from edgora.client.tasks.flow import Delivery
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import Refused
+
+if TYPE_CHECKING:
+    from edgora.client.models.asynchronous import AsyncModel, AsyncModels
+    from edgora.client.models.ready import Vectors
 
 __all__ = ["AsyncClient", "node_urls"]
 
@@ -207,6 +213,59 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
             options=options,
         )
         return AsyncMap(self._maps, driver, items)
+
+    async def model(
+        self,
+        source: str | os.PathLike[str],
+        *,
+        public: bool | None = None,
+        runtime: Literal["native", "sandbox"] | None = None,
+        progress: bool | None = None,
+        **limits: Any,
+    ) -> "AsyncModel":
+        """Open an ONNX model, to `run` or `map` on the servers. Nothing is sent yet. It needs the extra `models`.
+
+        Raises Refused for a file that is no model, or has operators that the servers' runtime lacks.
+
+        source: A file, a folder, or OWNER/NAME on Hugging Face, which may end in @REVISION and :FILE.
+        public: Whether anybody may read the model, so that all users share one copy. None: only the ready models.
+        runtime: "native" or "sandbox". None takes the native class where enough servers have the model installed.
+        progress: Whether to show a download on stderr. None: on a terminal only.
+        limits: For each task: `seconds`, `memory`, `max_cost`, `max_price`, `price`, `verify` and `deadline`, as for a
+        `Program`.
+        """
+        return await self._models.open(source, public=public, runtime=runtime, progress=progress, **limits)
+
+    async def classify(
+        self, photo: Photo, top: int = 5, *, model: ModelSource = "classify", **options: Any
+    ) -> Found[Label]:
+        """Say what a photo shows: the `top` labels with their scores, best first.
+
+        photo: A path, a file's content, a Pillow image, or an array of uint8.
+        model: A folder or a name on Hugging Face. By default it is ResNet-50, which is downloaded at first use.
+        options: Those of `model`.
+        """
+        return await self._models.classify(photo, top, model, options)
+
+    async def detect(
+        self, photo: Photo, threshold: float = 0.8, *, model: ModelSource = "detect", **options: Any
+    ) -> Found[Box]:
+        """Find the objects in a photo whose score is at least `threshold`, best first. See `classify`; the default is DETR."""
+        return await self._models.detect(photo, threshold, model, options)
+
+    async def embed(self, texts: str | Iterable[str], *, model: ModelSource = "embed", **options: Any) -> "Vectors":
+        """Return a vector for a text, or a row for each of many. See `classify`; the default is all-MiniLM-L6-v2.
+
+        Here `max_cost` and `progress` are for all texts together, and `proof` names a file for their proof.
+        """
+        return await self._models.embed(texts, model, options)
+
+    @cached_property
+    def _models(self) -> "AsyncModels":
+        require_libraries()
+        from edgora.client.models.asynchronous import AsyncModels
+
+        return AsyncModels(self.session, self._run, self.run, self.map)
 
     @cached_property
     def _maps(self) -> AsyncMaps:

@@ -13,7 +13,7 @@ from functools import cached_property, partial
 from itertools import takewhile
 from queue import Empty, SimpleQueue
 from types import TracebackType
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, Self, TypeVar, overload
 
 import httpx2
 import msgspec
@@ -27,6 +27,8 @@ from edgora.client.maps.arguments import Mappable, ProofPath, ShowsProgress, bud
 from edgora.client.maps.blocking import Map, Maps, pull_from
 from edgora.client.maps.executor import Executor
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
+from edgora.client.models import require_libraries
+from edgora.client.models.results import Box, Found, Label, ModelSource, Photo
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
@@ -53,6 +55,10 @@ from edgora.client.tasks.flow import Delivery
 from edgora.outbound.clients import http_client
 from edgora.wire import rest
 from edgora.wire.errors import Refused
+
+if TYPE_CHECKING:
+    from edgora.client.models.blocking import Model, Models
+    from edgora.client.models.ready import Vectors
 
 __all__ = ["Client"]
 
@@ -241,6 +247,57 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         limits: `seconds`, `memory`, `max_price` and `verify`, as for a `Program`.
         """
         return Executor(self.session, self._maps, packages, files, budget_of(max_cost), limits)
+
+    def model(
+        self,
+        source: str | os.PathLike[str],
+        *,
+        public: bool | None = None,
+        runtime: Literal["native", "sandbox"] | None = None,
+        progress: bool | None = None,
+        **limits: Any,
+    ) -> "Model":
+        """Open an ONNX model, to `run` or `map` on the servers. Nothing is sent yet. It needs the extra `models`.
+
+        Raises Refused for a file that is no model, or has operators that the servers' runtime lacks.
+
+        source: A file, a folder, or OWNER/NAME on Hugging Face, which may end in @REVISION and :FILE.
+        public: Whether anybody may read the model, so that all users share one copy. None: only the ready models.
+        runtime: "native" or "sandbox". None takes the native class where enough servers have the model installed.
+        progress: Whether to show a download on stderr. None: on a terminal only.
+        limits: For each task: `seconds`, `memory`, `max_cost`, `max_price`, `price`, `verify` and `deadline`, as for a
+        `Program`.
+        """
+        return self._models.open(source, public=public, runtime=runtime, progress=progress, **limits)
+
+    def classify(self, photo: Photo, top: int = 5, *, model: ModelSource = "classify", **options: Any) -> Found[Label]:
+        """Say what a photo shows: the `top` labels with their scores, best first.
+
+        photo: A path, a file's content, a Pillow image, or an array of uint8.
+        model: A folder or a name on Hugging Face. By default it is ResNet-50, which is downloaded at first use.
+        options: Those of `model`.
+        """
+        return self._models.classify(photo, top, model, options)
+
+    def detect(
+        self, photo: Photo, threshold: float = 0.8, *, model: ModelSource = "detect", **options: Any
+    ) -> Found[Box]:
+        """Find the objects in a photo whose score is at least `threshold`, best first. See `classify`; the default is DETR."""
+        return self._models.detect(photo, threshold, model, options)
+
+    def embed(self, texts: str | Iterable[str], *, model: ModelSource = "embed", **options: Any) -> "Vectors":
+        """Return a vector for a text, or a row for each of many. See `classify`; the default is all-MiniLM-L6-v2.
+
+        Here `max_cost` and `progress` are for all texts together, and `proof` names a file for their proof.
+        """
+        return self._models.embed(texts, model, options)
+
+    @cached_property
+    def _models(self) -> "Models":
+        require_libraries()
+        from edgora.client.models.blocking import Models
+
+        return Models(self.session, self._run, self.run, self.map)
 
     @cached_property
     def _maps(self) -> Maps:

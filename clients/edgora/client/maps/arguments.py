@@ -3,7 +3,7 @@
 import os
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping, Sequence, Sized
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import Function, fix_shown
@@ -12,7 +12,7 @@ from edgora.client.maps.driver import Driver, Settings
 from edgora.client.maps.kernels import KernelWork
 from edgora.client.maps.modules import ModuleWork
 from edgora.client.maps.progress import MapProgress, has_screen
-from edgora.client.maps.work import Work
+from edgora.client.maps.work import ProgramWork, Work
 from edgora.client.programs.program import Program
 from edgora.client.tasks.journal import Journal, MemoryJournal
 from edgora.kernels import names
@@ -22,7 +22,7 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Mappable", "NamedProof", "ProofPath", "ShowsProgress", "budget_of", "kernel_driver", "map_driver"]
 
-Mappable = Callable[..., Any] | Program | str | os.PathLike[str] | KernelWork
+Mappable = Callable[..., Any] | Program | str | os.PathLike[str] | KernelWork | ProgramWork
 ShowsProgress = bool | Callable[[MapProgress], None] | None
 
 
@@ -112,6 +112,8 @@ def _work_of(what: object, options: dict[str, Any]) -> Work:
         kwargs = options.pop("kwargs", None)
         _allow(options, "a function", "seconds memory max_price price verify", "its own keywords go into kwargs={...}")
         return FunctionWork(function, kwargs, options)
+    if isinstance(what, ProgramWork):
+        return cast("Work", what)
     if isinstance(what, Program | KernelWork):
         _allow(options, "a Program", "", "give it to the Program")
         return ModuleWork(what) if isinstance(what, Program) else what

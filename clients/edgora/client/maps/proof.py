@@ -152,7 +152,7 @@ def check_map_proof(
             raise Refused(f"item {line.first} has no tile {tile}", field="proof")
         if not failed:
             try:
-                if header.form != "function" and len(outputs_of(line, output)) != line.count:
+                if header.form in {"module", "kernel"} and len(outputs_of(line, output)) != line.count:
                     raise Refused(f"the task has fewer than {line.count} results")
                 differing += () if compare is None else compare(header, line, output)
             except EdgoraError as error:

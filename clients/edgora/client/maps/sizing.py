@@ -9,12 +9,12 @@ from typing import Any, NamedTuple, Protocol
 from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
 from edgora.wire.tasks.packs import MAX_RUNS, START_FUEL
 
-__all__ = ["PACK_BYTES", "Declared", "Measured", "Place", "Sizer", "Unit"]
+__all__ = ["PACK_BYTES", "PACK_MS", "Declared", "Measured", "Place", "Sizer", "Unit"]
 
 PACK_BYTES = 2**20
 """The most input of a pack. Tasks are uploaded one at a time, so a larger one would only delay the next."""
 _PACK_OUTPUT = 4 * 2**20
-_PACK_MS = 1_000
+PACK_MS = 1_000
 """A pack's work: ten times what the ledger adds to a task, and little to wait for at a map's end."""
 _LONGEST_PACK_MS = 20_000
 _FIRST_MS, _UNMEASURED_MS = 1_200, 8_000
@@ -115,7 +115,7 @@ class Measured:
     def count(self, unit: Unit, *, is_plenty: bool) -> int:
         if not self._recent:
             return 1
-        work = min(max(self._fuel_of(_PACK_MS), _START_SHARE * self._start()), self._fuel_of(_LONGEST_PACK_MS))
+        work = min(max(self._fuel_of(PACK_MS), _START_SHARE * self._start()), self._fuel_of(_LONGEST_PACK_MS))
         by_fuel = min(work, self._ladder.top.fuel // _MARGIN) // self._per_unit()
         if is_plenty and not self._packs:  # the cost of a single unit may be all start
             by_fuel = max(by_fuel, 2)
@@ -166,7 +166,7 @@ class Declared:
     is_probing = False
 
     def __init__(self, speed: int) -> None:
-        self._pack_fuel = _PACK_MS * speed // 1000
+        self._pack_fuel = PACK_MS * speed // 1000
 
     def count(self, unit: Unit, *, is_plenty: bool) -> int:
         if unit.limits is None:

@@ -24,7 +24,7 @@ from edgora.wire.units import Wei
 
 __all__ = ["Draft", "Form", "ProgramWork", "TaskFailed", "Work", "unpacked_results"]
 
-Form = Literal["function", "module", "kernel"]
+Form = Literal["function", "module", "kernel", "model"]
 
 
 class Draft(NamedTuple):

@@ -1,6 +1,7 @@
 """ONNX models on the servers: any model by `Client.model`, and ready ones by `classify`, `embed` and `detect`.
 
-This file and `cards` import none of the libraries of the extra `models`, and neither does a client before it uses one.
+`cards`, `limits`, `sources` and `results` can be imported without the libraries of the extra `models`. A client imports the
+others when it first uses a model.
 """
 
 from importlib.util import find_spec

@@ -17,7 +17,6 @@ from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
-from edgora.client.models import require_libraries
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -33,7 +32,6 @@ __all__ = [
     "cached_folder",
     "folder_for",
     "read_card",
-    "ready_folder",
 ]
 
 Purpose = Literal["classify", "embed", "detect"]
@@ -114,23 +112,3 @@ def cached_folder(task: str) -> Path | None:
     """Return the folder of a task's default model if this machine has it. Nothing is downloaded."""
     folder = folder_for(*DEFAULTS[task][:2])
     return folder if (folder / CARD).is_file() else None
-
-
-def ready_folder(model: str | os.PathLike[str], *, progress: bool | None = None) -> Path:
-    """Return the folder of a ready model, after downloading and converting it if need be.
-
-    Raises Refused, or Unavailable if Hugging Face cannot be reached.
-
-    model: "classify", "embed" or "detect" for the default; a name on Hugging Face; or a folder.
-    progress: Whether to show the download on stderr. None: on a terminal only.
-    """
-    if isinstance(model, str) and model in DEFAULTS:
-        if (folder := cached_folder(model)) is not None:
-            return folder
-        model = DEFAULTS[model].name
-    elif (Path(model) / CARD).is_file():
-        return Path(model)
-    require_libraries()
-    from edgora.client.models.sources import make_ready
-
-    return make_ready(model, progress)

@@ -2,10 +2,11 @@
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
 import httpx2
 import huggingface_hub
@@ -13,7 +14,6 @@ from huggingface_hub import constants, errors
 from huggingface_hub.utils._http import hf_request_event_hook  # a client of one's own needs it for the offline mode
 from huggingface_hub.utils.tqdm import tqdm
 
-from edgora.client.maps.progress import has_screen
 from edgora.client.models.cards import DEFAULTS
 from edgora.outbound.clients import describe, http_client
 from edgora.wire.errors import NotFound, Refused, Unavailable
@@ -23,6 +23,8 @@ __all__ = ["Repository", "is_hub_name"]
 _NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*(@[\w./-]+)?(:.+)?", re.ASCII)
 _PINNED = {default.name: default.revision for default in DEFAULTS.values()}
 _TIMEOUT_S = 30
+_SHOWN_BYTES = 2**20
+"""Smaller files get no bar."""
 
 
 def is_hub_name(source: str | os.PathLike[str]) -> bool:
@@ -32,26 +34,30 @@ def is_hub_name(source: str | os.PathLike[str]) -> bool:
     return not source.partition(":")[0].endswith(".onnx")
 
 
-class _Bar(tqdm):
-    """It is shown whether or not stderr is a terminal."""
+def _bar_class(progress: bool | Callable[[int, int], None]) -> type[tqdm]:
+    class Bar(tqdm):
+        def __init__(self, *args: Any, **options: Any) -> None:
+            self._done, self._due = options.get("initial", 0), options.get("total") or 0
+            is_shown = progress is True and self._due > _SHOWN_BYTES
+            super().__init__(*args, **options | {"disable": not is_shown})  # type: ignore[no-untyped-call]  # untyped
 
-    def __init__(self, *args: object, **options: object) -> None:
-        super().__init__(*args, **{**options, "disable": False})  # type: ignore[no-untyped-call]  # tqdm has no types
+        def update(self, n: float | None = 1) -> None:
+            super().update(n)
+            self._done += int(n or 0)
+            if callable(progress):
+                progress(self._done, self._due)
 
-
-class _NoBar(tqdm):
-    def __init__(self, *args: object, **options: object) -> None:
-        super().__init__(*args, **{**options, "disable": True})  # type: ignore[no-untyped-call]  # tqdm has no types
+    return Bar
 
 
 class Repository:
     """One commit of a model. Every method raises Refused or Unavailable."""
 
-    def __init__(self, source: str, progress: bool | None = None) -> None:
+    def __init__(self, source: str, progress: bool | Callable[[int, int], None]) -> None:
         source, _, self.chosen_file = source.partition(":")
         self.name, _, revision = source.partition("@")
         self._revision = revision or _PINNED.get(self.name, "main")
-        self._bar = _Bar if (has_screen() if progress is None else progress) else _NoBar
+        self._bar = _bar_class(progress)
         huggingface_hub.set_client_factory(_new_client)
 
     @property

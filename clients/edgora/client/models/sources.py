@@ -4,21 +4,27 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from hashlib import sha256
 from pathlib import Path, PurePosixPath
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
 from edgora.client.maps.progress import has_screen
-from edgora.client.models.cards import CARD, DEFAULTS, GRAPH, TOKENIZER, folder_for, ready_folder
-from edgora.client.models.convert import WEIGHTS, Saved, bare_graph, ready_graph
-from edgora.client.models.hub import Repository, is_hub_name
+from edgora.client.models import require_libraries
+from edgora.client.models.cards import CARD, DEFAULTS, GRAPH, TOKENIZER, folder_for
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-__all__ = ["Located", "locate", "make_ready"]
+if TYPE_CHECKING:
+    from edgora.client.models.convert import Saved
+    from edgora.client.models.hub import Repository
+
+__all__ = ["Located", "ShowsDownload", "locate", "ready_folder"]
+
+ShowsDownload = bool | Callable[[int, int], None] | None
+"""Whether to show a bar on stderr, or a callback for the bytes done and due of each file. None: on a terminal only."""
 
 _USUAL_NAMES = (GRAPH, f"onnx/{GRAPH}")
 
@@ -31,22 +37,25 @@ class Located(NamedTuple):
 
 
 class _Origin(NamedTuple):
-    saved: Saved
+    saved: "Saved"
     folder: Path
     """Where its conversion is kept."""
-    repository: Repository | None
+    repository: "Repository | None"
 
 
-def locate(source: str | os.PathLike[str], progress: bool | None = None) -> Located:
+def locate(source: str | os.PathLike[str], progress: ShowsDownload = None) -> Located:
     """Find, download or convert a model. Its external weights are then beside it. Raises Refused or Unavailable."""
     if not isinstance(source, str | os.PathLike):
         fix = "give the path of a file or folder, or a name on Hugging Face"
         raise Refused(f"a {type(source).__name__} is not a model", field="model", fix=fix)
     if Path(source).is_file():
         return Located(Path(source), Path(source).name, is_published=False)
-    if isinstance(source, str) and source in DEFAULTS and not Path(source).exists():
+    if isinstance(source, str) and source in DEFAULTS:
         return Located(ready_folder(source, progress=progress) / GRAPH, DEFAULTS[source].title, is_published=True)
     saved, folder, repository = _origin(source, progress)
+    from edgora.client.models.convert import bare_graph
+    from edgora.client.models.graphs import external_files
+
     is_published = any(saved.name == default.name for default in DEFAULTS.values())
     chosen = (repository and repository.chosen_file) or _choose(saved, "folder" if repository is None else "name")
     if chosen is None:
@@ -58,24 +67,31 @@ def locate(source: str | os.PathLike[str], progress: bool | None = None) -> Loca
         return Located(folder / GRAPH, saved.name, is_published)
     path = saved.path(chosen)
     if repository is not None:
-        from edgora.client.models.graphs import external_files
-
         for name in external_files(path):
             repository.path(str(PurePosixPath(chosen).parent / name))
     return Located(path, saved.name, is_published)
 
 
-def make_ready(source: str | os.PathLike[str], progress: bool | None) -> Path:
-    """See `cards.ready_folder`."""
-    default = next((default for default in DEFAULTS.values() if default.name == source), None)
-    if default is not None and not Path(source).exists():
+def ready_folder(source: str | os.PathLike[str], *, progress: ShowsDownload = None) -> Path:
+    """Return the folder of a ready model, after downloading and converting it if need be.
+
+    `source` is "classify", "embed" or "detect" for the default; a name on Hugging Face; or a folder. Raises Refused, or
+    Unavailable if Hugging Face cannot be reached.
+    """
+    default = next((default for task, default in DEFAULTS.items() if source in (task, default.name)), None)
+    if default is None and (Path(source) / CARD).is_file():
+        return Path(source)
+    if default is not None:
+        source = default.name
         if ((folder := folder_for(default.name, default.revision)) / CARD).is_file():
             return folder
-        if has_screen() if progress is None else progress:
+        if progress is True or (progress is None and has_screen()):
             sys.stderr.write(f"edgora: getting {default.name} ({default.licence}) from Hugging Face, once\n")
     saved, folder, repository = _origin(source, progress)
     if (folder / CARD).is_file():
         return folder
+    from edgora.client.models.convert import ready_graph
+
     graph, card = ready_graph(saved)
     if repository is not None:
         card = msgspec.structs.replace(card, licence=repository.licence, source=f"{saved.name}@{repository.commit}")
@@ -92,9 +108,13 @@ def make_ready(source: str | os.PathLike[str], progress: bool | None) -> Path:
     return folder
 
 
-def _origin(source: str | os.PathLike[str], progress: bool | None) -> _Origin:
+def _origin(source: str | os.PathLike[str], progress: ShowsDownload) -> _Origin:
+    require_libraries()
+    from edgora.client.models.convert import Saved
+    from edgora.client.models.hub import Repository, is_hub_name
+
     if is_hub_name(source):
-        repository = Repository(str(source), progress)
+        repository = Repository(str(source), has_screen() if progress is None else progress)
         saved = Saved(repository.name, repository.files, repository.path)
         return _Origin(saved, folder_for(repository.name, repository.commit), repository)
     path = Path(source)
@@ -111,7 +131,7 @@ def _origin(source: str | os.PathLike[str], progress: bool | None) -> _Origin:
     return _Origin(saved, folder_for(name, sha256(repr(versions).encode()).hexdigest()), None)
 
 
-def _choose(saved: Saved, kind: str) -> str | None:
+def _choose(saved: "Saved", kind: str) -> str | None:
     """Return the ONNX file to use, or None if there are only weights to convert."""
     graphs = sorted(name for name in saved.files if name.lower().endswith(".onnx") and "/." not in f"/{name}")
     if usual := [name for name in _USUAL_NAMES if name in graphs] or graphs[: len(graphs) == 1]:
@@ -119,8 +139,8 @@ def _choose(saved: Saved, kind: str) -> str | None:
     if graphs:
         fix = "give the path of one" if kind == "folder" else f"name one, as {saved.name}:{graphs[0]}"
         raise Refused(f"{saved.name} has {len(graphs)} ONNX files: {', '.join(graphs[:8])}", field="model", fix=fix)
-    if WEIGHTS not in saved.files:
-        raise Refused(f"{saved.name} has no ONNX file, and no {WEIGHTS} to make one from", field="model")
+    if "config.json" not in saved.files:
+        raise Refused(f"{saved.name} has no ONNX file, and no config.json to make one from", field="model")
     return None
 
 

@@ -11,7 +11,7 @@ from edgora.client.amounts import format_money, format_ms
 from edgora.client.files import Uploaded, find_source
 from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
-from edgora.client.programs.history import Known, known_needs
+from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import LONG_OUTPUT, Ladder, Limit, Needs, Rung
 from edgora.client.programs.program import Program
 from edgora.wire.errors import Refused, Unavailable
@@ -101,7 +101,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         raise Refused(f"no server has the runtime {runtime}", field="runtime", fix=fix)
     if not sellers:
         raise Unavailable(f"no live server has the runtime {runtime}", field="runtime", fix="see `edgora doctor`")
-    known = known_needs((yield ReadJournal()), program.lineage, program.fingerprint())
+    known = program.known_needs((yield ReadJournal()))
     # The price follows from the first attempt, and the top of the ladder from the servers that accept that price.
     ladder, run_ms = _ladder(program, sellers)
     order = _order(program, ladder, _first_rung(ladder, known), run_ms)

@@ -11,6 +11,7 @@ from edgora.client.account.orders import Price, exact_price
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x
+from edgora.client.programs.history import Entries, Known, known_needs
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES, MAX_RUN_MS
@@ -87,7 +88,7 @@ class Program:
         name: str | None = None,
         runtime: str | None = None,
     ) -> None:
-        self.runtime = _runtime_of(module, runtime)
+        self.runtime = self._runtime_for(module, runtime)
         self.run_ms = None if seconds is None else parse_seconds(seconds, "seconds")
         self.patience_ms = None if deadline is None else parse_seconds(deadline, "deadline")
         self.memory_pages = None if memory is None else -(-parse_bytes(memory, "memory") // PAGE)
@@ -135,9 +136,9 @@ class Program:
         self._check_files()
         self.plaintext()  # raises Refused for names and arguments that a program cannot be given
 
-        self.module = b"" if self.runtime == PYTHON else _load_module(module)
+        self.module = _load_module(module) if self.runtime == WASI else b""
         try:
-            self.info = _INTERPRETER if self.runtime == PYTHON else inspect(self.module, WASI)
+            self.info = inspect(self.module, WASI) if self.runtime == WASI else _INTERPRETER
         except Refused as error:
             error.field = "module"
             raise
@@ -211,6 +212,13 @@ class Program:
         """Return a name for the computation: it changes with the module and with anything that the program is given."""
         parts = (self.info.digest, self.plaintext(), *(file.fingerprint for file in self.files))
         return sha256(b"".join(parts)).hexdigest()
+
+    def known_needs(self, journal: Entries) -> Known | None:
+        """Return what a run is expected to need."""
+        return known_needs(journal, self.lineage, self.fingerprint())
+
+    def _runtime_for(self, module: AnyPath | bytes, named: str | None) -> str:
+        return _runtime_of(module, named)
 
     def _check_files(self) -> None:
         if len(self.files) > MAX_FILES:

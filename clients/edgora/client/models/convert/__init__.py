@@ -13,9 +13,9 @@ from edgora.client.models.convert import bert, detr, resnet
 from edgora.client.models.convert.graph import Config, Graph
 from edgora.wire.errors import Refused
 
-__all__ = ["WEIGHTS", "Saved", "bare_graph", "ready_graph"]
+__all__ = ["Saved", "bare_graph", "ready_graph"]
 
-WEIGHTS = "model.safetensors"
+_WEIGHTS = "model.safetensors"
 _RESNET, _BERT, _DETR = "ResNetForImageClassification", "BertModel", "DetrForObjectDetection"
 _ASSUMED: dict[str, Config] = {
     _RESNET: {"hidden_act": "relu", "downsample_in_first_stage": False, "downsample_in_bottleneck": False},
@@ -68,9 +68,9 @@ def _open(saved: Saved) -> tuple[str, Config, Graph]:
         if config.get(key, assumed) != assumed:
             detail = f"{saved.name} has {key} = {config[key]!r}; only {assumed!r} is converted to ONNX here"
             raise Refused(detail, field="model", fix=_EXPORT_FIX)
-    if WEIGHTS not in saved.files:
-        raise Refused(f"{saved.name} has no {WEIGHTS}", field="model", fix=_EXPORT_FIX)
-    return architecture, config, Graph(saved.path(WEIGHTS))
+    if _WEIGHTS not in saved.files:
+        raise Refused(f"{saved.name} has no {_WEIGHTS}", field="model", fix=_EXPORT_FIX)
+    return architecture, config, Graph(saved.path(_WEIGHTS))
 
 
 def _classifier(saved: Saved, config: Config, graph: Graph) -> Card:
@@ -96,8 +96,11 @@ def _embedder(saved: Saved, config: Config, graph: Graph) -> Card:
     if others or mode not in {"mean", "cls"}:
         what = f"the module {others[0]}" if others else f"the pooling {mode}"
         raise Refused(f"{saved.name} has {what}, which is not converted here", field="model", fix=_EXPORT_FIX)
+    settings = saved.json("sentence_bert_config.json")
+    if settings.get("do_lower_case"):
+        raise Refused(f"{saved.name} has do_lower_case, which is not converted here", field="model", fix=_EXPORT_FIX)
     bert.embedder(graph, config, takes_first=mode == "cls", normalises="Normalize" in modules)
-    most = saved.json("sentence_bert_config.json").get("max_seq_length")
+    most = settings.get("max_seq_length")
     most = most or min(saved.json("tokenizer_config.json")["model_max_length"], config["max_position_embeddings"])
     return Card(task="embed", title=saved.name, max_tokens=most)
 

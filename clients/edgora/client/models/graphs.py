@@ -1,0 +1,223 @@
+"""Read an ONNX file: what it takes and gives, which files it needs, and whether the servers have its operators."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from hashlib import file_digest, sha256
+from itertools import chain
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+import onnx
+from google.protobuf.message import DecodeError
+
+from edgora.client.files import LocalFile
+from edgora.client.programs.program import read_file
+from edgora.wire.errors import Refused
+from edgora.wire.tasks.classes import model_digest
+from edgora.wire.tasks.models import ELEMENT_TYPES
+from edgora.wire.tasks.operators import OPERATORS, OPSETS
+from edgora.wire.tasks.runtimes import ONNX, RUNTIMES
+
+__all__ = ["ModelFile", "TensorInfo", "external_files"]
+
+_BATCH = re.compile(r".*batch.*|n|b", re.IGNORECASE)
+"""How exporters name the axis along which items do not affect each other."""
+_NAMED = re.compile(r"(?!none$|unk$|dynamic$)[a-z_].*", re.IGNORECASE)
+"""Other words, such as "?" and "None", stand for any length."""
+_OTHER_FORMATS = {
+    b"version https://git-lfs": ("a pointer of Git LFS", "run `git lfs pull`"),
+    b"PK\x03\x04": ("a zip file, as torch and Keras save", "export the model to ONNX"),
+    b"GGUF": ("a GGUF file", "export the model to ONNX"),
+    b"\x89HDF": ("an HDF5 file", "export the model to ONNX"),
+    b"<!DOCTYPE": ("a web page", "download the file itself"),
+}
+
+
+class TensorInfo(NamedTuple):
+    """An input or output of a model."""
+
+    name: str
+    dtype: str
+    """As numpy calls it."""
+    shape: tuple[int | str | None, ...] | None
+    """An axis has a length; or a name, and the same length wherever that stands; or None. None if the rank is open."""
+    is_optional: bool = False
+
+    def __str__(self) -> str:
+        axes = "..." if self.shape is None else ", ".join("?" if axis is None else str(axis) for axis in self.shape)
+        return f"{self.name}: {self.dtype}[{axes}]"
+
+
+class ModelFile:
+    """All that a client needs to know of a model. The weights are not kept in memory."""
+
+    def __init__(self, path: Path) -> None:
+        """Raises Refused if the file is no ONNX model, or if its external weights are not there."""
+        self._version = _version(path)
+        content = read_file(path, RUNTIMES[ONNX].file_bytes, "model")
+        model = _parse(path, content)
+        graph = model.graph
+        self.path, self._graph_sha256 = path, sha256(content).digest()
+        self.weights: Mapping[str, Path] = {
+            location: _external_path(path, location, size) for location, size in _external_sizes(path, model).items()
+        }
+        """The files of external weights, by the names that the model gives them, in order."""
+        self.size = len(content) + sum(file.stat().st_size for file in self.weights.values())
+        defaults = {tensor.name for tensor in graph.initializer}
+        # Before version 4 of the format, every weight had to be listed as an input.
+        inputs = [value for value in graph.input if model.ir_version >= 4 or value.name not in defaults]
+        self.inputs = tuple(_info(value)._replace(is_optional=value.name in defaults) for value in inputs)
+        self.outputs = tuple(map(_info, graph.output))
+        own = {(function.domain, function.name) for function in model.functions}
+        used = ((_domain(node.domain), node.op_type) for node in _all_nodes(model))
+        self.operators = Counter(operator for operator in used if operator not in own)
+        """How often each pair of domain and operator is used."""
+        domains = {domain for domain, _ in self.operators}
+        opsets = {_domain(opset.domain): opset.version for opset in model.opset_import}
+        self.opsets = {domain: version for domain, version in opsets.items() if domain in domains}
+
+    @cached_property
+    def digest(self) -> bytes:
+        """What names the model in a class."""
+        return model_digest(self._graph_sha256, map(_sha256, self.weights.values()))
+
+    @property
+    def takes_batches(self) -> bool:
+        """Whether items may be joined along the first axis."""
+        firsts = {(info.shape or (None,))[0] for info in (*self.inputs, *self.outputs) if not info.is_optional}
+        return len(firsts) == 1 and isinstance(axis := firsts.pop(), str) and bool(_BATCH.fullmatch(axis))
+
+    def has_changed(self) -> bool:
+        return _version(self.path) != self._version
+
+    def faults(self) -> list[Refused]:
+        """Return each reason why no server could run the model."""
+        faults = []
+        missing = sorted(f"{d}.{op}".lstrip(".") for d, op in self.operators if op not in OPERATORS.get(d, ()))
+        if missing:
+            detail = f"{self.path.name} has operators that the runtime lacks: {', '.join(missing)}"
+            faults.append(Refused(detail, field="model", fix="export it with the standard operators of ONNX"))
+        for domain, version in self.opsets.items():
+            if version > OPSETS.get(domain, version):
+                detail = f"{self.path.name} has opset {version} of {domain or 'ai.onnx'}; the runtime's newest is {OPSETS[domain]}"
+                faults.append(Refused(detail, field="model", fix=f"export it with opset {OPSETS[domain]} or lower"))
+        kinds = [kind.name for kind in ELEMENT_TYPES.values()]
+        for info in (*self.inputs, *self.outputs):
+            if info.dtype not in kinds:
+                detail = f"{info.name!r} of {self.path.name} is of type {info.dtype}, which cannot be sent"
+                faults.append(Refused(detail, field="model", fix=f"export it with tensors of {', '.join(kinds)}"))
+        return faults
+
+
+def external_files(path: Path) -> Sequence[str]:
+    """Return the names of a model's external weights, which need not be there. Raises Refused."""
+    return list(_external_sizes(path, _parse(path, read_file(path, RUNTIMES[ONNX].file_bytes, "model"))))
+
+
+def _version(path: Path) -> bytes | None:
+    try:
+        return LocalFile.open(path).fingerprint
+    except Refused:
+        return None
+
+
+def _parse(path: Path, content: bytes) -> onnx.ModelProto:
+    for start, (what, fix) in _OTHER_FORMATS.items():
+        if content.startswith(start):
+            raise Refused(f"{path} is {what}, not an ONNX model", field="model", fix=fix)
+    if content[8:10] == b'{"':
+        raise Refused(f"{path} has weights as safetensors, not an ONNX model", field="model", fix="name its folder")
+    try:
+        model = onnx.ModelProto.FromString(content)
+    except (DecodeError, UnicodeDecodeError):
+        model = onnx.ModelProto()
+    if not (model.ir_version and model.graph.output and model.opset_import):
+        raise Refused(
+            f"{path} is not an ONNX model, or not all of one", field="model", fix="export or download it again"
+        )
+    return model
+
+
+def _domain(domain: str) -> str:
+    return "" if domain == "ai.onnx" else domain
+
+
+def _info(value: onnx.ValueInfoProto) -> TensorInfo:
+    kind = value.type.WhichOneof("value") or "unknown"
+    if kind != "tensor_type":
+        return TensorInfo(value.name, kind.removesuffix("_type"), None)
+    tensor = value.type.tensor_type
+    if tensor.elem_type in ELEMENT_TYPES:
+        dtype = ELEMENT_TYPES[tensor.elem_type].name
+    else:
+        names = {number: name.lower() for name, number in onnx.TensorProto.DataType.items()}
+        dtype = names.get(tensor.elem_type, "unknown")
+    return TensorInfo(value.name, dtype, tuple(map(_axis, tensor.shape.dim)) if tensor.HasField("shape") else None)
+
+
+def _axis(dim: onnx.TensorShapeProto.Dimension) -> int | str | None:
+    if dim.HasField("dim_value"):
+        return dim.dim_value if dim.dim_value >= 0 else None
+    return dim.dim_param if _NAMED.fullmatch(dim.dim_param) else None
+
+
+def _all_nodes(model: onnx.ModelProto) -> Iterator[onnx.NodeProto]:
+    """Also those in the bodies of loops, branches and functions."""
+    waiting = [*model.graph.node, *(node for function in model.functions for node in function.node)]
+    while waiting:
+        yield (node := waiting.pop())
+        waiting += (inner for graph in _subgraphs(node) for inner in graph.node)
+
+
+def _subgraphs(node: onnx.NodeProto) -> Iterable[onnx.GraphProto]:
+    return (graph for attribute in node.attribute for graph in (attribute.g, *attribute.graphs))
+
+
+def _external_sizes(path: Path, model: onnx.ModelProto) -> dict[str, int]:
+    """Return the least size of each file of external weights, in the order of their names."""
+    nodes = list(_all_nodes(model))
+    graphs = (model.graph, *(graph for node in nodes for graph in _subgraphs(node)))
+    tensors = chain(
+        (tensor for graph in graphs for tensor in graph.initializer),
+        (tensor for node in nodes for attribute in node.attribute for tensor in (attribute.t, *attribute.tensors)),
+    )
+    sizes: dict[str, int] = {}
+    for tensor in tensors:
+        if tensor.data_location == onnx.TensorProto.EXTERNAL:
+            place = {entry.key: entry.value for entry in tensor.external_data}
+            name = PurePosixPath(place.get("location", ""))
+            if name.is_absolute() or ".." in name.parts or not name.parts or "\0" in str(name):
+                raise _outside(path, str(name))
+            end = sum(int(place[key]) for key in ("offset", "length") if place.get(key, "").isdecimal())
+            sizes[str(name)] = max(end, sizes.get(str(name), 0))
+    return dict(sorted(sizes.items()))
+
+
+def _external_path(model: Path, location: str, size: int) -> Path:
+    path = model.parent / location
+    if not path.is_file():
+        detail = f"{model.name} keeps its weights in {location}, and {path} is missing"
+        raise Refused(detail, field="model", fix="copy it beside the model")
+    # In the cache of Hugging Face, the model and its weights are both links into one other folder.
+    if not any(path.resolve().is_relative_to(folder) for folder in (model.parent.resolve(), model.resolve().parent)):
+        raise _outside(model, location)
+    if (has := path.stat().st_size) < size:
+        detail = f"{path} has {has:,} bytes, and {model.name} needs {size:,}"
+        raise Refused(detail, field="model", fix="copy or download it again")
+    return path
+
+
+def _outside(model: Path, location: str) -> Refused:
+    """Otherwise somebody else's model could make its user upload any of their files."""
+    detail = f"{model.name} names weights outside its folder: {location!r}"
+    return Refused(detail, field="model", fix="save the model with its weights beside it")
+
+
+def _sha256(path: Path) -> bytes:
+    try:
+        with path.open("rb") as file:
+            return file_digest(file, "sha256").digest()
+    except OSError as error:
+        raise Refused(f"{path}: {error.strerror}", field="model") from None

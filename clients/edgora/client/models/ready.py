@@ -1,0 +1,210 @@
+"""From photos and texts to the inputs of a ready model, and from its outputs to labels, boxes and vectors."""
+
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from io import BytesIO
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image, ImageOps
+from tokenizers import Tokenizer
+
+from edgora.client.models.arrays import Arrays
+from edgora.client.models.calls import Caller
+from edgora.client.models.cards import DEFAULTS, GRAPH, TOKENIZER, Picture, Purpose, cached_folder, read_card
+from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo, Where
+from edgora.client.models.sources import ready_folder
+from edgora.client.programs.program import read_file
+from edgora.kernels.images import MAX_TILED_SAMPLES, Raster
+from edgora.wire.errors import Refused
+from edgora.wire.units import Wei
+
+__all__ = ["Batches", "Ready", "Shelf", "Vectors", "check_threshold", "check_top", "open_photo"]
+
+_OUTPUTS = {"classify": {"scores"}, "detect": {"scores", "labels", "boxes"}, "embed": {"vectors"}}
+_BATCH_TOKENS = 2048
+"""For MiniLM, half a second natively: long beside what the ledger adds, and short enough to keep all servers busy."""
+_CHARACTERS_PER_TOKEN = 256
+"""No more of a text is read for each token that the model takes."""
+_KEPT_MODELS = 16
+
+
+class Vectors(np.ndarray[Any, np.dtype[np.float32]]):
+    """A numpy array that also says where it was computed, and for how much. Arithmetic on it gives plain arrays."""
+
+    runtime: Where | None = None
+    """None if there were no texts."""
+    cost: Wei = Wei(0)
+    """In wei, without settlement fees."""
+
+    def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False, /) -> Any:
+        return array[()] if return_scalar else array.view(np.ndarray)
+
+    def __getitem__(self, key: Any) -> Any:
+        return self.view(np.ndarray)[key]
+
+
+class Ready:
+    """A ready model. Every method raises Refused."""
+
+    def __init__(self, task: Purpose, source: ModelSource, options: Mapping[str, Any]) -> None:
+        folder = ready_folder(source, progress=options.get("progress"))
+        self.card = read_card(folder)
+        if self.card.task != task:
+            raise Refused(f"{self.card.title} is a model for {self.card.task}, not for {task}", field="model")
+        is_default = folder in map(cached_folder, DEFAULTS)
+        self.caller = Caller(folder / GRAPH, **{"public": is_default, **options})
+        self.caller.name = self.card.title
+        if missing := sorted(_OUTPUTS[task] - {info.name for info in self.caller.file.outputs}):
+            raise Refused(f"{folder / GRAPH} has no output {missing[0]!r}, which {task} needs", field="model")
+        if task == "embed":
+            try:
+                self._tokenizer = Tokenizer.from_file(str(folder / TOKENIZER))
+            except Exception as error:  # tokenizers raises nothing more specific
+                raise Refused(f"{folder / TOKENIZER}: {error}", field="model") from None
+            self._tokenizer.no_padding()
+            self._tokenizer.enable_truncation(self.card.max_tokens)
+
+    def pixels(self, photo: Photo) -> tuple[Arrays, tuple[int, int]]:
+        """Return the model's input, and the photo's width and height."""
+        assert self.card.picture is not None
+        image = open_photo(photo)
+        return {"pixels": np.asarray(_fitted(image, self.card.picture))[None]}, image.size
+
+    def labels(self, outputs: Outputs, top: int) -> Found[Label]:
+        scores = outputs["scores"][0]
+        best = np.argsort(-scores, kind="stable")[:top]
+        return Found((Label(self._label(number), float(scores[number])) for number in best), outputs)
+
+    def boxes(self, outputs: Outputs, threshold: float, size: tuple[int, int]) -> Found[Box]:
+        scores, labels, corners = (outputs[name][0] for name in ("scores", "labels", "boxes"))
+        found = (
+            Box(self._label(labels[n]), float(scores[n]), *(round(edge) for edge in corners[n] * (*size, *size)))
+            for n in np.argsort(-scores, kind="stable")
+            if scores[n] >= threshold
+        )
+        return Found(found, outputs)
+
+    def batches(self, texts: str | Iterable[str]) -> "Batches":
+        if isinstance(texts, bytes | os.PathLike) or not isinstance(texts, Iterable):
+            raise Refused(f"the texts are a {type(texts).__name__}", field="texts", fix="give a str, or a list of them")
+        tokens = [
+            self._tokens(number, text) for number, text in enumerate([texts] if isinstance(texts, str) else texts)
+        ]
+        (shape,) = (info.shape for info in self.caller.file.outputs if info.name == "vectors")
+        return Batches(tokens, shape[-1] if shape and isinstance(shape[-1], int) else 0, is_one=isinstance(texts, str))
+
+    def _tokens(self, number: int, text: object) -> NDArray[np.int32]:
+        if not isinstance(text, str):
+            raise Refused(f"text {number:,} is the {type(text).__name__} {text!r:.40}", field="texts", fix="give str")
+        text = text[: _CHARACTERS_PER_TOKEN * self.card.max_tokens].encode(errors="replace").decode()
+        return np.array(self._tokenizer.encode(text).ids, np.int32)
+
+    def _label(self, number: int) -> str:
+        return self.card.labels[number] if 0 <= number < len(self.card.labels) else str(number)
+
+
+class Batches:
+    """Texts of similar length share a batch, so that little of it is padding. Longest first, so that the end is quick."""
+
+    def __init__(self, tokens: Sequence[NDArray[np.int32]], size: int, *, is_one: bool) -> None:
+        self._tokens, self._size, self._is_one = tokens, size, is_one
+        self._order = sorted(range(len(tokens)), key=lambda number: -len(tokens[number]))
+        self._batches: list[list[int]] = []
+        start = 0
+        while start < len(tokens):
+            count = max(1, _BATCH_TOKENS // max(1, len(tokens[self._order[start]])))
+            self._batches.append(self._order[start : start + count])
+            start += count
+
+    def __len__(self) -> int:
+        return len(self._batches)
+
+    def __iter__(self) -> Iterator[Arrays]:
+        for batch in self._batches:
+            ids, mask = np.zeros((2, len(batch), max(1, len(self._tokens[batch[0]]))), np.int64)
+            for row, number in enumerate(batch):
+                tokens = self._tokens[number]
+                ids[row, : len(tokens)], mask[row, : len(tokens)] = tokens, 1
+            yield {"input_ids": ids, "attention_mask": mask}
+
+    def vectors(self, parts: Sequence[NDArray[np.float32]], runtime: Where | None, cost: int) -> Vectors:
+        """Return the vectors in the texts' order, given those of each batch."""
+        rows = np.empty((len(self._order), parts[0].shape[-1] if parts else self._size), np.float32)
+        for batch, part in zip(self._batches, parts, strict=True):
+            rows[batch] = part
+        vectors = (rows[0] if self._is_one else rows).view(Vectors)
+        vectors.runtime, vectors.cost = runtime, Wei(cost)
+        return vectors
+
+
+class Shelf:
+    """A client's ready models, so that each is read once."""
+
+    def __init__(self) -> None:
+        self._kept: dict[str, Ready] = {}
+
+    def get(self, task: Purpose, source: ModelSource, options: Mapping[str, Any]) -> Ready:
+        key = repr((task, source, sorted(pair for pair in options.items() if pair[0] != "progress")))
+        ready = self._kept.get(key)
+        if ready is None or ready.caller.file.has_changed():
+            if len(self._kept) >= _KEPT_MODELS:
+                self._kept.clear()
+            ready = self._kept[key] = Ready(task, source, options)
+        return ready
+
+
+def open_photo(photo: Photo) -> Image.Image:
+    """Return a photo upright and in RGB, with what is transparent on white. Raises Refused."""
+    if isinstance(photo, np.ndarray):
+        if photo.dtype != np.uint8 or not photo.size or photo.ndim < 2 or photo.shape[2:] not in {(), (3,), (4,)}:
+            detail = f"the photo is an array of {photo.dtype.name}{list(photo.shape)}"
+            raise Refused(detail, field="photo", fix="give uint8[height, width, 3]")
+        photo = Image.fromarray(photo)
+    if isinstance(photo, Image.Image):
+        photo = ImageOps.exif_transpose(photo)
+        if photo.mode == "RGB" and not photo.has_transparency_data and min(photo.size):
+            return photo
+        file = BytesIO()  # so that every mode is treated as in a file
+        (photo.convert("RGBA") if photo.has_transparency_data else photo).save(file, "TIFF")
+        photo = file.getvalue()
+    name = "the photo"
+    if isinstance(photo, str | os.PathLike):
+        name, photo = os.fspath(photo), read_file(photo, 2 * MAX_TILED_SAMPLES, "photo")
+    if not isinstance(photo, bytes | bytearray | memoryview):
+        fix = "give one path, a file's content, a Pillow image or an array"
+        raise Refused(f"the photo is a {type(photo).__name__}", field="photo", fix=fix)
+    try:
+        raster = Raster.from_file(bytes(photo), MAX_TILED_SAMPLES)
+    except Refused as error:
+        raise type(error)(f"{name}: {error.detail}", field="photo", fix=error.fix) from None
+    return Image.frombytes(
+        "L" if raster.channels == 1 else "RGB", (raster.width, raster.height), raster.samples
+    ).convert("RGB")
+
+
+def _fitted(image: Image.Image, picture: Picture) -> Image.Image:
+    """Sizes are rounded down, as transformers does."""
+    target, side = picture.shorter, min(image.size)
+    if picture.longer is not None and max(image.size) * target > picture.longer * side:
+        target, side = picture.longer, max(image.size)
+    width, height = (max(1, length * target // side) for length in image.size)
+    resample = Image.Resampling[picture.resample.upper()]
+    if picture.crop is None:
+        return image.resize((width, height), resample)
+    # Only the square is scaled: all of a narrow strip could take gigabytes.
+    across, down = min(picture.crop, width), min(picture.crop, height)
+    left, top, x, y = (width - across) // 2, (height - down) // 2, image.width / width, image.height / height
+    box = left * x, top * y, min((left + across) * x, image.width), min((top + down) * y, image.height)
+    return image.resize((picture.crop, picture.crop), resample, box)
+
+
+def check_top(top: int) -> None:
+    if not isinstance(top, int) or top < 1:
+        raise Refused(f"top is {top!r}; 1 or more labels can be given", field="top")
+
+
+def check_threshold(threshold: float) -> None:
+    if not isinstance(threshold, int | float) or not 0 <= threshold <= 1:
+        raise Refused(f"the threshold is {threshold!r}; scores are from 0 to 1", field="threshold")

@@ -1,0 +1,186 @@
+"""A map of a model. Items of equal shapes are joined into batches; in the sandbox, others share a task as a pack."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from hashlib import sha256
+from itertools import accumulate, pairwise
+from typing import Any
+
+import numpy as np
+
+from edgora.client.account.orders import Order
+from edgora.client.account.session import Session
+from edgora.client.files import Uploaded
+from edgora.client.maps.sizing import PACK_MS, Measured, Place, Sizer, Unit
+from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, unpacked_results
+from edgora.client.models.arrays import Arrays, checked, pack
+from edgora.client.models.calls import Caller, ModelProgram
+from edgora.client.models.results import Outputs
+from edgora.client.network.steps import Flow
+from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
+from edgora.client.programs.results import ProgramFailed
+from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.ticket import Ticket
+from edgora.wire.errors import Refused
+from edgora.wire.tasks.models import model_pages
+from edgora.wire.tasks.packs import MAX_RUNS, PackInput
+from edgora.wire.tasks.runtimes import ONNX
+from edgora.wire.units import Wei
+
+__all__ = ["ModelWork"]
+
+_BATCH_MEMORY, _BATCH_OUTPUT = 256 * 2**20, 4 * 2**20
+"""Larger batches compute no faster."""
+
+
+class ModelWork(ProgramWork):
+    """Its items are dicts of arrays."""
+
+    form: Form = "model"
+    reads_files = False
+
+    def __init__(self, caller: Caller, outputs: Sequence[str] | str = (), *, batches: bool = True) -> None:
+        self._caller, self._outputs = caller, caller.check_outputs(outputs)
+        self._joins = batches and caller.file.takes_batches
+        self._packs = batches and not self._joins
+        self.name = self.fingerprint = caller.name
+        self.may_repeat = True
+        self._stays_apart = False
+
+    def open(self, session: Session, _first: Any, /) -> Flow[None]:
+        self._program = yield from self._caller.choose(session)
+        self._trust, _ = session.known()
+        program = self._program
+        self.fingerprint = f"{program.fingerprint()} {self._outputs} {self._joins} {program.verify}"
+        self.may_repeat = program.patience_ms is None
+        self._packs &= program.runtime == ONNX
+        yield from self.make_plan(session, program)
+
+    def new_sizer(self) -> Sizer:
+        ladder = self.plan.ladder
+        return (
+            _Tried(ladder, self._caller.file.size) if self._program.runtime == ONNX else _Priced(ladder, self._program)
+        )
+
+    def units(self, index: int, item: Any) -> Iterator[Unit]:
+        # A copy, because a loader may fill the same array with the next item.
+        arrays = {name: array.copy() for name, array in checked(item, self._caller.file.inputs).items()}
+        packed, shapes = pack(arrays), _shapes([arrays])
+        is_plain = not any(info.is_optional and info.name in arrays for info in self._caller.file.inputs)
+        group: object = "" if self._packs else None
+        if self._joins and is_plain and not self._stays_apart:
+            group = tuple(shape[1:] for shape in shapes.values())
+        needs = self._program.tariff(shapes)
+        limits = needs and self.plan.ladder.first(needs, same_input=True)
+        yield Unit(Place(index), arrays, len(packed), sha256(packed).digest(), group, limits=limits)
+
+    def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
+        items: list[Arrays] = [unit.payload for unit in units]
+        if self._joins and len(items) > 1:
+            items = [{name: np.concatenate([item[name] for item in items]) for name in items[0]}]
+        programs = [self._program.on(item, self._outputs) for item in items]
+
+        def order(uploaded: Sequence[Uploaded] | None) -> Order:
+            first = self.order(programs[0], rung, uploaded)
+            if len(programs) == 1:
+                return first
+            keys = None if uploaded is None else [file.key for file in uploaded]
+            inputs = tuple(program.plaintext(keys) for program in programs)
+            return replace(first, plaintext=PackInput(inputs, rung.fuel // 2, rung.output_bytes // 2).pack())
+
+        remark = {"run": run, "name": self.name} | ({"packed": "yes"} if len(programs) > 1 else {})
+        return Draft(order, programs[0].files, remark)
+
+    def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Any]:
+        self.checked(self._program, ticket, delivery)
+        results = unpacked_results(len(units), ticket, delivery)
+        if not self._joins or len(units) == 1:
+            return [self._caller.read(r, self._trust, is_shared=len(units) > 1) if r.ok else r for r in results]
+        if not results[0].ok:  # the batch is split until the item at fault is alone
+            raise TaskFailed(ProgramFailed(results[0]))
+        whole = self._caller.read(results[0], self._trust)
+        ends = list(accumulate((len(next(iter(unit.payload.values()))) for unit in units), initial=0))
+        for name, array in whole.items():
+            if array.shape[:1] != (ends[-1],):
+                self._stays_apart = True  # its first axis only has the name of a batch
+                raise Refused(f"{name!r} has the shape {list(array.shape)} for a batch of {ends[-1]}", field="outputs")
+
+        def share(total: int, start: int, end: int) -> int:
+            return total * end // max(1, ends[-1]) - total * start // max(1, ends[-1])
+
+        return [
+            Outputs(
+                {name: array[start:end] for name, array in whole.items()},
+                replace(
+                    whole.result,
+                    cost=Wei(share(whole.cost, start, end)),
+                    fuel_used=share(whole.result.fuel_used, start, end),
+                ),
+                self._trust,
+                is_shared=True,
+            )
+            for start, end in pairwise(ends)
+        ]
+
+    def value(self, outcomes: Sequence[Any]) -> Outputs:
+        (outcome,) = outcomes
+        if isinstance(outcome, Outputs):
+            return outcome
+        raise outcome if isinstance(outcome, Exception) else ProgramFailed(outcome)
+
+
+def _shapes(items: Sequence[Arrays]) -> dict[str, tuple[int, ...]]:
+    """Return the shapes of one item, or of several after they are joined."""
+    if len(items) == 1:
+        return {name: array.shape for name, array in items[0].items()}
+    return {name: (sum(len(item[name]) for item in items), *array.shape[1:]) for name, array in items[0].items()}
+
+
+class _Tried(Measured):
+    """For the sandbox. A model's size says enough that its first task need not be a short one."""
+
+    def __init__(self, ladder: Ladder, model_bytes: int) -> None:
+        super().__init__(ladder)
+        self._model_bytes = model_bytes
+
+    def rung(self, units: Sequence[Unit]) -> Rung:
+        rung, top = super().rung(units), self._ladder.top
+        fuel = rung.fuel if self._recent else max(rung.fuel, self._ladder.first().fuel)
+        pages = max(rung.memory_pages, model_pages(self._model_bytes, sum(unit.size for unit in units)))
+        return Rung(fuel, min(pages, top.memory_pages), rung.output_bytes)
+
+
+class _Priced:
+    """For a native class, whose tariff says what any batch needs."""
+
+    is_probing = False
+
+    def __init__(self, ladder: Ladder, program: ModelProgram) -> None:
+        self._ladder, self._program = ladder, program
+
+    def count(self, unit: Unit, *, is_plenty: bool) -> int:  # noqa: ARG002 - of the protocol
+        if unit.group is None:
+            return 1
+        one, two = self._needs([unit]), self._needs([unit, unit])
+        allowed = min(PACK_MS * self._ladder.speed // 1000, self._ladder.top.fuel), _BATCH_MEMORY, _BATCH_OUTPUT
+        further = (
+            (most - first) // max(1, second - first) for most, first, second in zip(allowed, one, two, strict=False)
+        )
+        return max(1, min(1 + min(further), MAX_RUNS))
+
+    def rung(self, units: Sequence[Unit]) -> Rung:
+        return self._ladder.first(self._needs(units), same_input=True)
+
+    def least_fuel(self, unit: Unit) -> int:
+        return self._needs([unit]).fuel
+
+    def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
+        pass
+
+    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+        return self._ladder.above(rung, met, needs)
+
+    def _needs(self, units: Sequence[Unit]) -> Needs:
+        is_failed = isinstance(units[0].payload, Exception)
+        needs = None if is_failed else self._program.tariff(_shapes([unit.payload for unit in units]))
+        return needs or Needs(1, 0, 0, 0)
