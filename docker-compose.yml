@@ -2,7 +2,8 @@
 #
 # Nothing is published beyond 127.0.0.1. Every container runs as a user of its own with a read-only root, no capability
 # and no way to gain one; each node sees its own secrets only, and no secret is in this file or in an image. Host ports
-# are settings: EDGORA_BOARD_PORT, EDGORA_NODE0_PORT .. EDGORA_NODE3_PORT, EDGORA_CHAIN_PORT, EDGORA_PROMETHEUS_PORT.
+# are settings: EDGORA_GATEWAY_PORT, EDGORA_BOARD_PORT, EDGORA_NODE0_PORT .. EDGORA_NODE3_PORT, EDGORA_CHAIN_PORT,
+# EDGORA_PROMETHEUS_PORT.
 # EDGORA_NODE<i>_INDEX is the number of the server that runs as node<i>, if it replaced another one.
 # Health checks are seconds apart, because each takes the engine about 0.16 s of a processor.
 # docs/operating.md says how to run it.
@@ -180,6 +181,24 @@ services:
     mem_limit: 256m
     healthcheck:
       test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; c = s.create_connection(('127.0.0.1', 8080), 3); c.sendall(b'GET /healthz HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n'); assert b' 200 ' in c.recv(64)"]
+      interval: 10s
+      timeout: 10s
+      retries: 12
+
+  gateway: # plain REST for curl. It needs no token: its key is a new one, with play money, and only loopback leads here
+    <<: *hardened
+    image: edgora-node
+    command: [gateway, --play, --inside, --published-on-loopback, --listen=0.0.0.0:8070, "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
+    ports: ["127.0.0.1:${EDGORA_GATEWAY_PORT:-8070}:8070"]
+    environment: *direct
+    tmpfs: ["/tmp:size=1g,mode=1777"] # bodies and results wait here
+    depends_on:
+      genesis: { condition: service_completed_successfully } # so that the image is there; a request waits for the nodes
+    restart: unless-stopped
+    stop_grace_period: 15s # it cancels its tasks
+    mem_limit: 3g
+    healthcheck:
+      test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; c = s.create_connection(('127.0.0.1', 8070), 3); c.sendall(b'GET /healthz HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n'); assert b' 200 ' in c.recv(64)"]
       interval: 10s
       timeout: 10s
       retries: 12

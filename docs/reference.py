@@ -77,6 +77,7 @@ COMPOSE_VARIABLES = {
     "EDGORA_NODE<i>_INDEX": "number of the server that runs as node i, if it replaced a lost one",
     "EDGORA_NODE<i>_PORT": "REST of node i on the host; certified, so fixed once the volumes are there",
     "EDGORA_BOARD_PORT": "the board on the host",
+    "EDGORA_GATEWAY_PORT": "the [gateway](../gateway.md) on the host",
     "EDGORA_CHAIN_PORT": "JSON-RPC of the chain on the host",
     "EDGORA_CHAIN_BLOCK_S": "seconds between empty blocks, by default none; transactions are mined at once either way",
     "EDGORA_CHAIN_KEPT_BLOCKS": "blocks that the chain keeps, by default 256: [retention](../retention.md)",
@@ -421,7 +422,8 @@ def rest_page() -> Iterator[str]:
     document = json.loads((ROOT / "tests/api/openapi.json").read_text())
     yield "# REST"
     yield (
-        "Each node serves these routes, with all types at `/openapi.json`. Errors are problem documents (RFC 9457) "
+        "Each node serves these routes, with all types at `/openapi.json`, and to try out at `/docs`. "
+        "Errors are problem documents (RFC 9457) "
         "with a stable `code`, and a `fix` where there is one. Lists are paged: send `cursor` from the last answer. "
         "Event routes are server-sent events; `Last-Event-ID` or `after` resumes them. Signed transactions are the "
         "only authentication."

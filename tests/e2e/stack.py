@@ -32,7 +32,7 @@ T = TypeVar("T")
 ROOT = Path(__file__).resolve().parents[2]
 NODES = range(4)
 ONE_SHOTS = ("genesis", "deployer")
-PLATFORM = ("chain", "redis", "node0", "node1", "node2", "node3", "allocator", "board")
+PLATFORM = ("chain", "redis", "node0", "node1", "node2", "node3", "allocator", "board", "gateway")
 SERVICES = (*PLATFORM, "faults", "prometheus")
 VOLUMES = ("genesis", "deployer", "chain", "node0", "node1", "node2", "node3")
 _POLL_S = 0.2
@@ -105,6 +105,7 @@ class Stack:
         self.project = f"edgora-e2e-{os.getpid()}-{secrets.token_hex(3)}"
         self.ports = [free_port() for _ in NODES]
         self.chain_port, self.board_port, self.prometheus_port = free_port(), free_port(), free_port()
+        self.gateway_port = free_port()
         lines = (ROOT / "deploy" / "faults.env").read_text().splitlines()
         self.env = {
             **os.environ,
@@ -112,6 +113,7 @@ class Stack:
             **{f"EDGORA_NODE{i}_PORT": str(port) for i, port in enumerate(self.ports)},
             "EDGORA_CHAIN_PORT": str(self.chain_port),
             "EDGORA_BOARD_PORT": str(self.board_port),
+            "EDGORA_GATEWAY_PORT": str(self.gateway_port),
             "EDGORA_PROMETHEUS_PORT": str(self.prometheus_port),
         }
         self.env["COMPOSE_PROFILES"] += ",obs"

@@ -35,6 +35,7 @@ from edgora.client.kernels import order_for_kernel, order_for_module
 from edgora.kernels.bundled import verify_output
 from edgora.kernels.images import photo
 from edgora.wire import rest
+from first_curl import assert_curl_returns_edges
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
@@ -106,6 +107,7 @@ def test_every_container_is_hardened(stack: Stack) -> None:
         **{(f"node{i}", "8000/tcp"): port for i, port in enumerate(stack.ports)},
         ("chain", "8545/tcp"): stack.chain_port,
         ("board", "8080/tcp"): stack.board_port,
+        ("gateway", "8070/tcp"): stack.gateway_port,
         ("prometheus", "9090/tcp"): stack.prometheus_port,
     }
 
@@ -128,7 +130,7 @@ def test_a_node_mounts_its_own_secrets_only(stack: Stack) -> None:
         mounts = containers[f"node{i}"]["Mounts"]
         assert {mount["Name"] for mount in mounts if mount["Type"] == "volume"} == own[i]
         assert not any(mount["RW"] for mount in mounts if mount.get("Name") not in {f"{stack.project}_node{i}"})
-    for service in ("allocator", "fleet", "redis", "chain", "board"):
+    for service in ("allocator", "fleet", "redis", "chain", "board", "gateway"):
         names = {mount.get("Name", "") for mount in containers[service]["Mounts"]}
         assert not any("node" in name or "deployer" in name for name in names), service
     modes = stack.exec("node1", "stat", "--format", "%a %u", "/node/signer.key", "/node")
@@ -155,6 +157,15 @@ def test_an_image_holds_what_it_needs(stack: Stack, image: str, present: list[st
 
 async def test_a_photo_is_computed_and_paid(stack: Stack) -> None:
     await settles(stack)
+
+
+def test_one_curl_without_a_token_returns_the_edges_of_a_photo(stack: Stack, tmp_path: Path) -> None:
+    assert_curl_returns_edges(f"http://127.0.0.1:{stack.gateway_port}", tmp_path)
+
+
+def test_a_node_in_a_container_serves_its_reference(stack: Stack) -> None:
+    for path in ("/", "/docs", "/docs/swagger-ui-bundle.js"):
+        assert httpx2.get(stack.urls[0] + path, timeout=60).status_code == 200, path
 
 
 async def test_nodes_divide_the_host_and_run_a_program_with_a_file_in_a_worker(stack: Stack, tmp_path: Path) -> None:

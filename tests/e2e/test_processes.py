@@ -15,6 +15,7 @@ import pytest
 
 from e2e.local_platform import EDGORA, platform, submit
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
+from first_curl import assert_curl_returns_edges
 
 pytestmark = [
     pytest.mark.slow,
@@ -56,6 +57,9 @@ def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path) -> None:
         first = submit(urls, home, tmp_path / "edges.png")
         assert first["state"] == "SETTLED"
         assert (tmp_path / "edges.png").read_bytes().startswith(b"\x89PNG")
+        gateway = re.search(r"^gateway: (http://[\d.:]+)", (tmp_path / "first.log").read_text(), re.MULTILINE)
+        assert gateway is not None
+        assert_curl_returns_edges(gateway[1], tmp_path)
         board = re.search(r"^board: (http://\S+)", (tmp_path / "first.log").read_text(), re.MULTILINE)
         assert board is not None
         with urllib.request.urlopen(f"{board[1]}/board.json", timeout=60) as answer:

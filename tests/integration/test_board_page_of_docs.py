@@ -19,6 +19,7 @@ import httpx2
 import pytest
 
 from edgora.kernels.images import photo
+from first_curl import assert_curl_returns_edges
 
 pytestmark = pytest.mark.slow
 
@@ -36,6 +37,7 @@ def block(name: str) -> list[str]:
 class Served(NamedTuple):
     board: str
     nodes: list[str]
+    gateway: str
 
 
 @pytest.fixture(scope="module")
@@ -45,6 +47,7 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
     words = command.split()
     assert words[0] == "edgora"
     quiet = ["--set", "ports.board=0", "--set", "ports.api=0", "--set", "fleet.ues=2", "--rate", "6"]
+    quiet += ["--set", "ports.gateway=0"]
     log = (tmp_path_factory.mktemp("served") / "log").open("w+")
     process = subprocess.Popen([BIN / words[0], *words[1:], *quiet], stdout=log, stderr=subprocess.PIPE, text=True)
     said: list[str] = []
@@ -65,7 +68,8 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
         words_said = "".join(said)
         board = re.search(r"^board: (http://\S+);", words_said, re.MULTILINE)
         assert board is not None, words_said
-        yield Served(board[1], re.findall(r"^node \d: (http://\S+)", words_said, re.MULTILINE))
+        (gateway,) = re.findall(r"^gateway: (http://[\d.:]+)", words_said, re.MULTILINE)
+        yield Served(board[1], re.findall(r"^node \d: (http://\S+)", words_said, re.MULTILINE), gateway)
         process.send_signal(signal.SIGINT)
         assert process.wait(150) == 0, "".join(said)
         log.seek(0)
@@ -98,6 +102,10 @@ def test_the_commands_of_the_page(served: Served, tmp_path: Path) -> None:
         if "--json" in ours or ours.startswith("curl"):
             assert json.loads(done.stdout)
     assert (tmp_path / "edges.png").stat().st_size > 0
+
+
+def test_the_demo_has_a_gateway_with_play_money(served: Served, tmp_path: Path) -> None:
+    assert_curl_returns_edges(served.gateway, tmp_path)
 
 
 def test_the_board_serves_its_page_and_the_nodes_answer_it(served: Served) -> None:

@@ -28,6 +28,7 @@ COMMAND_MODULES = {
     "submit": "use.submit",
     "quote": "use.submit",
     "map": "use.maps",
+    "gateway": "use.gateway",
     "verify": "use.tasks",
     "tasks": "use.tasks",
     "kernel": "use.kernel",

@@ -20,6 +20,7 @@ from edgora.client import AsyncClient
 from edgora.client.account.sellers import advertisers
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
+from edgora.deploy.launch.play_gateway import describe_gateway, play_gateway
 from edgora.deploy.reports.run import CallLine, Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.runtimes import install_offered
@@ -208,9 +209,13 @@ async def serve(
     phone_address = "" if lan is None else choose_address(lan, interfaces)
     fleet = with_duration(scenario.fleet, per_minute, MAX_MINUTES)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
-    async with Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phone_address) as cluster:
+    async with (
+        Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phone_address) as cluster,
+        play_gateway(scenario.ports.gateway, [*cluster.urls.values()], cluster.setup.genesis.id, progress.print) as url,
+    ):
         await _announce_when_live(cluster, progress)
         interrupted = _on_interrupt()
+        progress.print(describe_gateway(url), highlight=False, soft_wrap=True)
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phone_address:
             print_invitation(cluster.phones_url, interfaces, progress)

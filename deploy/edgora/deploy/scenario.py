@@ -106,6 +106,7 @@ class Ports(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     links: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 0  # the connections between nodes
     chain: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 0
     board: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8080  # the platform's web page
+    gateway: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8070  # plain REST, with play money
 
 
 class Faults(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from importlib.resources import files
 from itertools import pairwise
+from pathlib import Path
 from typing import Final
 
 from PIL import Image, ImageOps, UnidentifiedImageError
@@ -17,7 +18,7 @@ from PIL import Image, ImageOps, UnidentifiedImageError
 from edgora.wire.errors import Refused, TooLarge, WireError
 from edgora.wire.extras import install_command
 
-__all__ = ["MAX_SAMPLES", "MAX_TILED_SAMPLES", "Raster", "Strips", "photo"]
+__all__ = ["MAX_SAMPLES", "MAX_TILED_SAMPLES", "Raster", "Strips", "count_samples", "photo"]
 
 MAX_SAMPLES: Final = 16 * 1024 * 1024 - 1024
 """The most samples in one task: the largest input (market.md 8), less space for arguments and framing."""
@@ -169,6 +170,15 @@ class Strips:
 def photo() -> bytes:
     """Return a small example picture as a PNG file."""
     return (files("edgora.kernels") / "photo.png").read_bytes()
+
+
+def count_samples(path: Path) -> int:
+    """Return at least the samples of a picture file, without decoding it. Returns 0 for what cannot be decoded."""
+    try:
+        with path.open("rb") as file, Image.open(file, formats=_formats_to_try(file.read(64))) as opened:
+            return 3 * opened.width * opened.height
+    except (Refused, Image.DecompressionBombError, OSError, ValueError, SyntaxError, KeyError):
+        return 0
 
 
 def _formats_to_try(file: bytes) -> tuple[str, ...]:

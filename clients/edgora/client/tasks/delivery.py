@@ -190,7 +190,10 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
         session.prefer_next()
     session.sealed_inputs.pop(ticket.task, None)
     certified = delivery.certified
-    yield WriteJournal(ticket.task, "delivered", {"code": certified.code.name, "fuel_used": certified.fuel_used})
+    costs = {"cost_wei": str(delivery.cost), "most_wei": str(most_cost(ticket.offer, delivery))}
+    yield WriteJournal(
+        ticket.task, "delivered", {"code": certified.code.name, "fuel_used": certified.fuel_used, **costs}
+    )
     servers = " and by server ".join(map(str, (certified.executor, *delivery.confirmed_by)))
     yield Tell("verified", f"certified by a quorum at height {certified.height}, run by server {servers}")
     return delivery

@@ -34,6 +34,7 @@ from edgora.deploy.launch.phones import (
     phones_url,
     print_invitation,
 )
+from edgora.deploy.launch.play_gateway import describe_gateway, play_gateway
 from edgora.deploy.launch.supervise import (
     Child,
     LaunchConfig,
@@ -323,27 +324,29 @@ def run_platform(
             "folder": str(folder),
         }
 
-        def announce() -> None:
+        def announce(gateway_url: str) -> None:
             if ready is not None:
-                ready(locations)
+                ready({**locations, "gateway": gateway_url})
                 return
             for i, url in enumerate(node_urls):
-                print_line(f"node {i}: {url}  (API: {url}/openapi.json)")
+                print_line(f"node {i}: {url}  (API: {url}/docs)")
             print_line(f"allocator: {locations['allocator'] or 'none, because redis-server is not installed'}")
             print_line(f"board: {locations['board']}")
+            print_line(describe_gateway(gateway_url))
             print_line(f"chain: {locations['chain']}; keys and ledgers in {folder}; Ctrl-C stops everything")
             if phones:
                 print_invitation(phones, interfaces, progress)
 
         async def run() -> int | None:
-            supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
-            for name, factory in parts.items():
-                supervisors.append(keep_running(name, partial(_run_fresh_children, factory, lock.group), report))
-            announcer = asyncio.create_task(_announce_when_ready(node_urls, announce))
-            try:
-                return await until_signal(supervisors)
-            finally:
-                announcer.cancel()
+            async with play_gateway(ports.gateway, node_urls, setup.genesis.id, report) as gateway_url:
+                supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
+                for name, factory in parts.items():
+                    supervisors.append(keep_running(name, partial(_run_fresh_children, factory, lock.group), report))
+                announcer = asyncio.create_task(_announce_when_ready(node_urls, partial(announce, gateway_url)))
+                try:
+                    return await until_signal(supervisors)
+                finally:
+                    announcer.cancel()
 
         return asyncio.run(run()) or 0  # `run` returns None after a signal
 

@@ -11,6 +11,7 @@ from fastapi import APIRouter, FastAPI
 from fastapi.openapi.utils import get_openapi
 from pydantic import TypeAdapter
 
+from edgora.api_pages import api_pages
 from edgora.node.api.middleware.cors import CorsMiddleware
 from edgora.node.api.middleware.http_methods import HttpMethodsMiddleware
 from edgora.node.api.middleware.ingress import IngressMiddleware
@@ -25,6 +26,19 @@ from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
 __all__ = ["build_app", "prepare_schemas"]
 
+_ABOUT = (
+    "An edge server of an Edgora consortium. It runs sealed tasks for pay, and keeps the ledger with the other servers. "
+    "Tasks must be signed and sealed: use the SDK or `edgora submit`, or `edgora gateway` for plain REST. "
+    "To write a client of your own, read the manual's page docs/protocol/walkthrough.md."
+)
+_LINKS = {
+    "docs": "every request, to try out",
+    "openapi.json": "the same for programs",
+    "v1/info": "the consortium, its rules and its limits",
+    "v1/status": "how this node is doing",
+    "v1/servers": "who sells compute, and at what price",
+    "v1/tasks": "the newest tasks",
+}
 _HEX = "0x[0-9a-f]*"
 # Large bodies beyond `max_in_memory` wait on disk. An input has up to 16 MiB in base64url, plus its keys and offer.
 _BODY_RULES = (
@@ -78,6 +92,7 @@ def build_app(
         responses=errors(*_COMMON_ERRORS),
         separate_input_output_schemas=False,
     )
+    routers = [*routers, api_pages(app.title, _ABOUT, _LINKS)]
     for router in routers:
         app.include_router(router)
     install(app)

@@ -1,0 +1,84 @@
+"""The names that callers can run. A name is only ever looked up here: the SDK would take it for a path or a download."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Literal
+
+from edgora import kernels
+from edgora.gateway.spool import Folder
+from edgora.wire.errors import Conflict, NotFound, Refused
+
+__all__ = ["READY_MODELS", "Catalogue", "Entry", "Kind", "kind_of"]
+
+Kind = Literal["kernel", "module", "script", "model", "ready"]
+
+READY_MODELS = ("classify", "detect", "embed")
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
+_KINDS: Mapping[str, Kind] = {".wasm": "module", ".py": "script", ".pyz": "script", ".onnx": "model"}
+_MOST_UPLOADS = 256
+
+
+@dataclass(slots=True)
+class Entry:
+    name: str
+    kind: Kind
+    path: Path = field(default_factory=Path)
+    upload: Folder | None = None
+    """Set if a caller sent it. Jobs refer to their entry, so the file outlasts one that is replaced meanwhile."""
+    model: Any = None
+    """The SDK's model, once it is opened."""
+
+
+def kind_of(name: str) -> Kind | None:
+    return _KINDS.get(Path(name).suffix.lower())
+
+
+class Catalogue:
+    def __init__(self, offered: Mapping[str, Path]) -> None:
+        """`offered` are the owner's files. Raises Refused."""
+        self.entries = {name: Entry(name, "kernel") for name in kernels.names()}
+        self.entries |= {name: Entry(name, "ready") for name in READY_MODELS}
+        for name, path in offered.items():
+            kind = "model" if path.is_dir() else kind_of(path.name)
+            if not path.exists():
+                raise Refused(f"{path}: No such file or directory", field="offer")
+            if kind is None:
+                raise Refused(f"{path} is not one of {', '.join(_KINDS)}, nor a model's folder", field="offer")
+            if name in READY_MODELS and kind == "model":
+                self.entries[name].path = path
+            elif name in self.entries or not _NAME.fullmatch(name):
+                raise Refused(f"{name!r} cannot be its name", field="offer", fix=f"give another: --offer mine={path}")
+            else:
+                self.entries[name] = Entry(name, kind, path)
+        self._built_in = len(self.entries)
+
+    def get(self, name: str) -> Entry:
+        if name not in self.entries:
+            fix = f"name one of {', '.join(list(self.entries)[:30])}, or upload yours with PUT /v1/programs/NAME"
+            raise NotFound(f"nothing here is called {name[:100]!r}", field="name", fix=fix)
+        return self.entries[name]
+
+    def check_upload(self, name: str) -> Kind:
+        """Return what a file of this name is. Raises Refused if it may not be uploaded."""
+        if not _NAME.fullmatch(name) or (kind := kind_of(name)) is None:
+            fix = f"use letters, digits, '.', '_' and '-', and end it with one of {', '.join(_KINDS)}"
+            raise Refused(f"{name[:100]!r} cannot be the name of a program", field="name", fix=fix)
+        if name in self.entries:
+            self._check_uploaded(name)
+        elif len(self.entries) - self._built_in >= _MOST_UPLOADS:
+            raise Conflict(f"{_MOST_UPLOADS} programs are uploaded", field="name", fix="DELETE one")
+        return kind
+
+    def add(self, entry: Entry) -> None:
+        self.check_upload(entry.name)
+        self.entries[entry.name] = entry
+
+    def delete(self, name: str) -> None:
+        self._check_uploaded(name)
+        del self.entries[name]
+
+    def _check_uploaded(self, name: str) -> None:
+        if self.get(name).upload is None:
+            raise Conflict(f"{name} is the gateway's own, and callers cannot change it", field="name")

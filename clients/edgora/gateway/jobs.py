@@ -1,0 +1,239 @@
+"""Every request that computes is a job, whether its caller waits for it or not. Jobs live as long as the process."""
+
+import asyncio
+import re
+import secrets
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from edgora.client import AsyncClient, Tell, Wallet
+from edgora.gateway.budget import Bill, Budget
+from edgora.gateway.problems import problem_of
+from edgora.gateway.settings import GatewaySettings
+from edgora.gateway.spool import Folder, Spool
+from edgora.wire.errors import NotFound, TooMany, Unavailable
+from edgora.wire.rest import Problem
+
+__all__ = ["Event", "Job", "JobState", "Jobs", "Output", "Work"]
+
+JobState = Literal["queued", "running", "succeeded", "failed", "cancelled"]
+
+_MEMORY = 2**30
+"""What running jobs may need together, by their estimates. A job that needs more runs alone."""
+_LEAST_MEMORY = _MEMORY // 32
+"""The ledger's rounds take no more of one user's tasks at once."""
+_MOST_UNFINISHED = 256
+_KEPT_JOBS, _KEPT_BYTES = 1_000, 2**29
+_KEPT_EVENTS = 200
+_PLATFORM_START_S = 120
+"""A gateway with play money starts together with its platform, and is often asked before that answers."""
+
+
+class Event(NamedTuple):
+    id: int
+    stage: str
+    sentence: str
+
+
+@dataclass(slots=True)
+class Output:
+    """What a job has left on the disk. A program that failed has one too."""
+
+    folder: Folder
+    content: Path | None = None
+    media_type: str = "application/octet-stream"
+    headers: dict[str, str] = field(default_factory=dict)
+    proof: Path | None = None
+    files: dict[str, Path] = field(default_factory=dict)
+    exit_status: int | None = None
+    stderr: str = ""
+
+
+class Work(NamedTuple):
+    run: Callable[["Jobs", Output], Awaitable[None]]
+    memory: int
+    """An estimate of the bytes that it needs."""
+
+
+class Job:
+    task: "asyncio.Task[None]"
+
+    def __init__(self, name: str, output: Output, *, is_awaited: bool) -> None:
+        self.id, self.name, self.output = secrets.token_hex(12), name, output
+        self.is_awaited = is_awaited
+        """While its caller waits, a job is not forgotten."""
+        self.state: JobState = "queued"
+        self.problem: Problem | None = None
+        self.bill = Bill()
+        self.events = deque([Event(1, "queued", "")], _KEPT_EVENTS)
+        self._changed = asyncio.Event()
+        self._began_s = time.monotonic()
+        self._ended_s: float | None = None
+
+    @property
+    def has_ended(self) -> bool:
+        return self._ended_s is not None
+
+    @property
+    def seconds(self) -> float:
+        return round((self._ended_s or time.monotonic()) - self._began_s, 3)
+
+    def tell(self, stage: str, sentence: str) -> None:
+        if (stage, sentence) != self.events[-1][1:] and not self.has_ended:
+            self.events.append(Event(self.events[-1].id + 1, stage, sentence))
+            self._changed.set()
+            self._changed = asyncio.Event()
+
+    def end(self, state: JobState) -> None:
+        self.state = state
+        self.tell(state, "" if self.problem is None else self.problem.detail)
+        self._ended_s = time.monotonic()
+
+    async def events_after(self, last: int, wait_s: float) -> Sequence[Event]:
+        if self.events[-1].id <= last and not self.has_ended:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._changed.wait(), wait_s)
+        return [event for event in self.events if event.id > last]
+
+    async def cancel(self) -> None:
+        """Stop it, and wait until its tasks are cancelled on the ledger."""
+        if not self.task.cancelling():  # a second cancellation would interrupt that
+            self.task.cancel()
+        await asyncio.wait([self.task])
+
+
+_job = ContextVar[Job]("job")
+
+
+class _Memory:
+    """Admits jobs in the order of their arrival, while their estimates fit."""
+
+    def __init__(self) -> None:
+        self._free, self._turn, self._freed = _MEMORY, asyncio.Lock(), asyncio.Event()
+
+    @asynccontextmanager
+    async def taken(self, estimate: int) -> AsyncIterator[None]:
+        size = min(max(estimate, _LEAST_MEMORY), _MEMORY)
+        async with self._turn:
+            while self._free < size:
+                self._freed.clear()
+                await self._freed.wait()
+            self._free -= size
+        try:
+            yield
+        finally:
+            self._free += size
+            self._freed.set()
+
+
+class Jobs:
+    """Runs jobs with the owner's client."""
+
+    def __init__(
+        self,
+        settings: GatewaySettings,
+        spool: Spool,
+        nodes: Sequence[str],
+        wallet: Wallet,
+        genesis_id: str | None,
+        *,
+        inside: bool,
+    ) -> None:
+        self.spool, self.budget = spool, Budget(settings.limit)
+        self.client = self.budget.client = AsyncClient(
+            nodes, wallet, genesis_id=genesis_id, journal=self.budget, on_progress=self._tell, inside=inside
+        )
+        self.all: dict[str, Job] = {}
+        self._memory = _Memory()
+        self._patience_s = _PLATFORM_START_S if settings.is_play else 0
+        self._own_paths = re.compile(re.escape(str(spool.root)) + r"/\w+/")
+
+    def get(self, job_id: str) -> Job:
+        if job_id not in self.all:
+            fix = "a gateway keeps its newest jobs, and none over a restart"
+            raise NotFound(f"there is no job {job_id[:80]!r}", field="id", fix=fix)
+        return self.all[job_id]
+
+    def check_room(self) -> None:
+        if sum(not job.has_ended for job in self.all.values()) >= _MOST_UNFINISHED:
+            raise TooMany(f"{_MOST_UNFINISHED} jobs are unfinished", retry_after_s=5, fix="send it again later")
+
+    def start(self, name: str, work: Work, body: Folder, *, is_awaited: bool) -> Job:
+        """`body` is removed when the job ends."""
+        self.check_room()
+        job = Job(name, Output(self.spool.folder()), is_awaited=is_awaited)
+
+        def end(_: object) -> None:  # also for a task that is cancelled before it begins
+            body.remove()
+            job.end("cancelled" if job.task.cancelled() else "succeeded" if job.problem is None else "failed")
+            self._forget_oldest(job)
+
+        job.task = asyncio.create_task(self._run(job, work))
+        job.task.add_done_callback(end)
+        self.all[job.id] = job
+        return job
+
+    def forget(self, job: Job) -> None:
+        self.all.pop(job.id, None)
+        job.output.folder.remove()
+
+    def problem_of(self, error: BaseException) -> Problem:
+        """Like `problems.problem_of`, without the paths of this machine."""
+        problem = problem_of(error)
+        return replace(problem, detail=self._own_paths.sub("", problem.detail))
+
+    def max_cost(self, asked: int | None) -> int:
+        """Return the most that a job may cost. With this, the SDK gives a program no more fuel than can be paid."""
+        left = self.budget.limit - self.budget.spent
+        return left if asked is None else min(asked, left)
+
+    async def close(self, patience_s: float) -> None:
+        """Cancel all jobs. After `patience_s`, their tasks are left on the ledger."""
+        with suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.gather(*(job.cancel() for job in self.all.values())), patience_s)
+        for job in self.all.values():
+            job.task.cancel()
+        await asyncio.gather(*(job.task for job in self.all.values()), return_exceptions=True)
+        await self.client.aclose()
+
+    async def _run(self, job: Job, work: Work) -> None:
+        _job.set(job)
+        try:
+            async with self._memory.taken(work.memory):
+                job.state = "running"
+                job.tell("running", "")
+                await self._connect()
+                with self.budget.charged_to(job.bill):
+                    await work.run(self, job.output)
+        except Exception as error:
+            job.problem = self.problem_of(error)
+
+    async def _connect(self) -> None:
+        until_s = time.monotonic() + self._patience_s
+        while self.client.session.trust is None:
+            try:
+                await self.client.connect()
+            except Unavailable:
+                if time.monotonic() >= until_s:
+                    raise
+                _job.get().tell("waiting", "no node answers yet")
+                await asyncio.sleep(0.5)
+
+    def _tell(self, update: Tell) -> None:
+        if update.sentence and (job := _job.get(None)) is not None:
+            job.tell(update.stage, self._own_paths.sub("", update.sentence))
+
+    def _forget_oldest(self, newest: Job) -> None:
+        ended = [job for job in self.all.values() if job.has_ended and not job.is_awaited and job is not newest]
+        count, size = len(ended) + 1, sum(job.output.folder.size for job in (*ended, newest))
+        for job in ended:
+            if count <= _KEPT_JOBS and size <= _KEPT_BYTES:
+                break
+            count, size = count - 1, size - job.output.folder.size
+            self.forget(job)

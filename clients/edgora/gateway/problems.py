@@ -1,0 +1,100 @@
+"""The gateway's own errors, and how an error looks in each of its three protocols."""
+
+import logging
+from collections.abc import Sequence
+from dataclasses import asdict
+from typing import Any
+
+from fastapi.exceptions import RequestValidationError
+from pydantic import ValidationError
+from starlette.exceptions import HTTPException
+from starlette.responses import JSONResponse, Response
+
+from edgora.client import ProgramFailed, Untrusted
+from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
+from edgora.wire.problems import problem_from_error
+from edgora.wire.rest import Problem
+
+__all__ = ["NoToken", "NotInstalled", "OverLimit", "RunFailed", "problem_of", "problem_response"]
+
+_log = logging.getLogger("edgora.gateway")
+
+
+class NoToken(Refused):
+    code = "no_token"
+    status = 401
+
+
+class OverLimit(Refused):
+    code = "over_limit"
+    status = 402
+
+
+class RunFailed(Refused):
+    """A program ran and was paid for, but did not end well."""
+
+    code = ProgramFailed.code
+    status = 422
+
+
+class NotInstalled(EdgoraError):
+    code = "not_installed"
+    status = 501
+
+
+class _WrongMethod(Refused):
+    code = "method_not_allowed"
+    status = 405
+
+
+class _NodesLie(Unavailable):
+    """To the SDK this is a bad signature, whose status a caller would take for a wrong token."""
+
+    code = Untrusted.code
+    status = 502
+
+
+def problem_of(error: BaseException) -> Problem:
+    known: EdgoraError
+    match error:
+        case ProgramFailed():
+            known = RunFailed(error.detail, fix=error.fix)
+        case Untrusted():
+            known = _NodesLie(error.detail, field=error.field, fix=error.fix)
+        case Refused(field="FILE" | "stdin"):
+            known = error
+            known.field = "body"
+        case EdgoraError():
+            known = error
+        case RequestValidationError() | ValidationError():
+            known = _first_fault(error.errors())
+        case HTTPException(status_code=405):
+            known = _WrongMethod("this path does not take that method", fix="/docs lists the requests")
+        case HTTPException():
+            known = NotFound("no such path", fix="/docs lists the requests")
+        case _:
+            _log.error("unexpected error", exc_info=error)
+            known = EdgoraError("the gateway failed; its log says why")
+    return problem_from_error(known)
+
+
+def _first_fault(faults: Sequence[Any]) -> Refused:
+    field = ".".join(str(part) for part in faults[0]["loc"] if part != "query") or "body"
+    return Refused(f"{field}: {faults[0]['msg']}", field=field, fix="/docs says what it may be")
+
+
+def problem_response(problem: Problem, path: str) -> Response:
+    """Return the error in the form that the clients of this path show to their users."""
+    headers = {} if problem.retry_after_s is None else {"Retry-After": str(problem.retry_after_s)}
+    if problem.code == NoToken.code:
+        headers["WWW-Authenticate"] = "Bearer"
+    message = problem.detail if not problem.fix or problem.fix in problem.detail else f"{problem.detail}; {problem.fix}"
+    if path.startswith("/v2"):
+        return JSONResponse({"error": message}, problem.status, headers)
+    if path.startswith(("/v1/embeddings", "/v1/models")):
+        kind = "invalid_request_error" if problem.status < 500 else "server_error"
+        error = {"message": message, "type": kind, "param": problem.field, "code": problem.code}
+        if problem.status >= 500:  # OpenAI's clients would send it again, and it may have been paid
+            headers["X-Should-Retry"] = "false"
+        return JSONResponse({"error": error}, problem.status, headers)
+    return JSONResponse(asdict(problem), problem.status, headers, "application/problem+json")

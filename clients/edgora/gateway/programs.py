@@ -1,0 +1,153 @@
+"""The work of kernels, modules and scripts."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+from pydantic import BaseModel, ConfigDict, Field
+
+from edgora.client import KernelResult, Program, Result
+from edgora.client.functions.scripts import script_program
+from edgora.client.maps.arguments import budget_of
+from edgora.client.maps.kernels import KernelInput, KernelWork
+from edgora.client.proofs import document_of
+from edgora.gateway.catalogue import Entry
+from edgora.gateway.jobs import Jobs, Output, Work
+from edgora.gateway.spool import Part
+from edgora.kernels.bundled import result_suffix
+from edgora.kernels.images import count_samples
+from edgora.wire.errors import NotFound, Refused
+
+__all__ = ["RunOptions", "kernel_work", "only_file", "picture_memory", "program_work", "within_limit"]
+
+_Seconds = Annotated[float, Field(gt=0, le=86_400)]
+_BYTES_PER_SAMPLE = 8
+"""A picture exists decoded, in tiles, sealed, and as the result in the same forms."""
+_BYTES_PER_JSON_BYTE = 32
+
+
+class RunOptions(BaseModel):
+    """Further parameters are a kernel's own, such as `radius`."""
+
+    model_config = ConfigDict(extra="allow")
+
+    wait: bool = Field(default=True, description="`false` answers at once, with a job.")
+    verify: bool = Field(default=False, description="Answer only after several servers have computed the same.")
+    max_cost: str | None = Field(None, description="The most to pay, such as `5000gwei`.")
+    seconds: _Seconds | None = Field(None, description="The most processor time.")
+    deadline: _Seconds | None = Field(None, description="Pay nothing if it takes longer than this many seconds.")
+    memory: str | None = Field(None, description="A program's most memory, such as `1GB`.")
+    arg: list[str] = Field([], description="An argument of a program; may be repeated.")
+    env: list[str] = Field([], description="A variable of a program, as `NAME=VALUE`; may be repeated.")
+    output: str | None = Field(None, description="Answer with this file of a program, not with its standard output.")
+
+    def refuse(self, what: str, *names: str) -> None:
+        """Raise Refused if one of these options is given."""
+        for name in names:
+            if getattr(self, name, None) not in (None, []) or name in (self.model_extra or {}):
+                raise Refused(f"{what} has no option {name[:80]!r}", field=name[:80], fix="/docs lists the options")
+
+
+def only_file(name: str, parts: Sequence[Part]) -> Path:
+    if len(parts) != 1:
+        raise Refused(f"{name} takes one file, not {len(parts)}", field="body", fix="send each in its own request")
+    return parts[0].path
+
+
+def picture_memory(file: Path) -> int:
+    """This reads only the picture's head, since a few kilobytes may unpack to hundreds of megabytes."""
+    return 2 * file.stat().st_size + _BYTES_PER_SAMPLE * count_samples(file)
+
+
+@contextmanager
+def within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
+    """Yield the `max_cost` for the SDK. If that is the gateway's limit and too little, say so."""
+    most = jobs.max_cost(asked)
+    try:
+        yield most
+    except Refused as error:
+        if error.field == "max_cost" and most != asked:
+            raise jobs.budget.over_limit() from None
+        raise
+
+
+def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
+    options.refuse(entry.name, "memory", "arg", "env", "output")
+    own, file, asked = options.model_extra or {}, only_file(entry.name, parts), budget_of(options.max_cost)
+    kernel = KernelWork(entry.name, own, seconds=options.seconds, verify=options.verify, deadline=options.deadline)
+    is_picture = result_suffix(entry.name) == ".png"
+
+    async def run(jobs: Jobs, output: Output) -> None:
+        given = await asyncio.to_thread(KernelInput, entry.name, file, own)
+        quote = await jobs.client.quote_kernel(kernel, given)
+        if asked is not None and quote.maximum > asked:
+            detail = f"{options.max_cost} are allowed, and it can cost {quote.maximum:,} wei"
+            raise Refused(detail, field="max_cost", fix="allow more")
+        kernel.keep_to(quote)
+        jobs.budget.promise(quote.maximum)
+        result = await jobs.client.run(kernel, given, max_cost=asked)
+        output.media_type = "image/png" if is_picture else "application/json"
+        await asyncio.to_thread(_keep_kernel_result, result, output)
+        result.check()
+
+    return Work(run, picture_memory(file) if is_picture else _BYTES_PER_JSON_BYTE * file.stat().st_size)
+
+
+def _keep_kernel_result(result: KernelResult, output: Output) -> None:
+    if result.ok:
+        output.content = output.folder.write(result.content)
+    result.save_proof(proof := output.folder.new_path())
+    output.proof = proof
+
+
+def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
+    options.refuse(entry.name, *options.model_extra or ())
+    env = {}
+    for variable in options.env:  # on the command line, a bare name would fetch the owner's value
+        name, equals, env[name] = variable.partition("=")
+        if not equals:
+            raise Refused(f"{variable[:80]!r} has no value", field="env", fix="write NAME=VALUE")
+    stdins = [part for part in parts if part.field in {"", "stdin"}]
+    stdin = only_file("standard input", stdins) if stdins else b""
+    asked = budget_of(options.max_cost)
+    # The owner's script gets the modules and packages that it imports. A caller's would name files of this machine so.
+    make: Any = partial(script_program, packages=()) if entry.kind == "script" and entry.upload is None else Program
+
+    async def run(jobs: Jobs, output: Output) -> None:
+        with within_limit(jobs, asked) as max_cost:
+            program = await asyncio.to_thread(
+                make,
+                entry.path,
+                stdin,
+                args=options.arg,
+                env=env,
+                files=[(part.name, part.path) for part in parts if part not in stdins],
+                seconds=options.seconds,
+                memory=options.memory,
+                max_cost=max_cost,
+                verify=options.verify,
+                deadline=options.deadline,
+            )
+            result = await jobs.client.run(program)
+        await asyncio.to_thread(_keep_program_result, jobs, result, output)
+        result.check()
+        if options.output is not None:
+            if options.output not in output.files:
+                wrote = ", ".join(list(output.files)[:20]) or "none"
+                detail = f"{entry.name} wrote no file {options.output[:80]!r}, but {wrote}"
+                raise NotFound(detail, field="output", fix="the job has all that it wrote")
+            output.content = output.files[options.output]
+
+    return Work(run, 2 * entry.path.stat().st_size)
+
+
+def _keep_program_result(jobs: Jobs, result: Result, output: Output) -> None:
+    proof = document_of(jobs.client.session.known()[0], result.ticket, result.delivery, with_salt=True)
+    output.exit_status, output.stderr = result.exit_status, result.stderr.decode(errors="replace")
+    output.content = output.folder.write(result.stdout)
+    output.files = {name: output.folder.write(content) for name, content in result.files.items()}
+    output.proof = output.folder.write(msgspec.json.format(msgspec.json.encode(proof)))

@@ -1,0 +1,173 @@
+"""The gateway's own protocol: run something, follow jobs, upload programs, and see the money."""
+
+import asyncio
+from pathlib import Path
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Header, Query, Request, Response
+from fastapi.responses import JSONResponse, StreamingResponse
+from pydantic import BaseModel, Field
+
+from edgora import kernels
+from edgora.client import Program
+from edgora.client.amounts import format_money
+from edgora.client.maps.kernels import largest_file
+from edgora.client.programs.program import MAX_MODULE_FILE
+from edgora.gateway.answers import JobBody, answer_when_done, describe, event_stream, file_response
+from edgora.gateway.catalogue import Catalogue, Entry, Kind
+from edgora.gateway.jobs import Job, Jobs
+from edgora.gateway.programs import RunOptions, kernel_work, program_work
+from edgora.wire.errors import Conflict, NotFound
+from edgora.wire.tasks.runtimes import RUNTIMES, WASI
+
+__all__ = ["router"]
+
+_MAX_READ_WHOLE = 2**28
+"""The largest body that has to be in memory at once. A program's files are sent on chunk by chunk."""
+_BINARY = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
+_FILE_BODY: dict[str, Any] = {"requestBody": {"content": _BINARY}}
+_FILE_ANSWER: dict[int | str, dict[str, Any]] = {200: {"description": "The file.", "content": _BINARY}}
+
+
+class ProgramBody(BaseModel):
+    name: str
+    kind: Kind
+    summary: str
+    uploaded: bool
+
+
+class BudgetBody(BaseModel):
+    address: str
+    summary: str
+    limit_wei: str
+    spent_wei: str
+    held_wei: str = Field(description="The most that unfinished tasks can cost.")
+    left_wei: str
+
+
+def router(jobs: Jobs, catalogue: Catalogue) -> APIRouter:
+    routes = APIRouter(prefix="/v1")
+    checking = asyncio.Lock()  # the check of an upload has the whole file in memory
+
+    @routes.post(
+        "/run/{name:path}",
+        tags=["run"],
+        openapi_extra=_FILE_BODY,
+        response_class=Response,
+        responses={**_FILE_ANSWER, 202: {"description": "With `wait=false`: the job.", "model": JobBody}},
+    )
+    async def run(name: str, options: Annotated[RunOptions, Query()], request: Request) -> Response:
+        """Run a kernel, program or model on the body, and answer with the result. Try `sobel` on a photo.
+
+        A program gets the body as its standard input. Of a multipart form it gets the part `stdin` so, and the others as
+        files.
+        """
+        entry = catalogue.get(name)
+        jobs.check_room()
+        with jobs.spool.incoming() as body:
+            if entry.kind == "kernel":
+                make, limit = kernel_work, min(largest_file(name), _MAX_READ_WHOLE)
+            else:
+                make, limit = program_work, RUNTIMES[WASI].file_bytes
+            work = await asyncio.to_thread(make, entry, options, await body.receive_parts(request, limit))
+            if options.wait:
+                return await answer_when_done(request, jobs, name, work, body)
+            job = jobs.start(name, work, body, is_awaited=False)
+        return JSONResponse(describe(job).model_dump(), 202, {"Location": f"/v1/jobs/{job.id}"})
+
+    @routes.get("/programs", tags=["programs"])
+    async def list_programs() -> list[ProgramBody]:
+        """All that can be run."""
+        return list(map(_program_body, catalogue.entries.values()))
+
+    @routes.put("/programs/{name:path}", tags=["programs"], status_code=201, openapi_extra=_FILE_BODY)
+    async def upload_program(name: str, request: Request) -> ProgramBody:
+        """Keep a module (`.wasm`), script (`.py`, `.pyz`) or model (`.onnx`) under this name, until the gateway ends."""
+        kind = catalogue.check_upload(name)
+        with jobs.spool.incoming() as folder:
+            entry = Entry(name, kind, await folder.receive(request, MAX_MODULE_FILE, name), folder)
+            async with checking:
+                await asyncio.to_thread(Program, entry.path)  # raises Refused
+            catalogue.add(entry)
+        return _program_body(entry)
+
+    @routes.delete("/programs/{name:path}", tags=["programs"], status_code=204)
+    async def delete_program(name: str) -> None:
+        """Forget an uploaded program. Its running jobs go on."""
+        catalogue.delete(name)
+
+    @routes.get("/jobs", tags=["jobs"])
+    async def list_jobs() -> list[JobBody]:
+        """The jobs, newest first."""
+        return list(map(describe, reversed(jobs.all.values())))
+
+    @routes.get("/jobs/{id}", tags=["jobs"])
+    async def get_job(id: str) -> JobBody:
+        return describe(jobs.get(id))
+
+    @routes.delete("/jobs/{id}", tags=["jobs"])
+    async def delete_job(id: str) -> JobBody:
+        """Cancel an unfinished job, for the price of what it has used. Forget an ended one, with its result."""
+        job = jobs.get(id)
+        if not job.has_ended:
+            await job.cancel()
+        elif not job.is_awaited:
+            jobs.forget(job)
+        return describe(job)
+
+    @routes.get("/jobs/{id}/events", tags=["jobs"], response_class=Response)
+    async def get_events(id: str, last_event_id: Annotated[int, Header(ge=0)] = 0) -> Response:
+        """Server-sent events with `stage` and `sentence`. The last stage is the job's state, and ends the stream."""
+        return StreamingResponse(event_stream(jobs.get(id), last_event_id), media_type="text/event-stream")
+
+    @routes.get("/jobs/{id}/result", tags=["jobs"], response_class=Response, responses=_FILE_ANSWER)
+    async def get_result(id: str) -> Response:
+        """The result, once the job has ended. For a program that failed, what it has printed."""
+        job = await _ended(jobs, id)
+        return file_response(_present(job, job.output.content, "result"), job.output.media_type)
+
+    @routes.get("/jobs/{id}/proof", tags=["jobs"], response_class=Response, responses=_FILE_ANSWER)
+    async def get_proof(id: str) -> Response:
+        """What `edgora verify` checks, once the job has ended."""
+        job = await _ended(jobs, id)
+        return file_response(_present(job, job.output.proof, "proof"), "application/json")
+
+    @routes.get("/jobs/{id}/files/{name:path}", tags=["jobs"], response_class=Response, responses=_FILE_ANSWER)
+    async def get_file(id: str, name: str) -> Response:
+        """A file that the program wrote."""
+        job = await _ended(jobs, id)
+        path = _present(job, job.output.files.get(name), f"file {name[:80]!r}")
+        return file_response(path, "application/octet-stream")
+
+    @routes.get("/budget", tags=["money"])
+    async def get_budget() -> BudgetBody:
+        """The spending limit, and what is left of it."""
+        budget = jobs.budget
+        return BudgetBody(
+            address=f"0x{jobs.client.session.wallet.address.hex()}",
+            summary=f"{format_money(budget.spent)} of {format_money(budget.limit)} spent",
+            limit_wei=str(budget.limit),
+            spent_wei=str(budget.spent),
+            held_wei=str(budget.held),
+            left_wei=str(budget.limit - budget.spent - budget.held),
+        )
+
+    return routes
+
+
+def _program_body(entry: Entry) -> ProgramBody:
+    summary = kernels.load(entry.name).manifest.summary if entry.kind == "kernel" else ""
+    return ProgramBody(name=entry.name, kind=entry.kind, summary=summary, uploaded=entry.upload is not None)
+
+
+async def _ended(jobs: Jobs, job_id: str) -> Job:
+    await asyncio.wait([jobs.get(job_id).task])
+    return jobs.get(job_id)  # it may be forgotten by now
+
+
+def _present(job: Job, path: Path | None, what: str) -> Path:
+    if path is not None:
+        return path
+    if job.state == "succeeded":
+        raise NotFound(f"the job has no {what}", fix=f"/v1/jobs/{job.id} lists what it has")
+    raise Conflict(f"the job has no {what}: {'it was cancelled' if job.problem is None else job.problem.detail}")

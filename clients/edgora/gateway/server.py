@@ -1,0 +1,142 @@
+"""A gateway as a server in a running event loop."""
+
+import asyncio
+import errno
+import importlib.metadata
+import socket
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import uvicorn
+from fastapi import Depends, FastAPI, Request, Response
+from fastapi.exceptions import RequestValidationError
+from fastapi.security import HTTPBearer
+from starlette.exceptions import HTTPException
+from starlette.middleware.cors import CORSMiddleware
+
+from edgora.adapters.net.http_connections import HttpConnection
+from edgora.api_pages import api_pages
+from edgora.client import Wallet
+from edgora.gateway import routes
+from edgora.gateway.access import AccessMiddleware
+from edgora.gateway.answers import JOB_HEADERS
+from edgora.gateway.catalogue import Catalogue
+from edgora.gateway.jobs import Jobs
+from edgora.gateway.problems import problem_response
+from edgora.gateway.settings import GatewaySettings
+from edgora.gateway.spool import Spool
+from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.rest import Problem
+
+__all__ = ["serve"]
+
+_ABOUT = "Plain REST for Edgora. This gateway holds its owner's key: it seals each input, pays, and checks the result."
+_LINKS = {
+    "docs": "every request, to try out",
+    "v1/programs": "what it runs",
+    "v1/jobs": "what it has run",
+    "v1/budget": "what it may still spend",
+}
+_STOP_S = 10
+"""How long a gateway that ends tries to cancel its tasks on the ledger."""
+
+
+@asynccontextmanager
+async def serve(
+    settings: GatewaySettings,
+    nodes: Sequence[str],
+    wallet: Wallet,
+    genesis_id: str | None = None,
+    *,
+    inside: bool = False,
+) -> AsyncIterator[str]:
+    """Serve until the block ends, and yield the URL. Port 0 picks a free one. Raises Refused."""
+    catalogue = Catalogue(settings.offered)
+    with (
+        _listen(settings) as listener,
+        TemporaryDirectory(prefix="edgora-gateway-", ignore_cleanup_errors=True) as root,
+    ):
+        jobs = Jobs(settings, Spool(Path(root)), nodes, wallet, genesis_id, inside=inside)
+        config = uvicorn.Config(
+            _build_app(settings, jobs, catalogue),
+            http=HttpConnection,
+            ws="none",
+            lifespan="off",
+            log_config=None,  # uvicorn's own would close the host program's log handlers
+            log_level="warning",
+            proxy_headers=False,
+            server_header=False,
+            timeout_graceful_shutdown=1,
+        )
+        server = _Server(config)
+        serving = asyncio.create_task(server.serve([listener]))
+        settling = asyncio.create_task(jobs.budget.keep_settling())
+        host = "127.0.0.1" if settings.host in {"0.0.0.0", "::"} else settings.host
+        try:
+            yield f"http://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"
+        finally:
+            server.should_exit = True
+            settling.cancel()
+            await asyncio.gather(serving, settling, return_exceptions=True)
+            await jobs.close(_STOP_S)
+
+
+class _Server(uvicorn.Server):
+    @contextmanager
+    def capture_signals(self) -> Iterator[None]:
+        """Signals belong to the owner of the event loop."""
+        yield
+
+
+def _listen(settings: GatewaySettings) -> socket.socket:
+    """The socket listens at once, so of two gateways that start together only one gets the port."""
+    try:
+        family = socket.AF_INET6 if ":" in settings.host else socket.AF_INET
+        listener = socket.create_server((settings.host, settings.port), family=family)
+    except OSError as error:
+        address, fix = f"{settings.host}:{settings.port}", "give another with --listen"
+        if error.errno == errno.EADDRINUSE:
+            fix += "; `edgora up` and `edgora demo --serve` start a gateway of their own"
+            raise Refused(f"{address} is taken", field="listen", fix=fix) from None
+        raise Refused(f"{address} cannot be used: {error.strerror}", field="listen", fix=fix) from None
+    # asyncio does this only for sockets that it made. Without it, an answer's body waits 40 ms behind its head.
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return listener
+
+
+def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> FastAPI:
+    app = FastAPI(
+        title="Edgora gateway",
+        version=importlib.metadata.version("edgora"),
+        description=_ABOUT,
+        docs_url=None,
+        redoc_url=None,
+        redirect_slashes=False,
+        responses={"4XX": {"model": Problem, "description": "What is wrong, and what to do."}},
+        # Only so that /docs has a field for the token. `AccessMiddleware` checks it.
+        dependencies=[Depends(HTTPBearer(auto_error=False))] if settings.token else [],
+    )
+    app.include_router(api_pages(app.title, _ABOUT, _LINKS))
+    app.include_router(routes.router(jobs, catalogue))
+
+    @app.get("/healthz", include_in_schema=False)
+    async def healthz() -> dict[str, bool]:
+        return {"ok": True}
+
+    async def answer_error(request: Request, error: Exception) -> Response:
+        return problem_response(jobs.problem_of(error), request.scope["path"])
+
+    for kind in (EdgoraError, RequestValidationError, HTTPException, Exception):
+        app.add_exception_handler(kind, answer_error)
+    app.add_middleware(AccessMiddleware, settings=settings)
+    if settings.origins:  # outermost, because a browser's preflight carries no token
+        app.add_middleware(
+            CORSMiddleware,
+            allow_origins=settings.origins,
+            allow_methods=["*"],
+            allow_headers=["*"],
+            expose_headers=[*JOB_HEADERS, "Location"],
+        )
+    return app

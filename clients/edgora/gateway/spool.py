@@ -1,0 +1,158 @@
+"""Bodies and results wait on the disk, so that the gateway's memory does not grow with their number or size.
+
+The gateway makes up every path here. Of a caller's text, only the checked name of a program becomes part of one.
+"""
+
+import asyncio
+import shutil
+import tempfile
+import weakref
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from contextlib import contextmanager
+from itertools import count
+from pathlib import Path
+from typing import NamedTuple
+
+from starlette.datastructures import UploadFile
+from starlette.formparsers import MultiPartException, MultiPartParser
+from starlette.requests import ClientDisconnect, Request
+
+from edgora.client.amounts import format_bytes
+from edgora.wire.errors import NoSpace, Refused, TooLarge
+from edgora.wire.market.transactions import MAX_FILES
+
+__all__ = ["Folder", "Part", "Spool"]
+
+_CAPACITY = 8 * 2**30
+"""A few of the largest requests."""
+_SILENCE_S = 60
+_PART_IN_MEMORY = 2**16
+_FORM_FIX = "send the file itself, as curl does with --data-binary @FILE or -F file=@FILE"
+
+
+class Part(NamedTuple):
+    """A file of a request. A plain body is one part, whose field and name are empty."""
+
+    field: str
+    name: str
+    path: Path
+
+
+class Spool:
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.sizes: dict[Path, int] = {}
+        """The bytes in each folder."""
+
+    def folder(self) -> "Folder":
+        return Folder(self)
+
+    @contextmanager
+    def incoming(self) -> Iterator["Folder"]:
+        """Yield a folder for a request's body. It is removed at once if the request is refused."""
+        folder = Folder(self)
+        try:
+            yield folder
+        except Exception:
+            folder.remove()
+            raise
+
+
+class Folder:
+    """The files of one request, result or program. They go with `remove`, or when nothing refers to the folder."""
+
+    def __init__(self, spool: Spool) -> None:
+        with _disk_errors():
+            spool.root.mkdir(mode=0o700, exist_ok=True)  # systems clean their temporary folder
+            self.path = Path(tempfile.mkdtemp(dir=spool.root))
+        self.size = 0
+        self._sizes, self._numbers = spool.sizes, count()
+        self.remove = weakref.finalize(self, _remove, self.path, spool.sizes)
+
+    def write(self, content: bytes) -> Path:
+        """Store a result. It is paid for, so it is taken even beyond the capacity."""
+        path = self.new_path()
+        with _disk_errors():
+            path.write_bytes(content)
+        self._count(len(content))
+        return path
+
+    def new_path(self) -> Path:
+        return self.path / str(next(self._numbers))
+
+    async def receive(self, request: Request, limit: int, name: str = "") -> Path:
+        """Store a body as it is. Its Content-Type is ignored, because curl calls everything a form."""
+        path = self.path / name if name else self.new_path()
+        with _disk_errors(), path.open("wb") as file:
+            async for chunk in self._chunks(request, limit):
+                file.write(chunk)
+        return path
+
+    async def receive_parts(self, request: Request, limit: int) -> Sequence[Part]:
+        """Store a body, or each file of a multipart form."""
+        if not request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
+            return [Part("", "", await self.receive(request, limit))]
+        parser = MultiPartParser(request.headers, self._chunks(request, limit), max_files=MAX_FILES, max_fields=1)
+        parser.spool_max_size = _PART_IN_MEMORY
+        with _disk_errors():
+            try:
+                form = await parser.parse()
+            except MultiPartException as error:
+                raise Refused(f"the form cannot be read: {error.message}", field="body", fix=_FORM_FIX) from None
+            try:
+                return [await asyncio.to_thread(self._keep, field, value) for field, value in form.multi_items()]
+            finally:
+                await form.close()
+
+    def _keep(self, field: str, value: UploadFile | str) -> Part:
+        if isinstance(value, str):
+            raise Refused(
+                f"the form's {field[:80]!r} is not a file; options go into the URL", field="body", fix=_FORM_FIX
+            )
+        path = self.new_path()
+        with path.open("wb") as file:
+            shutil.copyfileobj(value.file, file)
+        return Part(field, value.filename or field, path)
+
+    async def _chunks(self, request: Request, limit: int) -> AsyncGenerator[bytes, None]:
+        too_large = TooLarge(f"the body has more than {format_bytes(limit)}", field="body", fix="send less at once")
+        if int(request.headers.get("content-length", 0)) > limit:
+            raise too_large
+        if (encoding := request.headers.get("content-encoding", "identity")) != "identity":
+            raise Refused(f"the body is packed with {encoding[:20]}", field="Content-Encoding", fix="send it as it is")
+        stream = request.stream()
+        while True:
+            try:
+                chunk = await asyncio.wait_for(anext(stream, b""), _SILENCE_S)
+            except (TimeoutError, ClientDisconnect):
+                raise Refused("the body ends early", field="body", fix="send it again") from None
+            if not chunk:
+                return
+            self._count(len(chunk))
+            if self.size > limit:
+                raise too_large
+            if sum(self._sizes.copy().values()) > _CAPACITY:  # threads add folders meanwhile
+                raise NoSpace(
+                    f"the gateway holds {format_bytes(_CAPACITY)} of bodies, programs and results",
+                    field="body",
+                    fix="wait for other requests, or delete programs",
+                )
+            yield chunk
+
+    def _count(self, size: int) -> None:
+        self.size += size
+        self._sizes[self.path] = self.size
+
+
+def _remove(path: Path, sizes: dict[Path, int]) -> None:
+    shutil.rmtree(path, ignore_errors=True)
+    sizes.pop(path, None)
+
+
+@contextmanager
+def _disk_errors() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        fix = "make room, or start the gateway with TMPDIR on a larger disk"
+        raise NoSpace(f"the gateway cannot write to its disk: {error.strerror}", fix=fix) from None

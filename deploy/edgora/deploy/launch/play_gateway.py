@@ -1,0 +1,34 @@
+"""The gateway with play money that `edgora up` and `edgora demo --serve` run in their own event loop."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+
+from edgora.client import Wallet
+from edgora.gateway.settings import PLAY_LIMIT, GatewaySettings, curl_line
+from edgora.wire.errors import Refused
+
+__all__ = ["describe_gateway", "play_gateway"]
+
+
+def describe_gateway(url: str) -> str:
+    return f"gateway: {url}, with play money; try: {curl_line(url)}"
+
+
+@asynccontextmanager
+async def play_gateway(
+    port: int, nodes: Sequence[str], genesis_id: bytes, report: Callable[[str], None]
+) -> AsyncIterator[str]:
+    """Serve on loopback until the block ends, and yield the URL. If `port` cannot be had, it gets a free one."""
+    from edgora.gateway.server import serve
+
+    settings = GatewaySettings(port=port, limit=PLAY_LIMIT, is_play=True)
+    client = nodes, await asyncio.to_thread(Wallet.generate), f"0x{genesis_id.hex()}"
+    async with AsyncExitStack() as stack:
+        try:
+            url = await stack.enter_async_context(serve(settings, *client))
+        except Refused as error:
+            url = await stack.enter_async_context(serve(replace(settings, port=0), *client))
+            report(f"{error.detail}; the gateway gets port {url.rpartition(':')[2]}")
+        yield url

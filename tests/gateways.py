@@ -1,0 +1,43 @@
+"""A gateway for tests, on a free port and a thread of its own. No pytest in here."""
+
+import asyncio
+import threading
+from collections.abc import Iterator, Sequence
+from concurrent.futures import Future
+from contextlib import contextmanager
+from typing import Any
+
+import httpx2
+
+from edgora.client import Wallet
+from edgora.gateway.server import serve
+from edgora.gateway.settings import GatewaySettings
+
+
+@contextmanager
+def gateway(nodes: Sequence[str], wallet: Wallet | None = None, **settings: Any) -> Iterator[httpx2.Client]:
+    """Yield an HTTP client whose base URL is the gateway's."""
+    started = Future()
+
+    async def run() -> None:
+        stop = asyncio.Event()
+        try:
+            async with serve(GatewaySettings(**{"port": 0, **settings}), nodes, wallet or Wallet.generate()) as url:
+                started.set_result((url, asyncio.get_running_loop(), stop))
+                await stop.wait()
+        except Exception as error:
+            started.set_exception(error)
+
+    thread = threading.Thread(target=asyncio.run, args=(run(),), daemon=True)
+    thread.start()
+    url, loop, stop = started.result()
+    try:
+        with httpx2.Client(base_url=url, timeout=None, trust_env=False) as http:
+            yield http
+    finally:
+        loop.call_soon_threadsafe(stop.set)
+        thread.join()
+
+
+def url_of(http: httpx2.Client) -> str:
+    return str(http.base_url).rstrip("/")
