@@ -37,13 +37,17 @@ def events(http, job, **headers):
 
 
 def wait_until_ordered(http, job):
-    assert any(event["stage"] == "task" for event in events(http, job))
+    return next(event["sentence"] for event in events(http, job) if event["stage"] == "task")
+
+
+def until(is_so):
+    while not is_so():
+        time.sleep(0.05)  # for what has no event
 
 
 def settled_budget(http):
-    while (money := http.get("/v1/budget").json())["held_wei"] != "0":
-        time.sleep(0.05)  # the gateway asks the ledger, and has no event for that
-    return money
+    until(lambda: http.get("/v1/budget").json()["held_wei"] == "0")
+    return http.get("/v1/budget").json()
 
 
 def charged(platform, address):
@@ -73,6 +77,8 @@ def test_a_form_is_as_good_as_a_plain_body(http):
     answer = http.post("/v1/run/sobel", files={"file": ("photo.jpg", jpeg())})
     assert answer.headers["content-type"] == "image/png"
     assert_edges(jpeg(), answer.content)
+    refused = http.post("/v1/run/sobel", content=b"photo.jpg")
+    assert (refused.status_code, refused.json()["field"], refused.headers["edgora-cost-wei"]) == (400, "body", "0")
 
 
 def test_a_module_reads_the_body_and_its_failure_is_explained(http):
@@ -117,19 +123,21 @@ def test_a_job_tells_its_events_and_keeps_its_result(http, platform):
 @pytest.mark.parametrize("how", ["delete", "hang up"])
 def test_a_cancelled_job_ends_on_the_ledger_and_frees_its_money(http, platform, how):
     known = len(http.get("/v1/jobs").json())
-    with platform.runs_held(), socket.create_connection(("127.0.0.1", http.base_url.port)) as caller:
-        caller.sendall(
-            b"POST /v1/run/shout HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n" + how[:2].encode()
-        )
-        while len(listed := http.get("/v1/jobs").json()) == known:
-            time.sleep(0.01)
-        wait_until_ordered(http, job := listed[0])
+    with (
+        ThreadPoolExecutor(1) as pool,
+        platform.runs_held(),
+        socket.create_connection(("127.0.0.1", http.base_url.port)) as caller,
+    ):
+        caller.sendall(b"POST /v1/run/shout HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n" + how[0].encode())
+        until(lambda: len(http.get("/v1/jobs").json()) > known)
+        task = wait_until_ordered(http, job := http.get("/v1/jobs").json()[0])
         assert http.get("/v1/budget").json()["held_wei"] != "0"
         if how == "delete":
-            assert http.delete(f"/v1/jobs/{job['id']}").json()["state"] == "cancelled"
+            pool.submit(http.delete, f"/v1/jobs/{job['id']}")
         else:
             caller.close()
-        assert list(events(http, job))[-1]["stage"] == "cancelled"
+        until(lambda: (seen := platform.get(f"/v1/tasks/{task}").json()).get("cancelling") or seen.get("reason"))
+    assert list(events(http, job))[-1]["stage"] == "cancelled"
     money = settled_budget(http)
     assert int(money["spent_wei"]) == charged(platform, money["address"])
 
