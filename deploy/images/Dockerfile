@@ -36,15 +36,15 @@ FROM base AS node-packages
 COPY --from=lists /src/constraints.txt /src/install.sh /src/node.txt /lists/
 RUN sh /lists/install.sh node
 
-# The runtime `python`, built and compiled, so that a node starts with it and needs no network. Every build gives the
-# same bytes. Only what the build imports is copied, so a change elsewhere leaves this layer as it is.
+# The runtimes `python` and `onnx`, compiled, so that a node starts with them and needs no network. Every build gives
+# the same bytes. Only what the build imports is copied, so a change elsewhere leaves this layer as it is.
 FROM node-packages AS runtimes
 COPY services/edgora/fsync.py /src/edgora/
 COPY services/edgora/wire /src/edgora/wire
 COPY services/edgora/outbound /src/edgora/outbound
 COPY services/edgora/compute /src/edgora/compute
 RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 \
-    python -c "from edgora.compute.installed.installer import install; install('python', report=print)" \
+    python -c "from edgora.compute.installed.installer import install; [install(name, report=print) for name in ('python', 'onnx')]" \
  && chmod -R a+rX,a-w /opt/runtimes
 
 # A volume takes owner and mode from the folder it is first mounted over: these are why uid 10001 can write to its own.

@@ -193,7 +193,7 @@ def run_demo(
     loaded = load_demo_scenario(scenario, settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
-    install_offered(progress)
+    install_offered(progress, lasts=False)
     return asyncio.run(run_scenario(loaded, keep, progress, with_call=scenario is None, verbose=verbose))
 
 

@@ -24,6 +24,6 @@ engine      the engine's configuration; validation and compilation to machine co
 compiler    compilation of an untrusted module, in a child process with limits
 cache       caches the machine code
 
-`wasi_runtime/` is the runtime `wasi`. `installed/` builds, keeps and runs the runtimes on top of it, such as
-`python`. `kernels/` builds the bundled modules.
+`wasi_runtime/` is the runtime `wasi`. `installed/` builds, keeps and runs the runtimes on top of it, `python`
+and `onnx`. `kernels/` builds the bundled modules.
 """

@@ -4,7 +4,7 @@ Only the limits on time depend on the machine. The MAX_ constants here are those
 """
 
 from dataclasses import dataclass, field
-from typing import Final, Literal, Protocol
+from typing import Final, Literal, Protocol, runtime_checkable
 
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FUEL, MAX_INPUT, MAX_MODULE, MAX_OUTPUT, MAX_PAGES, ResultCode
@@ -25,6 +25,7 @@ __all__ = [
     "MAX_TABLE_ELEMENTS",
     "MAX_WALL_MS",
     "PAGE",
+    "Known",
     "Limits",
     "Progress",
     "Readable",
@@ -109,3 +110,16 @@ class Readable(Protocol):
     def read(self, offset: int, count: int) -> bytes:
         """Return exactly `count` bytes. It may block for a while. Raises Unavailable."""
         ...
+
+
+@runtime_checkable
+class Known(Protocol):
+    """A Readable that can be recognised without being read."""
+
+    @property
+    def identity(self) -> bytes:
+        """Equal only for files with the same plaintext. Sealed ones must also have the same owner and key."""
+        ...
+
+    @property
+    def is_sealed(self) -> bool: ...

@@ -9,11 +9,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from edgora.compute.engine import ENGINE
+from edgora.compute.installed.onnx.snapshots import Snapshots
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.stop import Stop
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import ModuleInfo
-from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, WASI
+from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, ONNX, WASI
 from edgora.wire.units import ModuleDigest
 
 if TYPE_CHECKING:
@@ -64,8 +65,13 @@ def open_runtime(
     folder_bytes: int,
     is_trusted: Callable[[ModuleDigest], bool],
     builds: "BuildsInUse | None" = None,
+    snapshots: Snapshots | None = None,
 ) -> Runtime:
     """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
+    if name == ONNX:
+        from edgora.compute.installed.onnx.runtime import OnnxRuntime  # as below
+
+        return OnnxRuntime(builds, snapshots or Snapshots())
     if name in INSTALLED:
         from edgora.compute.installed.in_use import InstalledRuntime  # as below
 

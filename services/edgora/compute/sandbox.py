@@ -16,6 +16,7 @@ from edgora.compute.cache import ArtifactCache
 from edgora.compute.classic import ClassicRuntime
 from edgora.compute.compiler import compile_bounded
 from edgora.compute.engine import compile_module
+from edgora.compute.installed.onnx.snapshots import Snapshots
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.packs import run_pack
 from edgora.compute.runtimes import Runtime, open_runtime
@@ -60,12 +61,16 @@ class Sandbox:
         self._runtimes: dict[str, Runtime] = {CLASSIC: ClassicRuntime(cache, compiler, self._bundled)}
         self._lock = threading.Lock()
         self._clock, self._builds = clock, builds
+        self.snapshots = Snapshots()
+        """The models that are loaded."""
 
     def _runtime(self, name: str) -> Runtime:
         with self._lock:
             if name not in self._runtimes:
                 is_trusted = (lambda _: True) if self._trusts_all else self._bundled.__contains__
-                self._runtimes[name] = open_runtime(name, self._folder, self._folder_bytes, is_trusted, self._builds)
+                self._runtimes[name] = open_runtime(
+                    name, self._folder, self._folder_bytes, is_trusted, self._builds, self.snapshots
+                )
             return self._runtimes[name]
 
     def check(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:

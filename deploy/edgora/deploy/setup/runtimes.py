@@ -1,15 +1,20 @@
 """Installs runtimes on this machine, with progress on the terminal."""
 
+import atexit
 import os
+import signal
+import subprocess
+import sys
 import time
 
 from rich.console import Console
 
 from edgora.compute.installed.builds import Build
+from edgora.compute.installed.folder import RuntimeFolder
 from edgora.compute.installed.installer import install
 from edgora.node.host.settings import runtime_names
 from edgora.wire.errors import Unavailable
-from edgora.wire.tasks.runtimes import INSTALLED
+from edgora.wire.tasks.runtimes import INSTALLED, ONNX
 
 __all__ = ["install_offered", "install_with_progress"]
 
@@ -37,11 +42,39 @@ def install_with_progress(name: str, progress: Console, wasm: bytes | None = Non
     return build
 
 
-def install_offered(progress: Console) -> None:
-    """Install the runtimes that local nodes will offer. A platform starts without one that cannot be had."""
-    for name in runtime_names(os.environ.get("EDGORA_RUNTIMES", ",".join(INSTALLED))):
-        try:
+def install_offered(progress: Console, *, lasts: bool = True) -> None:
+    """Install the runtimes that local nodes will offer. A platform starts without one that cannot be had.
+
+    `onnx` takes a minute, so it is installed while the platform runs, and only for one that `lasts`.
+    """
+    names = runtime_names(os.environ.get("EDGORA_RUNTIMES", ",".join(INSTALLED)))
+    for name in names:
+        if name != ONNX:
+            _try_to_install(name, progress)
+    if lasts and ONNX in names and not RuntimeFolder().is_ready(ONNX):
+        progress.print(f"installing the runtime {ONNX} meanwhile; models run in about two minutes", highlight=False)
+        child = subprocess.Popen([sys.executable, "-P", "-m", __name__, ONNX], stdin=subprocess.DEVNULL)
+        atexit.register(_end, child)
+
+
+def _try_to_install(name: str, progress: Console, *, quietly: bool = False) -> None:
+    try:
+        if quietly:
+            install(name)
+            progress.print(f"the runtime {name} is installed", highlight=False)
+        else:
             install_with_progress(name, progress)
-        except Unavailable as error:
-            line = f"edgora: going on without the runtime {name}: {error.detail}"
-            progress.print("; ".join(filter(None, (line, error.fix))), highlight=False, soft_wrap=True)
+    except Unavailable as error:
+        line = f"edgora: going on without the runtime {name}: {error.detail}"
+        progress.print("; ".join(filter(None, (line, error.fix))), highlight=False, soft_wrap=True)
+
+
+def _end(child: "subprocess.Popen[bytes]") -> None:
+    child.terminate()
+    child.wait()
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C reaches the whole group, and the compiler would not hear it
+    os.nice(10)
+    _try_to_install(sys.argv[1], Console(stderr=True), quietly=True)

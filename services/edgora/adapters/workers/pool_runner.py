@@ -3,6 +3,7 @@
 A job holds a thread only while it computes, or attends the worker process that computes it. It also holds a slot, one of
 the places for concurrent jobs, and its share of the memory. A job with a `speed`, in fuel/s, keeps both for as long as
 the run would take at that speed. A cancelled job keeps them until its thread has left the module, which is soon.
+Loaded models stay in the memory that no job holds.
 """
 
 import asyncio
@@ -22,7 +23,7 @@ from edgora.ports.runner import Job
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.module import BadModule, ModuleInfo
-from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, host_bytes
+from edgora.wire.tasks.runtimes import CLASSIC, ONNX, RUNTIMES, host_bytes
 from edgora.wire.units import ModuleDigest
 
 __all__ = ["PoolRunner"]
@@ -65,6 +66,10 @@ class _Room:
         finally:
             (self._holding if claim in self._holding else self._waiting).remove(claim)
             self._grant()
+
+    @property
+    def free_bytes(self) -> int | None:
+        return None if self._memory is None else self._memory - sum(held.memory for held in self._holding)
 
     def _grant(self) -> None:
         is_first = True
@@ -120,7 +125,7 @@ class PoolRunner:
         async with self._until_cancelled(job) as stop:
             if not job.stop.asked and (refusal := await self._compile_for(job)):
                 return refusal
-            async with self._room.hold(host_bytes(job.limits.memory_pages, job.limits.output_octets, job.runtime)):
+            async with self._hold_room(job):
                 if job.stop.asked:
                     return result
                 started_at = self._clock()
@@ -128,6 +133,21 @@ class PoolRunner:
                 if job.speed is not None and not stop.asked:
                     await self._pace(started_at + release_ms(result.fuel_used, job.speed, result.wall_ms) / 1000)
         return result
+
+    @asynccontextmanager
+    async def _hold_room(self, job: Job) -> AsyncIterator[None]:
+        try:
+            async with self._room.hold(host_bytes(job.limits.memory_pages, job.limits.output_octets, job.runtime)):
+                self._limit_snapshots()
+                if job.runtime != ONNX:  # that one trims them itself, once it has taken its own
+                    self._sandbox.snapshots.trim()
+                yield
+        finally:
+            self._limit_snapshots()
+
+    def _limit_snapshots(self) -> None:
+        if (free_bytes := self._room.free_bytes) is not None:
+            self._sandbox.snapshots.room_bytes = free_bytes
 
     @asynccontextmanager
     async def _until_cancelled(self, job: Job) -> AsyncIterator[Stop]:

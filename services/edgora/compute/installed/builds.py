@@ -11,7 +11,7 @@ from edgora.compute.wasi_runtime.engine import engine_id
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.units import ModuleDigest
 
-__all__ = ["Build", "Recipe", "Wheel", "preferred_build"]
+__all__ = ["Build", "NpmPackage", "Recipe", "Wheel", "preferred_build"]
 
 _LABEL: Final = re.compile(r"revision ([0-9]{1,9}) 0x([0-9a-f]{64}) of ([0-9]{1,10}) bytes")
 
@@ -25,6 +25,14 @@ class Wheel(NamedTuple):
     sha256: str
 
 
+class NpmPackage(NamedTuple):
+    """A pinned package of the npm registry."""
+
+    package: str
+    version: str
+    sha256: str
+
+
 @dataclass(frozen=True, slots=True)
 class Recipe:
     """How this release builds a runtime."""
@@ -33,9 +41,9 @@ class Recipe:
     revision: int
     fingerprint: str
     """Changes with anything that goes into the build."""
-    wheels: Sequence[Wheel]
+    packages: Sequence[Wheel | NpmPackage]
     build: Callable[[Sequence[Path], Callable[[str], None]], bytes]
-    """Takes the wheels' paths and a function that is told each step, and returns the module."""
+    """Takes the packages' paths and a function that is told each step, and returns the module."""
 
 
 class Build(NamedTuple):

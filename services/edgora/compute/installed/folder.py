@@ -75,6 +75,10 @@ class RuntimeFolder:
     def is_compiled(self, build: Build) -> bool:
         return self.wasi.knows(build.digest)
 
+    def is_ready(self, name: str) -> bool:
+        """Whether a runtime is installed and compiled."""
+        return (build := self.installed(name)) is not None and self.is_compiled(build)
+
     def compile(self, name: str, build: Build, stop: Stop) -> None:
         """Make a build ready to run, unless it is. Raises Unavailable or Stopped."""
         path = self.module_path(name, build)

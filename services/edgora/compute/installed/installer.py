@@ -1,6 +1,7 @@
-"""Installs a runtime on this machine: downloads its pinned wheels, builds it, and compiles it.
+"""Installs a runtime on this machine: downloads its pinned packages, builds it, and compiles it.
 
-pip downloads them, so the index, mirror, proxy and certificates are those that the machine already uses for packages.
+pip downloads wheels, so the index, mirror, proxy and certificates are those that the machine already uses for packages.
+The same holds for the registry of npm.
 """
 
 import hashlib
@@ -13,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from edgora.compute.installed.builds import Build, Wheel
+from edgora.compute.installed.builds import Build, NpmPackage, Wheel
 from edgora.compute.installed.folder import RuntimeFolder
 from edgora.compute.installed.recipes import RECIPES
 from edgora.compute.stop import Stop
@@ -50,8 +51,8 @@ def install(
                 folder.wasi.check(wasm)
             elif (build := folder.installed(name)) is None:
                 report(f"downloading {recipe.title}")
-                with tempfile.TemporaryDirectory(prefix="edgora-wheels-") as into, ThreadPoolExecutor() as pool:
-                    wasm = recipe.build(list(pool.map(partial(_download, name, Path(into)), recipe.wheels)), report)
+                with tempfile.TemporaryDirectory(prefix="edgora-packages-") as into, ThreadPoolExecutor() as pool:
+                    wasm = recipe.build(list(pool.map(partial(_download, name, Path(into)), recipe.packages)), report)
             if wasm is not None:
                 build = Build.of(recipe.revision, wasm)
                 folder.add(name, build, wasm)
@@ -66,7 +67,26 @@ def install(
         raise Unavailable(f"{error.filename or folder.path}: {error.strerror}", fix=fix) from None
 
 
-def _download(name: str, parent: Path, wheel: Wheel) -> Path:
+def _download(name: str, parent: Path, pin: Wheel | NpmPackage) -> Path:
+    return _download_wheel(name, parent, pin) if isinstance(pin, Wheel) else _download_from_npm(name, parent, pin)
+
+
+def _download_from_npm(name: str, parent: Path, pin: NpmPackage) -> Path:
+    from edgora.outbound.npm import download_package  # HTTP takes long to import
+
+    try:
+        archive = download_package(pin.package, pin.version)
+    except Unavailable as error:
+        fix = f"run `edgora runtime install {name}` once the npm registry can be reached; npm_config_registry may name a mirror"
+        raise Unavailable(error.detail, fix=fix) from None
+    if hashlib.sha256(archive).hexdigest() != pin.sha256:
+        detail = f"the registry's {pin.package} {pin.version} is not the pinned one, whose SHA-256 is {pin.sha256}"
+        raise Unavailable(detail, fix="check which registry npm_config_registry or ~/.npmrc names")
+    (parent / pin.sha256).write_bytes(archive)
+    return parent / pin.sha256
+
+
+def _download_wheel(name: str, parent: Path, wheel: Wheel) -> Path:
     folder, wanted = parent / wheel.sha256, f"{wheel.package}=={wheel.version}"
     command = [sys.executable, "-P", "-m", "pip", "download", *_PIP_OPTIONS.split()]
     command += ["--platform", wheel.platform, "--dest", str(folder), wanted]

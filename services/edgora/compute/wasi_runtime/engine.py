@@ -39,7 +39,7 @@ _SETTINGS: Final = SETTINGS | {
     "wasm_multi_memory": True,  # for `buffers`; a task's module has one memory
 }
 _BEHAVIOUR_VERSION: Final = 1
-"""Increase it whenever the same run gives another output, trace or amount of fuel."""
+"""Increase it whenever the same run gives another output, trace or amount of fuel, in an installed runtime too."""
 
 
 def new_engine(*, parallel: bool = False, optimise: bool = True) -> wasmtime.Engine:

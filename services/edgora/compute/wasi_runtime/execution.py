@@ -52,14 +52,16 @@ from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.tasks.wasi import WASI_PARAMETERS
 from edgora.wire.units import Fuel, Millis
 
-__all__ = ["Code", "Watch", "execute"]
+__all__ = ["OWN_CALL", "Code", "Ending", "Run", "Watch", "execute"]
 
 Watch = Callable[[int, int], bool]
 """Is told the fuel and the processor time in ms at each checkpoint, and returns whether the run is to be cancelled."""
 
 _U32: Final = 2**32 - 1
 _GROW: Final = "memory.grow"
-_SIGNATURES: Final = {**WASI_PARAMETERS, ABORT_IMPORT[1]: "iiii", _GROW: "i"}
+OWN_CALL: Final = "own call"
+"""The host function that a subclass of Run may offer its module."""
+_SIGNATURES: Final = {**WASI_PARAMETERS, ABORT_IMPORT[1]: "iiii", _GROW: "i", OWN_CALL: "iii"}
 _NAMES: Final = tuple(_SIGNATURES)
 _WITHOUT_RESULT: Final = frozenset(("proc_exit", ABORT_IMPORT[1]))
 _MASKS: Final = tuple(tuple(_U32 if kind == "i" else 2**64 - 1 for kind in _SIGNATURES[name]) for name in _NAMES)
@@ -85,7 +87,7 @@ class Code:
 
 
 @dataclass(slots=True)
-class _Ending(Exception):
+class Ending(Exception):
     """How a run ended. Raising it ends the run."""
 
     code: ResultCode
@@ -105,10 +107,11 @@ def execute(
     limits: Limits,
     watch: Watch,
     keep_memory: Callable[[memoryview], object] = lambda _: None,
+    new_run: Callable[..., "Run"] | None = None,
 ) -> RunResult:
     """Run a module to its end. The caller fills in `wall_ms`. Raises only what `watch` raises.
 
-    `keep_memory` is shown the final memory, and must copy what it wants to keep.
+    `keep_memory` is shown the final memory, and must copy what it wants to keep. `new_run` makes a subclass of Run.
     """
     try:
         task = unpack_input(plaintext)
@@ -126,7 +129,7 @@ def execute(
     if isinstance(task, ProgramInput):  # the same files under other keys give the same run
         plaintext = structs.replace(task, keys=()).pack()
     seed = hashlib.sha256(b"edgora random" + digest + hashlib.sha256(plaintext).digest()).digest()
-    run = _Run(code, task, sources, seed, limits, watch)
+    run = (new_run or Run)(code, task, sources, seed, limits, watch)
     try:
         return run.result(keep_memory)
     except Unavailable as error:
@@ -137,7 +140,7 @@ def execute(
         run.close()
 
 
-_RUNS: Final[dict[int, "_Run"]] = {}
+_RUNS: Final[dict[int, "Run"]] = {}
 """The runs that have a store, by id. A host function's number is that id plus the function's index."""
 _FUNCTION_BITS: Final = 6
 
@@ -149,8 +152,8 @@ def _on_host_call(number: int, _caller: int, values: Any, _count: int) -> int:
 _HOST_CALLBACK: Final = native.HostCallback(_on_host_call)
 
 
-class _Run:
-    """A store with one module. It is also the host's Account."""
+class Run:
+    """A store with one module. It is also the host's Account. A module that is no command needs a subclass."""
 
     def __init__(
         self,
@@ -205,8 +208,7 @@ class _Run:
         self._blame_memory(ending)
         pages = len(self._host.memory) // PAGE
         self.reserve(0)
-        written = (self._host.stdout, *self._host.files.written.values())
-        digest = trace(memory, native.memory_view(self._store, self._initial_memory), written)
+        digest = self._trace(memory)
         self._store.close()  # before the output is packed, so that the two do not add up
         output = self._output(ending) if has_output else b""
         cpu_ms = Millis(self._cpu_ms())
@@ -253,18 +255,18 @@ class _Run:
 
     # ---- the run
 
-    def _ending_of(self, step: Callable[[], None]) -> _Ending:
+    def _ending_of(self, step: Callable[[], None]) -> Ending:
         try:
             step()
-        except _Ending as ending:
+        except Ending as ending:
             return ending.with_traceback(None)
         except Exited as exited:
             if exited.status == 0:
-                return _Ending(ResultCode.OK, exit_status=0)
-            return _Ending(ResultCode.TRAP, f"exit status {exited.status}", exited.status)
+                return Ending(ResultCode.OK, exit_status=0)
+            return Ending(ResultCode.TRAP, f"exit status {exited.status}", exited.status)
         except OutputTooLong as error:
             return self._too_much_output(error.size)
-        return _Ending(ResultCode.OK, exit_status=0 if self._code.is_command else None)
+        return Ending(ResultCode.OK, exit_status=0 if self._code.is_command else None)
 
     def _run(self) -> None:
         if self._code.has_start:
@@ -281,7 +283,7 @@ class _Run:
         address = self._call("alloc", size, returns=True) & _U32
         self._look_at_memory()
         if (size and not address) or address + size > len(host.memory):
-            raise _Ending(ResultCode.MEMORY, f"it has no room for its input of {_size(size)}")
+            raise Ending(ResultCode.MEMORY, f"it has no room for its input of {_size(size)}")
         host.memory[address : address + len(arguments)] = arguments
         place = host.memory[address + len(arguments) : address + size]
         if isinstance(host.stdin.content, bytes):
@@ -295,7 +297,7 @@ class _Run:
         if size > self._limits.output_octets:
             raise OutputTooLong(size)
         if address + size > len(host.memory):
-            raise _Ending(ResultCode.TRAP, "its result lies outside its memory")
+            raise Ending(ResultCode.TRAP, "its result lies outside its memory")
         host.stdout += host.memory[address : address + size]
 
     def _call(self, name: str, *arguments: int, returns: bool = False) -> int:
@@ -320,18 +322,18 @@ class _Run:
         if code is wasmtime.TrapCode.OUT_OF_FUEL:
             return self._out_of_fuel()
         if code is wasmtime.TrapCode.UNREACHABLE:
-            return _Ending(ResultCode.TRAP, "unreachable")
+            return Ending(ResultCode.TRAP, "unreachable")
         if native.has_exception(self._store):
-            return _Ending(ResultCode.TRAP, "an exception that nothing caught")
+            return Ending(ResultCode.TRAP, "an exception that nothing caught")
         name = "fault" if code is None else code.name.lower().replace("_", " ")
         if "GC heap" in str(error):
             name = f"the exceptions that it holds need more than {_size(_HEAP_BYTES)}"
         elif isinstance(error, wasmtime.WasmtimeError):
             return Unavailable(f"the engine failed: {first_line(error)}")
-        return _Ending(ResultCode.TRAP, name, fuel=min(self._used + costs.SLICE, self._limits.fuel))
+        return Ending(ResultCode.TRAP, name, fuel=min(self._used + costs.SLICE, self._limits.fuel))
 
-    def _out_of_fuel(self) -> _Ending:
-        return _Ending(
+    def _out_of_fuel(self) -> Ending:
+        return Ending(
             ResultCode.OUT_OF_FUEL, f"out of fuel: the limit is {self._limits.fuel:,}", fuel=self._limits.fuel
         )
 
@@ -347,13 +349,13 @@ class _Run:
         limits, cpu_ms = self._limits, self._cpu_ms()
         self._checkpoint_fuel = self._used
         if self._watch(self._used, cpu_ms):
-            raise _Ending(ResultCode.CANCELLED, "cancelled")
+            raise Ending(ResultCode.CANCELLED, "cancelled")
         if limits.stop_fuel is not None and self._used >= limits.stop_fuel:
-            raise _Ending(ResultCode.SLOW, f"stopped at {self._used:,} fuel")
+            raise Ending(ResultCode.SLOW, f"stopped at {self._used:,} fuel")
         if limits.cpu_ms is not None and cpu_ms >= limits.cpu_ms:
-            raise _Ending(ResultCode.SLOW, f"not done after {limits.cpu_ms:,} ms of processor time")
+            raise Ending(ResultCode.SLOW, f"not done after {limits.cpu_ms:,} ms of processor time")
         if (time.monotonic() - self._started_s) * 1000 >= limits.wall_ms:
-            raise _Ending(ResultCode.WALL, f"not done after {limits.wall_ms:,} ms")
+            raise Ending(ResultCode.WALL, f"not done after {limits.wall_ms:,} ms")
 
     def _cpu_ms(self) -> int:
         return int((time.thread_time() - self._started_cpu_s) * 1000)
@@ -366,11 +368,17 @@ class _Run:
             self._read_fuel()
             self._look_at_memory()
             self.charge(costs.CALL)
-            values[0] = self._grow(*arguments) if name == _GROW else self._errno_of(name, arguments)
+            if name == OWN_CALL:
+                values[0] = self._own_call(*arguments)
+            else:
+                values[0] = self._grow(*arguments) if name == _GROW else self._errno_of(name, arguments)
             self._fuel.set(self._limits.fuel - self._used)
         except BaseException as error:
             self._raised = error
             return native.new_trap()
+        return 0
+
+    def _own_call(self, _first: int, _second: int, _third: int, /) -> int:
         return 0
 
     def _errno_of(self, name: str, arguments: list[int]) -> int:
@@ -401,7 +409,7 @@ class _Run:
     def _abort(self, *arguments: int) -> NoReturn:
         memory = self._host.memory
         message = abort_message(lambda at, size: bytes(memory[at : at + size]), *arguments)
-        raise _Ending(ResultCode.TRAP, "abort", stderr=message.encode())
+        raise Ending(ResultCode.TRAP, "abort", stderr=message.encode())
 
     def _look_at_memory(self) -> tuple[int, memoryview]:
         address, self._host.memory = native.memory_view(self._store, self._memory)
@@ -423,7 +431,7 @@ class _Run:
         if size > 0 and before + size > limit:
             self._wanted_bytes = min(before + size, 2**63)
             reason = f"its memory and the files that it wrote need {_size(before + size)}; the limit is {_size(limit)}"
-            raise _Ending(ResultCode.MEMORY, reason)
+            raise Ending(ResultCode.MEMORY, reason)
         self._file_bytes += size
         self._peak_bytes = max(self._peak_bytes, before, before + size)
 
@@ -432,7 +440,11 @@ class _Run:
 
     # ---- after the run
 
-    def _blame_memory(self, ending: _Ending) -> None:
+    def _trace(self, memory: tuple[int, memoryview]) -> bytes:
+        written = (self._host.stdout, *self._host.files.written.values())
+        return trace(memory, native.memory_view(self._store, self._initial_memory), written)
+
+    def _blame_memory(self, ending: Ending) -> None:
         """If the module was refused memory, say so, and take that for the cause of a failure."""
         if not self._refused_bytes or self._wanted_bytes:
             return
@@ -443,11 +455,11 @@ class _Run:
         if ending.code is ResultCode.TRAP:
             ending.code = ResultCode.MEMORY
 
-    def _too_much_output(self, size: int) -> _Ending:
+    def _too_much_output(self, size: int) -> Ending:
         reason = f"{_size(size)} of output or more; the limit is {_size(self._limits.output_octets)}"
-        return _Ending(ResultCode.OUTPUT, reason, output_wanted=size)
+        return Ending(ResultCode.OUTPUT, reason, output_wanted=size)
 
-    def _output(self, ending: _Ending) -> bytes:
+    def _output(self, ending: Ending) -> bytes:
         """Return the output. If it is too long, change the ending instead."""
         stdout = cast(bytes, self._host.stdout)  # encoded alike, without a copy
         if isinstance(self._task, TaskInput):

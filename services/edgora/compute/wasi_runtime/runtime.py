@@ -53,6 +53,10 @@ class WasiRuntime:
     def knows(self, digest: ModuleDigest) -> bool:
         return self._cache.has(digest)
 
+    def code_path(self, digest: ModuleDigest) -> Path:
+        """Return the file of a prepared module's machine code."""
+        return self._cache.path(digest)
+
     def prepare(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> Code:
         def make(target: Path) -> None:
             if wasm is None:

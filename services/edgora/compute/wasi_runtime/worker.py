@@ -11,6 +11,7 @@ with the result and the output. The end of its standard input cancels the run, s
 import atexit
 import contextlib
 import os
+import pkgutil
 import selectors
 import socket
 import subprocess
@@ -21,7 +22,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -34,7 +35,7 @@ from edgora.compute.wasi_runtime.execution import execute
 from edgora.compute.wasi_runtime.file_system import BLOCK_BYTES
 from edgora.wire.errors import Unavailable
 
-__all__ = ["run_in_worker"]
+__all__ = ["Entry", "run_in_worker"]
 
 _REPORT_S: Final = 0.05
 _GRACE_S: Final = 20
@@ -44,11 +45,22 @@ _IDLE_S: Final = 30
 """After this long, idle workers beyond _KEPT_WORKERS are ended. A new one takes a quarter of a second to start."""
 
 
+class Entry(NamedTuple):
+    """What a worker calls in place of `execute`, with (code, plaintext, sources, limits, watch, file)."""
+
+    function: str
+    """As "module:name"."""
+    file: int
+    """A descriptor of the node, which the worker has for the time of the call."""
+
+
 class _Job(msgspec.Struct):
     code_path: str
     digest: bytes
     file_sizes: list[int]
     limits: Limits
+    function: str | None
+    """That of an Entry. Its file then follows the job."""
 
 
 class _Read(msgspec.Struct, tag=True):
@@ -185,6 +197,7 @@ def run_in_worker(
     limits: Limits,
     stop: Stop,
     progress: Progress,
+    entry: Entry | None = None,
 ) -> RunResult:
     """Run a module in a worker, and serve its reads in this thread. Raises Unavailable or Stopped."""
     try:
@@ -193,7 +206,10 @@ def run_in_worker(
         raise Unavailable(f"no worker process can be started: {error.strerror}") from None
     reusable = False
     try:
-        _send(worker.channel, _Job(str(code_path), digest, [source.size for source in sources], limits))
+        sizes = [source.size for source in sources]
+        _send(worker.channel, _Job(str(code_path), digest, sizes, limits, entry.function if entry else None))
+        if entry is not None:
+            socket.send_fds(worker.channel, [b"\0"], [entry.file])
         _send(worker.channel, plaintext)
         result = _attend(worker, _ReadAhead(worker.channel, sources), limits, stop, progress)
         reusable = not worker.cancelled
@@ -262,8 +278,13 @@ def _run_job(channel: socket.socket, cancelled: threading.Event) -> None:
         return cancelled.is_set()
 
     sources = [_RemoteFile(channel, index, size) for index, size in enumerate(job.file_sizes)]
-    plaintext = _receive(channel)
-    result = execute(_load_cached(Path(job.code_path)), job.digest, plaintext, sources, job.limits, watch)
+    files = socket.recv_fds(channel, 1, 1)[1] if job.function else []
+    plaintext, code = _receive(channel), _load_cached(Path(job.code_path))
+    if job.function is None:
+        result = execute(code, job.digest, plaintext, sources, job.limits, watch)
+    else:
+        result = pkgutil.resolve_name(job.function)(code, plaintext, sources, job.limits, watch, *files)
+        os.close(*files)
     _send(channel, _Done(replace(result, output=b"")))
     _send(channel, result.output)
 

@@ -1,5 +1,6 @@
 """Gives a run the plaintext of its files. A chunk is decrypted when the program reads it, and only into memory."""
 
+import hashlib
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -13,12 +14,15 @@ __all__ = ["FileReader", "HeldFiles"]
 
 
 class FileReader:
-    """`compute.limits.Readable` for one file. It blocks, so it belongs on a runner's thread."""
+    """`compute.limits.Readable` and `Known` for one file. It blocks, so it belongs on a runner's thread."""
 
-    def __init__(self, disk: ChunkStore, manifest: Manifest, key: bytes, damaged: set[bytes]) -> None:
+    def __init__(
+        self, disk: ChunkStore, manifest: Manifest, key: bytes, damaged: set[bytes], owner: bytes = b""
+    ) -> None:
         """The file's id is added to `damaged` if this server's copy is not right."""
         self._disk, self._manifest, self._cipher, self._damaged = disk, manifest, FileCipher(key), damaged
-        self.size = manifest.size
+        self.size, self.is_sealed = manifest.size, manifest.sealed
+        self.identity = hashlib.sha256(manifest.id + key + owner).digest() if manifest.sealed else manifest.id
 
     def read(self, offset: int, count: int) -> bytes:
         """Return `count` bytes, or fewer at the end of the file. Raises Unavailable."""
@@ -58,8 +62,8 @@ class HeldFiles:
         self.damaged = set[bytes]()
         """The ids of the files in which a reader met a damaged chunk."""
 
-    def readers(self, keys: Sequence[bytes]) -> tuple[FileReader, ...]:
-        """Return a reader for each file. This decrypts the first chunk of each, so call it in a thread.
+    def readers(self, keys: Sequence[bytes], owner: bytes = b"") -> tuple[FileReader, ...]:
+        """Return a reader for each file of `owner`'s task. This decrypts their first chunks, so call it in a thread.
 
         Raises Refused, as every server would, if the keys are not those of the files. Raises Unavailable for damage.
         """
@@ -70,7 +74,7 @@ class HeldFiles:
             wrong_key = Refused(f"the input's key for file {number} is not that file's key")
             if len(key) != (KEY_BYTES if manifest.sealed else 0):
                 raise wrong_key
-            reader = FileReader(self._disk, manifest, key, self.damaged)
+            reader = FileReader(self._disk, manifest, key, self.damaged, owner)
             if manifest.sealed and manifest.size:
                 try:
                     reader.plaintext(0)

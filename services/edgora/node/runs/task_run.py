@@ -1,6 +1,7 @@
 """Runs a task, as its executor or as an auditor: decrypt the input, run the WASM module and seal the output.
 
 Rule 1: the plaintext exists only in memory, and only until the run ends. This module never logs or stores it.
+        A sealed model stays loaded longer, in memory and for its owner alone.
 Rule 2: if a task cannot be run, its result code says why (market.md 5). UNAVAILABLE means that this server cannot
         decrypt or run the task. BAD_INPUT and BAD_MODULE mean that no server can.
 """
@@ -53,8 +54,8 @@ class RunOutcome:
     """A large output, to which `sealed_output` only refers."""
 
 
-def _readers(files: HeldFiles, plaintext: bytes) -> Sequence[Readable]:
-    return files.readers(file_keys(plaintext))
+def _readers(files: HeldFiles, plaintext: bytes, owner: bytes) -> Sequence[Readable]:
+    return files.readers(file_keys(plaintext), owner)
 
 
 def _unpaid(key: ContentKey, code: ResultCode, detail: str, log: RunLog | None = None) -> RunOutcome:
@@ -105,7 +106,7 @@ class TaskRunner:
         try:
             readers: Sequence[Readable] = ()
             if files is not None and offer.files:
-                readers = await asyncio.to_thread(_readers, files, decrypted.plaintext)
+                readers = await asyncio.to_thread(_readers, files, decrypted.plaintext, offer.ue)
         except (Refused, WireError) as error:
             return _unpaid(key, ResultCode.BAD_INPUT, error.detail)
         except Unavailable as error:

@@ -25,6 +25,8 @@ from edgora.wire.tasks.runtimes import ONNX, PAGE, RUNTIMES
 
 __all__ = [
     "ELEMENT_TYPES",
+    "MAX_RANK",
+    "MAX_TENSORS",
     "STRING",
     "ElementType",
     "ModelCall",
@@ -34,8 +36,8 @@ __all__ = [
     "unpack_tensors",
 ]
 
-_MAX_TENSORS: Final = 1024
-_MAX_RANK: Final = 32
+MAX_TENSORS: Final = 1024
+MAX_RANK: Final = 32
 
 
 class ElementType(NamedTuple):
@@ -68,7 +70,7 @@ class Tensor(WireStruct, frozen=True):
     name: str
     type: U8
     """A key of ELEMENT_TYPES."""
-    shape: Annotated[tuple[U32, ...], msgspec.Meta(max_length=_MAX_RANK)]
+    shape: Annotated[tuple[U32, ...], msgspec.Meta(max_length=MAX_RANK)]
     data: bytes
     """The elements in row-major order, little-endian. Each string is UTF-8 followed by a NUL."""
 
@@ -92,7 +94,7 @@ class Tensor(WireStruct, frozen=True):
         return f"Tensor({len(self.data)} bytes, hidden)"
 
 
-_Tensors = Annotated[tuple[Tensor, ...], msgspec.Meta(max_length=_MAX_TENSORS)]
+_Tensors = Annotated[tuple[Tensor, ...], msgspec.Meta(max_length=MAX_TENSORS)]
 
 
 def pack_tensors(tensors: Iterable[Tensor]) -> bytes:
@@ -125,8 +127,8 @@ class ModelCall(NamedTuple):
         """Raises Refused."""
         if len(task.argv) < 2 or not any(file.path == task.argv[1] and file.extent for file in task.files):
             raise Refused("the first argument is not the path of one of the task's files", field="model")
-        if len(task.argv) - 2 > _MAX_TENSORS:
-            raise Refused(f"more than {_MAX_TENSORS} outputs are wanted", field="outputs")
+        if len(task.argv) - 2 > MAX_TENSORS:
+            raise Refused(f"more than {MAX_TENSORS} outputs are wanted", field="outputs")
         return cls(task.argv[1], task.argv[2:])
 
 

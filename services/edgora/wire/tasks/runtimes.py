@@ -28,7 +28,7 @@ PYTHON: Final = "python"
 """CPython, in the sandbox of `wasi`. A task's input has the command line of `python`."""
 ONNX: Final = "onnx"
 """ONNX Runtime, in the sandbox of `wasi`. A task's files are a model, and its input is tensors (`models`)."""
-INSTALLED: Final = (PYTHON,)
+INSTALLED: Final = (PYTHON, ONNX)
 """The runtimes that a server has only if it installs them. The engine is their module, so an offer names the empty one."""
 
 PAGE: Final = 65_536

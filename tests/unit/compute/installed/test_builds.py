@@ -27,7 +27,7 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.module import module_digest
-from edgora.wire.tasks.runtimes import PYTHON
+from edgora.wire.tasks.runtimes import ONNX, PYTHON
 
 TINY = assemble('(module (memory (export "memory") 1) (func (export "_start")))')
 A, B, NEWER = Build.of(1, b"a"), Build.of(1, b"b"), Build.of(2, b"c")
@@ -98,11 +98,11 @@ def test_damaged_machine_code_is_made_again_and_a_damaged_build_is_never_run():
 
 def test_the_commands_list_and_install_a_build_from_a_file(index, tmp_path):
     states = lambda: {row["name"]: row["state"] for row in command("list")[1]["runtimes"]}
-    assert states() == {"classic": "built in", "wasi": "built in", PYTHON: "not installed"}
+    assert states() == {"classic": "built in", "wasi": "built in", PYTHON: "not installed", ONNX: "not installed"}
     assert command("install", "ruby")[1]["error"]["fix"] == "name one of: python"
-    assert command("install", "--from", str(index[0]))[0] == 2
+    assert command("install", PYTHON, "--from", str(index[0]))[0] == 2
     (file := tmp_path / "tiny.wasm").write_bytes(TINY)
-    assert command("install", "--from", str(file)) == (0, {"installed": {PYTHON: Build.of(1, TINY).engine}})
+    assert command("install", PYTHON, "--from", str(file)) == (0, {"installed": {PYTHON: Build.of(1, TINY).engine}})
     assert (states()[PYTHON], index[1]) == ("installed", [])
 
 
