@@ -1,0 +1,22 @@
+"""Runs a scenario in virtual time: the real market and the real policies, in a model of everything that waits.
+
+What the market or a policy decides is never modelled here; it is called. What takes time on a live platform is an event
+on the timeline, and its constants are the scenario's table `[virtual]` (virtual_time.md).
+
+run         joins the parts, and runs them: the entry point
+env         a run as a Gymnasium environment
+phones      each task's way from its phone and back
+errands     the tasks of a scenario, from its workloads or its kernels
+plans       the fleet's plans, by the papers tcr and dpe
+miners      mining phones, by the paper on privacy
+allocators  the policies for rounds, and their budgets
+races       work rounds: grants of hash power, and mining
+servers     adverts, runs, draws and audits
+chain       deposits, heads and payments
+ledger      consensus, around the market's state machine
+timeline    the queue of events
+"""
+
+from edgora.deploy.virtual.run import VirtualRun, run_virtual
+
+__all__ = ["VirtualRun", "run_virtual"]

@@ -1,0 +1,86 @@
+"""The real policies for rounds of tasks, with their thinking time stated or measured."""
+
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from edgora.allocator.live import Survey, propose
+from edgora.allocator.policies import policy_runner
+from edgora.allocator.sole import SolePolicy
+from edgora.allocator.solvers import Found, Search, StepClock
+from edgora.deploy.scenario import Scenario, Virtual
+from edgora.wire.market.transactions import Allocation, RoundInstance
+
+__all__ = ["Allocators", "BudgetedPolicy", "Thinking"]
+
+_Answer = TypeVar("_Answer")
+
+
+class Thinking:
+    """How a policy's budget is counted, and how much virtual time its answer takes."""
+
+    def __init__(self, model: Virtual, budget_s: float) -> None:
+        self.budget_s = budget_s
+        self._think_ms = model.think_ms
+        self.clock: Callable[[], float] = (
+            StepClock(budget_s, model.steps) if model.thinking == "stated" else time.monotonic
+        )
+
+    def timed(self, think: Callable[[], _Answer]) -> tuple[_Answer, int]:
+        """Return the answer, and the milliseconds that it took."""
+        if isinstance(self.clock, StepClock):
+            self.clock.rewind()
+            return think(), self._think_ms
+        began_s = self.clock()
+        answer = think()
+        return answer, round(1000 * (self.clock() - began_s))
+
+
+class BudgetedPolicy:
+    """A server's policy on the clock of a `Thinking`. It is a `live.LivePolicy`."""
+
+    def __init__(self, name: str, seed: int, thinking: Thinking) -> None:
+        self.name, self._seed, self._thinking = name, seed, thinking
+        self._runner = policy_runner(name, seed, {})
+
+    def propose(self, instance: object, budget_s: float) -> Found:
+        clock = self._thinking.clock
+        if isinstance(clock, StepClock):  # the caller has taken its own wall time off the budget
+            budget_s = self._thinking.budget_s
+        return self._runner.search(instance, Search(self._seed, clock() + budget_s, clock=clock))
+
+
+class Allocators:
+    """The scenario's `policy`, or else the policies of its servers, which compete."""
+
+    def __init__(self, scenario: Scenario, survey: Survey) -> None:
+        params = scenario.market_params()
+        self._floor_bps = params.floor_bps
+        self.thinking = Thinking(scenario.virtual, max(params.solve_ms, 1) / 1000)
+        self._sole: SolePolicy | None = None
+        self.by_server: dict[int, BudgetedPolicy] = {}
+        """The competing policies. The ledger refuses a plan that it has already, so each is run at its first server."""
+        if scenario.policy:
+            self._sole = SolePolicy(scenario.policy, seed=scenario.seed, survey=survey, clock=self.thinking.clock)
+            return
+        names = [scenario.server(index).policy for index in range(scenario.consortium.nodes)]
+        for name in dict.fromkeys(names):
+            self.by_server[names.index(name)] = BudgetedPolicy(name, scenario.seed, self.thinking)
+
+    def proposals(self, instance: RoundInstance) -> list[tuple[int, Allocation]]:
+        """Return (server, proposal) for a round. `solver_ms` is the thinking time. Raises PolicyError."""
+        thinking, sole = self.thinking, self._sole
+        if sole is not None:
+            decision, took_ms = thinking.timed(partial(sole.decide, instance, thinking.budget_s))
+            return [(0, replace(decision, solver_ms=took_ms))]
+        proposals = []
+        for server, policy in self.by_server.items():
+            answer, took_ms = thinking.timed(
+                partial(propose, instance, policy, thinking.budget_s, floor_bps=self._floor_bps)
+            )
+            if isinstance(answer, Allocation):
+                proposals.append((server, replace(answer, solver_ms=took_ms)))
+        return proposals

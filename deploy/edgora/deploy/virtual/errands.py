@@ -1,0 +1,81 @@
+"""The tasks of a scenario: those of its workloads, or else the bundled kernels that its fleet draws."""
+
+from functools import cache
+from typing import TYPE_CHECKING, NamedTuple
+
+from edgora.city.arrivals import MAX_JOBS, Job
+from edgora.city.city import City
+from edgora.client import Order
+from edgora.client.split import splittable
+from edgora.deploy.scenario import Scenario
+from edgora.kernels import load
+from edgora.ue.plan import Arrival, Fate, draw_arrivals
+from edgora.ue.workload import draw_task
+from edgora.wire.errors import Refused
+from edgora.wire.units import Fuel, Millis, Octets
+
+if TYPE_CHECKING:
+    from edgora.compute.sandbox import Sandbox
+
+__all__ = ["Errand", "errand_of", "errands_of"]
+
+_SAMPLES = 32
+"""How many inputs of each kernel are run to learn their fuel. Later tasks take these in turn."""
+
+
+class Errand(NamedTuple):
+    """A job, and what only running it tells."""
+
+    job: Job
+    fuel_used: int
+    margin: int | None = None
+    """What it bids above the highest ask, in place of the job's price (`Fleet.margin`)."""
+    fate: Fate = "settle"
+    is_splittable: bool = False
+
+
+def errands_of(scenario: Scenario, city: City) -> list[Errand]:
+    """Return the run's tasks in order of arrival."""
+    if scenario.workloads:
+        return [Errand(job, job.fuel) for job in city.jobs]
+    if scenario.fleet.tasks > MAX_JOBS:
+        raise Refused(f"fleet.tasks is {scenario.fleet.tasks:,}; the most is {MAX_JOBS:,}", field="fleet.tasks")
+    samples: dict[tuple[str, bool], list[Errand]] = {}
+    errands = []
+    for number, arrival in enumerate(draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)):
+        known = samples.setdefault((arrival.kernel, arrival.is_long), [])
+        if is_new := len(known) < (1 if arrival.is_long else _SAMPLES):
+            order = draw_task(arrival.kernel, arrival.seed, is_long=arrival.is_long).order
+            known.append(errand_of(scenario, arrival, order))
+        sample = known[-1 if is_new else number % len(known)]
+        job = sample.job._replace(number=number, at_ms=arrival.at_ms, ue=arrival.ue)
+        errands.append(sample._replace(job=job, margin=arrival.margin, fate=arrival.fate))
+    return errands
+
+
+def errand_of(scenario: Scenario, arrival: Arrival, order: Order) -> Errand:
+    """Return the errand of an order for a bundled kernel, which is run once in the real sandbox to count its fuel."""
+    from edgora.compute.limits import MAX_WALL_MS, Limits
+
+    limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(MAX_WALL_MS))
+    result = _sandbox().run(order.module, order.plaintext, limits, digest=load(arrival.kernel).digest)
+    job = Job(
+        number=-1,
+        at_ms=arrival.at_ms,
+        ue=arrival.ue,
+        workload=arrival.kernel,
+        fuel=order.fuel_limit,
+        input_bytes=len(order.plaintext),
+        output_bytes=order.output_octets,
+        deadline_ms=scenario.fleet.patience_ms,
+        desired_ms=scenario.fleet.desired_ms,
+        price=0,
+    )
+    return Errand(job, result.fuel_used, arrival.margin, arrival.fate, splittable(arrival.kernel))
+
+
+@cache
+def _sandbox() -> "Sandbox":
+    from edgora.compute.sandbox import Sandbox  # a scenario with workloads needs no wasmtime
+
+    return Sandbox()

@@ -1,0 +1,82 @@
+"""Mining phones in virtual time: the real policy decides each slot, from the same random numbers as in `ue.miner`."""
+
+import statistics
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from edgora.allocator.fleet.mining import SlotObservation, SlotPayoff
+from edgora.city.city import City
+from edgora.deploy.scenario import Scenario
+from edgora.deploy.virtual.errands import Errand, errand_of
+from edgora.deploy.virtual.ledger import Ledger
+from edgora.deploy.virtual.phones import Phones
+from edgora.deploy.virtual.timeline import Timeline
+from edgora.ue.miner import PUZZLE_KERNEL, draw_puzzle, load_miner
+from edgora.ue.plan import Arrival
+
+__all__ = ["Miners"]
+
+
+class Miners:
+    """The phones that mine. A puzzle that one sends is a task like any other, but is not counted among them."""
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        city: City,
+        ledger: Ledger,
+        timeline: Timeline,
+        phones: Phones,
+        errands: Sequence[Errand],
+    ) -> None:
+        self._scenario, self._city, self._ledger, self._timeline = scenario, city, ledger, timeline
+        self._phones, self._mining = phones, scenario.fleet.mining
+        self._miner = load_miner(self._mining)
+        self._payoffs: list[SlotPayoff] = []
+        senders = (errand.job.ue for errand in errands if scenario.workloads or errand.job.workload == PUZZLE_KERNEL)
+        ues = list(dict.fromkeys(senders))[: self._mining.ues]
+        self.slots_left = len(ues) * self._mining.slots
+        for ue in ues:
+            timeline.at(0.0, self._next_slot, self._slots(ue))
+
+    def figures(self) -> dict[str, float | None]:
+        return {
+            f"mining_{name}": statistics.fmean(getattr(slot, name) for slot in self._payoffs) if self._payoffs else None
+            for name in ("reward", "privacy", "cost")
+        }
+
+    def _next_slot(self, slots: Iterator[bool]) -> None:
+        if next(slots, False):
+            self.slots_left -= 1
+            self._timeline.after(self._mining.slot_ms, self._next_slot, slots)
+
+    def _slots(self, ue: int) -> Iterator[bool]:
+        """Play one slot each time that it is asked."""
+        miner, seed = self._miner, self._scenario.seed
+        rng = np.random.default_rng([seed, ue, 11])
+        is_good, waiting_kb = bool(rng.integers(0, 2)), 0.0
+        for number in range(self._mining.slots):
+            self._phones.fading[ue] = 1.0 if is_good else miner.bad_rate_share
+            new_kb = miner.draw_new_kb(rng)
+            observation = SlotObservation(new_kb, waiting_kb, channel_good=is_good, load_level=self._load_level(ue))
+            is_sent = miner.should_offload(observation)
+            payoff = miner.payoff(observation, offloaded=is_sent)
+            self._payoffs.append(payoff)
+            puzzle_kb = round(new_kb + waiting_kb - payoff.left_kb, 6)
+            if is_sent and puzzle_kb > 0:
+                order = draw_puzzle(puzzle_kb, self._mining.bits, seed * 1_000_003 + ue * 1_009 + number).order
+                margin = self._scenario.fleet.margin[0]
+                arrival = Arrival(int(self._timeline.now_ms), ue, PUZZLE_KERNEL, 0, margin, "settle")
+                self._phones.send(errand_of(self._scenario, arrival, order))
+            waiting_kb = payoff.left_kb
+            is_good ^= miner.draw_channel_flip(rng)
+            yield True
+        self._phones.fading[ue] = 1.0
+
+    def _load_level(self, ue: int) -> int:
+        """Return the load of the phone's server in thirds: 0, 1 or 2."""
+        server = self._ledger.market.server(self._city.serving(ue, self._timeline.now_ms))
+        assert server is not None
+        assert server.advert is not None
+        return min(2, 3 * server.used // max(1, server.advert.capacity))

@@ -1,0 +1,225 @@
+"""What honest servers do, and how long it takes them: adverts, runs, draws and audits (market.md 2 and 5).
+
+A run goes as on a node: fetch the input, compute in a free lane, copy the result to f+1 others, and file it. As on a
+live platform, speeds, uplinks and delays are kept only if the scenario says `enforce`.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from heapq import heapreplace
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from edgora.deploy.scenario import Scenario, Server
+from edgora.deploy.virtual.ledger import ENGINE, Ledger, signature_of
+from edgora.deploy.virtual.timeline import Timeline
+from edgora.market.audits.draws import AuditChain
+from edgora.market.duties import advert_due, draw_due
+from edgora.market.model.records import Task
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.events import AuditDrawn, ResultFiled, ServerNotLive, TaskAssigned
+from edgora.wire.market.terms import WHOLE_CORE, LongAdvert, Terms, default_capacity
+from edgora.wire.market.transactions import Draw, HeldPart, ResultCode, ResultHash, TaskState, audit_digest
+from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.units import whole_price
+
+__all__ = ["Servers", "Work", "advert_of"]
+
+_ADVERT_MS = 600_000
+"""How long an advert is valid. It is renewed after half of that."""
+_RETRY_MS = 200
+"""The wait after a refused advert, as on a node."""
+_UNPACED_SLOTS = 16
+_MEMORY_MIB = 4_096
+_DRAW_SPREAD = 3
+"""A server's hash chain has this many times its share of all draws. A node's takes longer to make than a short run."""
+_SPARE_DRAWS = 64
+
+
+class Work(Protocol):
+    """What a server finds when it runs a task."""
+
+    fuel_used: int
+    output_bytes: int
+
+    def ran(self, server: int, speed: int | None) -> None:
+        """Note a run, at a plan's speed or else at the server's own."""
+        ...
+
+
+def advert_of(server: Server, processor_speed: int) -> LongAdvert:
+    """Return what a server sells, without an expiry. One that states no speed has one core."""
+    speed, cores = (server.speed, 0) if server.speed else (processor_speed, WHOLE_CORE)
+    return LongAdvert(
+        speed=speed,
+        capacity=server.capacity or default_capacity(speed, cores),
+        slots=server.slots or _UNPACED_SLOTS,
+        ask=whole_price(server.fine_ask),
+        uplink=server.uplink,
+        forward=server.forward or 0,
+        until_ms=0,
+        terms=Terms(server.fine_ask, cores, _MEMORY_MIB, ((CLASSIC, ENGINE),)),
+    )
+
+
+@dataclass(slots=True)
+class _Machine:
+    advert: LongAdvert
+    speed: int
+    """The fuel/s of a run that no plan slows down."""
+    free_ms: list[float]
+    """A heap of the times at which each lane is free. A lane is a slot if the server is paced, and else its core."""
+    nearest: list[int]
+    """The f+1 servers that confirm a result first."""
+    draws: AuditChain
+    is_drawing: bool = False
+    """Whether a DRAW is on its way. The next one must wait for it, because it reveals the next link."""
+
+
+class Servers:
+    """All servers of a run. `work_of` tells the work of an offer, and `pace_of` the speed that a plan gives it."""
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        ledger: Ledger,
+        timeline: Timeline,
+        work_of: Callable[[bytes], Work],
+        pace_of: Callable[[int, Task], int | None],
+        tasks: int,
+    ) -> None:
+        self._ledger, self._timeline, self._market = ledger, timeline, ledger.market
+        self._work_of, self._pace_of = work_of, pace_of
+        self._model, self._enforces = scenario.virtual, scenario.enforce
+        self._draws = _SPARE_DRAWS + _DRAW_SPREAD * tasks // len(ledger.signers)
+        self._machines = [self._machine(index, scenario.server(index)) for index in range(len(ledger.signers))]
+        ledger.on(TaskAssigned, self._on_assigned)
+        ledger.on(ResultFiled, self._on_filed)
+        ledger.on(AuditDrawn, self._on_drawn)
+        ledger.on(ServerNotLive, lambda event: self._when_seen(event.server, self._advertise))
+
+    def _machine(self, index: int, server: Server) -> _Machine:
+        advert = advert_of(server, self._model.processor_speed)
+        signers, link_ms = self._ledger.signers, self._ledger.link_ms[index]
+        others = sorted((other for other in range(len(signers)) if other != index), key=link_ms.__getitem__)
+        return _Machine(
+            advert,
+            speed=advert.speed if self._enforces else max(advert.speed, self._model.processor_speed),
+            free_ms=[-_ADVERT_MS] * (advert.slots if server.speed else 1),
+            nearest=others[: self._market.execution.f + 1],
+            draws=AuditChain(signers[index] + self._ledger.genesis.id[:12], self._draws),
+        )
+
+    def _when_seen(self, server: int, action: Callable[[int], None]) -> None:
+        self._timeline.after(self._ledger.commit_ms[server], action, server)
+
+    def fetch_ms(self, server: int, holder: int, size: int) -> float:
+        """Return how long a server needs to ask another for `size` bytes and get them."""
+        if server == holder:
+            return 0.0
+        return self._model.request_ms + 2 * self._ledger.link_ms[server][holder] + self._sending_ms(holder, size)
+
+    def _sending_ms(self, server: int, size: int) -> float:
+        return 1000 * size / self._machines[server].advert.uplink if self._enforces else 0.0
+
+    # ---- adverts
+
+    def advertise(self) -> None:
+        """Have all servers advertise, now and whenever their adverts grow old."""
+        for server in range(len(self._machines)):
+            self._advertise(server)
+        self._timeline.after(_ADVERT_MS / 2, self.advertise)
+
+    def _advertise(self, server: int) -> None:
+        ledger, machine, record = self._ledger, self._machines[server], self._market.server(server)
+        assert record is not None
+        has_new_tip = record.tip is None or not machine.draws.draws_left(record.tip)
+        if has_new_tip or advert_due(self._market, server, ledger.now_ms, lead_ms=_ADVERT_MS * 3 // 4):
+            tip = machine.draws.first_tip if has_new_tip else None
+            advert = replace(machine.advert, until_ms=ledger.now_ms + _ADVERT_MS, tip=tip)
+            ledger.submit(
+                server,
+                ledger.signers[server],
+                Kind.ADVERT,
+                advert,
+                on_refusal=lambda _: self._timeline.after(_RETRY_MS, self._advertise, server),
+            )
+
+    # ---- runs
+
+    def _on_assigned(self, event: TaskAssigned) -> None:
+        task = self._market.task(event.offer_id)
+        assert task is not None
+        server, offer = event.executor, task.offer
+        wait_ms = self._ledger.commit_ms[server] + self.fetch_ms(server, offer.source, offer.input_octets)
+        self._timeline.after(wait_ms, self._run, server, event.offer_id)
+
+    def _compute(self, server: int, work: Work, pace: int | None) -> float:
+        """Take the lane that is free first. Return when the run ends."""
+        machine = self._machines[server]
+        run_ms = self._model.start_ms + 1000 * work.fuel_used / (pace or machine.speed)
+        ends_ms = max(self._timeline.now_ms, machine.free_ms[0]) + run_ms
+        heapreplace(machine.free_ms, ends_ms)
+        work.ran(server, pace)
+        return ends_ms
+
+    def _run(self, server: int, offer_id: bytes) -> None:
+        task = self._market.task(offer_id)
+        if task is None or task.state != TaskState.ASSIGNED or task.executor != server:
+            return
+        work = self._work_of(offer_id)
+        ends_ms = self._compute(server, work, self._pace_of(server, task))
+        farthest_ms = self._ledger.link_ms[server][self._machines[server].nearest[-1]]
+        held_ms = ends_ms + self._sending_ms(server, work.output_bytes) + self._model.request_ms + 2 * farthest_ms
+        self._timeline.at(held_ms, self._file_result, server, offer_id, work.fuel_used, farthest_ms)
+
+    def _file_result(self, server: int, offer_id: bytes, fuel_used: int, confirmed_ms: int) -> None:
+        ledger = self._ledger
+        seen_ms = ledger.now_ms - confirmed_ms
+        holders = self._machines[server].nearest
+        held = [HeldPart(holder, seen_ms, signature_of(ledger.signers[holder])) for holder in holders]
+        # All honest runs of a task give the same digests and the same key of proof, so its id can stand for them.
+        filing = ResultHash(offer_id, ResultCode.OK, offer_id, fuel_used, offer_id, (*held, _proof(server, offer_id)))
+        ledger.file(server, Kind.RESULT_HASH, filing)
+
+    # ---- audits
+
+    def _on_filed(self, event: ResultFiled) -> None:
+        if event.witness is not None and not self._machines[event.witness].is_drawing:
+            self._machines[event.witness].is_drawing = True
+            self._when_seen(event.witness, self._draw)
+
+    def _draw(self, server: int) -> None:
+        ledger, machine, record = self._ledger, self._machines[server], self._market.server(server)
+        assert record is not None
+        assert record.tip is not None
+        machine.is_drawing = bool(draw_due(self._market, server))
+        if not machine.is_drawing:
+            return
+        preimage = machine.draws.preimage(record.tip)
+        if preimage is None:  # as on a node, the results are audited for want of a draw, and an advert renews the chain
+            machine.draws, machine.is_drawing = AuditChain(keccak(record.tip + b"next")), False
+            return
+        ledger.file(server, Kind.DRAW, Draw(preimage, self._market.height))
+        self._timeline.after(ledger.ordering_ms(server), self._draw, server)
+
+    def _on_drawn(self, event: AuditDrawn) -> None:
+        task = self._market.task(event.offer_id)
+        for auditor in event.auditors:
+            assert task is not None
+            server, offer = auditor.server, task.offer
+            wait_ms = self._ledger.commit_ms[server] + self.fetch_ms(server, offer.source, offer.input_octets)
+            self._timeline.after(wait_ms, self._audit, server, event.offer_id, self._work_of(event.offer_id))
+
+    def _audit(self, server: int, offer_id: bytes, work: Work) -> None:
+        digest, proof = audit_digest(offer_id, offer_id), _proof(server, offer_id)
+        filing = ResultHash(offer_id, ResultCode.OK, digest, work.fuel_used, held=(proof,))
+        # Only an executor is paced: an auditor computes as fast as it can.
+        done_ms = self._compute(server, work, self._model.processor_speed)
+        self._timeline.at(done_ms, self._ledger.file, server, Kind.RESULT_HASH, filing)
+
+
+def _proof(server: int, offer_id: bytes) -> HeldPart:
+    return HeldPart(server, 0, signature_of(offer_id[:20]))

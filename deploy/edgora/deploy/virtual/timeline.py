@@ -1,0 +1,31 @@
+"""The queue of a run's events. Time is in milliseconds since the run began, and jumps from one event to the next."""
+
+from collections.abc import Callable
+from heapq import heappop, heappush
+from itertools import count
+from typing import Any, TypeVarTuple
+
+__all__ = ["Timeline"]
+
+_Arguments = TypeVarTuple("_Arguments")
+
+
+class Timeline:
+    """Events at the same time happen in the order in which they were added."""
+
+    def __init__(self, now_ms: float) -> None:
+        self.now_ms = now_ms
+        self._events: list[tuple[float, int, Callable[..., object], tuple[Any, ...]]] = []
+        self._order = count()
+
+    def at(self, at_ms: float, action: Callable[[*_Arguments], object], *arguments: *_Arguments) -> None:
+        heappush(self._events, (max(at_ms, self.now_ms), next(self._order), action, arguments))
+
+    def after(self, wait_ms: float, action: Callable[[*_Arguments], object], *arguments: *_Arguments) -> None:
+        self.at(self.now_ms + wait_ms, action, *arguments)
+
+    def run_until(self, is_done: Callable[[], object]) -> None:
+        events = self._events
+        while events and not is_done():
+            self.now_ms, _, action, arguments = heappop(events)
+            action(*arguments)
