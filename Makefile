@@ -41,7 +41,7 @@ $(VENV)/.collected: $(VENV)/.dev | node_modules/.ready
 	@# Python compiles what is imported. Processes of pytest that begin at the same time would each compile all of it.
 	$(BIN)/pytest -q --collect-only --ignore tests/browser >/dev/null
 	@# Or several of them would wait for the first that needs the runtime.
-	$(BIN)/edgora runtime install
+	$(BIN)/edgora runtime install python
 	@touch $@
 
 $(VENV)/.references: $(VENV)/.dev
