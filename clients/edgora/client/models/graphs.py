@@ -17,7 +17,7 @@ from edgora.client.programs.program import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.classes import model_digest
 from edgora.wire.tasks.models import ELEMENT_TYPES
-from edgora.wire.tasks.operators import OPERATORS, OPSETS
+from edgora.wire.tasks.operators import IR_VERSION, OPERATORS, OPSETS
 from edgora.wire.tasks.runtimes import ONNX, RUNTIMES
 
 __all__ = ["ModelFile", "TensorInfo", "external_files"]
@@ -65,6 +65,7 @@ class ModelFile:
         }
         """The files of external weights, by the names that the model gives them, in order."""
         self.size = len(content) + sum(file.stat().st_size for file in self.weights.values())
+        self.ir_version = model.ir_version
         defaults = {tensor.name for tensor in graph.initializer}
         # Before version 4 of the format, every weight had to be listed as an input.
         inputs = [value for value in graph.input if model.ir_version >= 4 or value.name not in defaults]
@@ -99,6 +100,9 @@ class ModelFile:
         if missing:
             detail = f"{self.path.name} has operators that the runtime lacks: {', '.join(missing)}"
             faults.append(Refused(detail, field="model", fix="export it with the standard operators of ONNX"))
+        if self.ir_version > IR_VERSION:
+            detail = f"{self.path.name} has version {self.ir_version} of ONNX's format; the runtime reads {IR_VERSION}"
+            faults.append(Refused(detail, field="model", fix=f"save it with ir_version = {IR_VERSION} or lower"))
         for domain, version in self.opsets.items():
             if version > OPSETS.get(domain, version):
                 detail = f"{self.path.name} has opset {version} of {domain or 'ai.onnx'}; the runtime's newest is {OPSETS[domain]}"

@@ -1,0 +1,279 @@
+"""`edgora classify`, `detect` and `embed` ask the ready models."""
+
+import csv
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+import typer
+
+from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
+from edgora.cli.output import CommandResult, cli_command, progress, sanitise
+from edgora.cli.use.submit import ProofFile, check_writable
+from edgora.cli.use.ue_client import end_progress, open_client
+from edgora.client import Client
+from edgora.client.account.sellers import advertisers, live_sellers
+from edgora.client.amounts import format_money
+from edgora.client.keys.trust import hex0x
+from edgora.client.maps.arguments import budget_of
+from edgora.client.models import require_libraries
+from edgora.client.models.cards import DEFAULTS
+from edgora.client.models.results import Box, Found
+from edgora.client.programs.program import read_file
+from edgora.wire.errors import Refused
+from edgora.wire.text import decode_text
+from edgora.wire.units import shown_price
+
+__all__ = ["app_commands"]
+
+_MAX_TEXT_BYTES = 2**30
+_WHERE = {"native": "natively", "sandbox": "in the sandbox"}
+
+
+class Where(StrEnum):
+    NATIVE = "native"
+    SANDBOX = "sandbox"
+
+
+def _model_option(task: str) -> Any:
+    default = DEFAULTS[task]
+    text = f"A folder, or a name on Hugging Face. Default: {default.name} ({default.licence})."
+    return typer.Option("--model", help=text, show_default=False)
+
+
+Photos = Annotated[list[Path], typer.Argument(metavar="PHOTO...", help="JPEG, PNG, HEIC or another usual format.")]
+Runtime = Annotated[
+    Where | None, typer.Option("--runtime", help="Default: native if enough servers have the model installed.")
+]
+MaxCost = Annotated[
+    str | None, typer.Option("--max-cost", metavar="AMOUNT", help="The most to pay in all, such as 5000gwei.")
+]
+Verify = Annotated[
+    bool, typer.Option("--verify", help="Deliver the result only after f + 1 servers computed the same. Each is paid.")
+]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signing. Only a terminal is asked.")]
+
+
+@cli_command(needs_extra="models")
+def classify(
+    photos: Photos,
+    top: Annotated[int, typer.Option("--top", min=1, help="The number of labels.")] = 5,
+    model: Annotated[str, _model_option("classify")] = "classify",
+    runtime: Runtime = None,
+    max_cost: MaxCost = None,
+    verify: Verify = False,
+    proof: ProofFile = None,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
+    yes: Yes = False,
+    as_json: Json = False,
+) -> CommandResult:
+    """Say what a photo shows. The model is downloaded at first use."""
+    _check_photos(photos, proof=proof)
+    with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
+        options = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
+        answers = _each(photos, max_cost, lambda photo, left: edge.classify(photo, top, max_cost=left, **options))
+    return _report(photos, answers, "labels", proof, lambda label: f"{label.score:6.1%}  {label.label}")
+
+
+@cli_command(needs_extra="models")
+def detect(
+    photos: Photos,
+    threshold: Annotated[float, typer.Option("--threshold", min=0, max=1, help="The lowest score to report.")] = 0.8,
+    out: Annotated[Path | None, typer.Option("--out", help="Save the photo with its boxes, as .png or .jpg.")] = None,
+    model: Annotated[str, _model_option("detect")] = "detect",
+    runtime: Runtime = None,
+    max_cost: MaxCost = None,
+    verify: Verify = False,
+    proof: ProofFile = None,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
+    yes: Yes = False,
+    as_json: Json = False,
+) -> CommandResult:
+    """Find the objects in a photo, each with its box. The model is downloaded at first use."""
+    _check_suffix(out, ".png", ".jpg", ".jpeg")
+    _check_photos(photos, out=out, proof=proof)
+    with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
+        options = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
+        answers = _each(photos, max_cost, lambda photo, left: edge.detect(photo, threshold, max_cost=left, **options))
+    if out is not None and not isinstance(answers[0], Exception):
+        _draw(photos[0], answers[0], out)
+
+    def line(box: Box) -> str:
+        return f"{box.score:6.1%}  {box.label}, from ({box.left}, {box.top}) to ({box.right}, {box.bottom})"
+
+    return _report(photos, answers, "boxes", proof, line)
+
+
+@cli_command(needs_extra="models")
+def embed(
+    texts: Annotated[list[str] | None, typer.Argument(metavar="[TEXT]...", show_default=False)] = None,
+    file: Annotated[Path | None, typer.Option("--file", help="Take a text from each line; - is stdin.")] = None,
+    out: Annotated[
+        Path | None, typer.Option("--out", help="A .npy, .csv or .json file. Default: a line of JSON for each text.")
+    ] = None,
+    model: Annotated[str, _model_option("embed")] = "embed",
+    runtime: Runtime = None,
+    max_cost: MaxCost = None,
+    verify: Verify = False,
+    proof: ProofFile = None,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
+    yes: Yes = False,
+    as_json: Json = False,
+) -> CommandResult:
+    """Turn texts into vectors, for search and clustering. The model is downloaded at first use."""
+    require_libraries()
+    if bool(texts) == (file is not None):
+        raise Refused("give texts or --file, and not both", field="TEXT", fix='edgora embed "one text" "another"')
+    if texts and len(texts) == 1 and Path(texts[0][:255]).suffix in {".txt", ".csv"} and Path(texts[0][:255]).is_file():
+        raise Refused(
+            f"{texts[0]} is a file, whose name would be the text", field="TEXT", fix=f"give --file {texts[0]}"
+        )
+    _check_suffix(out, ".npy", ".csv", ".json")
+    check_writable(out, proof)
+    lines = texts if file is None else _lines(file)
+    with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
+        limits = {"runtime": runtime and runtime.value, "max_cost": max_cost, "verify": verify}
+        vectors = edge.embed(lines or (), model=model, proof=proof, **limits)
+    count, size = vectors.shape
+    document = {"texts": count, "size": size, "runtime": vectors.runtime, "cost_wei": str(vectors.cost)}
+    summary = (
+        f"{count:,} x {size} numbers, computed {_WHERE[vectors.runtime or 'sandbox']} for {format_money(vectors.cost)}"
+    )
+    if out is not None:
+        _save_vectors(vectors, out)
+        return CommandResult({**document, "out": str(out)}, f"{summary}, in {out}")
+    if as_json:
+        return CommandResult({**document, "vectors": vectors.tolist()})
+    sys.stdout.writelines(f"{msgspec.json.encode(row.tolist()).decode()}\n" for row in vectors)
+    progress.print(summary, highlight=False, soft_wrap=True)
+    return CommandResult(document)
+
+
+def _check_suffix(out: Path | None, *suffixes: str) -> None:
+    if out is not None and out.suffix.lower() not in suffixes:
+        raise Refused(f"{out} does not end in {', '.join(suffixes)}", field="out")
+
+
+def _check_photos(photos: Sequence[Path], out: Path | None = None, proof: Path | None = None) -> None:
+    require_libraries()
+    for field, path in (("out", out), ("proof", proof)):
+        if path is not None and len(photos) > 1:
+            raise Refused(f"--{field} is for one photo, and {len(photos)} are given", field=field)
+        if path is not None and path.resolve() == photos[0].resolve():
+            raise Refused(f"--{field} would overwrite the photo", field=field, fix="name another file")
+    check_writable(out, proof)
+    for photo in photos:
+        if photo.is_dir():
+            raise Refused(f"{photo} is a folder", field="PHOTO", fix=f"name its photos, as {photo}/*.jpg")
+        if not photo.exists():
+            raise Refused(f"{photo}: No such file or directory", field="PHOTO")
+
+
+def _lines(file: Path) -> list[str]:
+    """An empty line is a text too, so that vectors and lines have the same numbers."""
+    content = read_file("/dev/stdin" if str(file) == "-" else file, _MAX_TEXT_BYTES, "file")
+    text = decode_text(content, str(file), "file")
+    if not text:
+        raise Refused(f"{file} is empty", field="file")
+    return text.removesuffix("\n").split("\n")
+
+
+@contextmanager
+def _agreed_client(
+    node: list[str] | None, key: Path | None, genesis_id: str | None, max_cost: str | None, *, asks: bool
+) -> Iterator[Client]:
+    budget = budget_of(max_cost)
+    with open_client(node, key, genesis_id) as edge:
+        if asks and budget is None and sys.stdin.isatty():
+            prices = sorted(seller.terms.fine_ask for seller in live_sellers(advertisers(edge.servers())))
+            terms = f"servers ask {shown_price(prices[0])} to {shown_price(prices[-1])} gwei/Mfuel"
+            if not typer.confirm(f"{terms}; only your deposit limits the cost. Sign and submit?", err=True):
+                raise typer.Exit(1)
+        yield edge
+
+
+def _each(
+    photos: Sequence[Path], max_cost: str | None, ask: Callable[[Path, int | None], Found[Any]]
+) -> list[Found[Any] | Refused]:
+    """After the first answer, a refusal is kept in its photo's place: what is paid for must be reported."""
+    left = budget_of(max_cost)
+    answers: list[Found[Any] | Refused] = []
+    for photo in photos:
+        try:
+            answers.append(found := ask(photo, left))
+        except Refused as error:
+            if len(photos) == 1 or (error.field != "photo" and not answers):
+                raise
+            answers.append(error)
+        else:
+            left = None if left is None else left - found.cost
+    end_progress()
+    return answers
+
+
+def _report(
+    photos: Sequence[Path],
+    answers: Sequence[Found[Any] | Refused],
+    kind: str,
+    proof: Path | None,
+    line: Callable[[Any], str],
+) -> CommandResult:
+    documents: list[dict[str, Any]] = []
+    lines = []
+    for photo, found in zip(photos, answers, strict=True):
+        if isinstance(found, Refused):
+            documents.append({"photo": str(photo), "error": found.detail})
+            lines.append(found.detail if found.field == "photo" else f"{photo}: {found.detail}")
+            continue
+        result = found.result
+        facts = {"runtime": found.runtime, "cost_wei": str(found.cost), "task": hex0x(result.task)}
+        documents.append({"photo": str(photo), kind: [item._asdict() for item in found], **facts})
+        lines.append(f"{photo}, computed {_WHERE[found.runtime]} for {format_money(found.cost)}:")
+        lines += [line(item) for item in found] or ["  nothing with such a score"]
+        if proof is not None:
+            found.save_proof(proof)
+            lines.append(f"proof in {proof}")
+    is_whole = not any(isinstance(found, Refused) for found in answers)
+    return CommandResult({"photos": documents, "proof": proof and str(proof)}, *lines, success=is_whole)
+
+
+def _draw(photo: Path, boxes: Sequence[Box], out: Path) -> None:
+    from PIL import ImageDraw
+
+    from edgora.client.models.ready import open_photo
+
+    image = open_photo(photo)
+    draw, stroke = ImageDraw.Draw(image), max(2, max(image.size) // 300)
+    for box in boxes:
+        draw.rectangle(box[2:], outline="yellow", width=stroke)
+        corner, text = (box.left + 2 * stroke, box.top + stroke), f"{sanitise(box.label)} {box.score:.0%}"
+        draw.text(corner, text, "yellow", font_size=7 * stroke, stroke_width=stroke // 2, stroke_fill="black")
+    image.save(out)
+
+
+def _save_vectors(vectors: Any, out: Path) -> None:
+    import numpy as np
+
+    if out.suffix.lower() == ".csv":
+        with out.open("w", newline="") as text:
+            csv.writer(text).writerows(vectors)
+    elif out.suffix.lower() == ".json":
+        out.write_bytes(msgspec.json.encode(vectors.tolist()))
+    else:
+        with out.open("wb") as file:
+            np.save(file, vectors)
+
+
+def app_commands(app: typer.Typer) -> None:
+    for command in (classify, detect, embed):
+        app.command()(command)
