@@ -19,6 +19,9 @@ __all__ = ["TracePositions", "positions_from_traces"]
 
 _EARTH_RADIUS_M = 6_371_008.8
 """The Earth's mean radius in metres."""
+_MAX_GAP_M = 100_000
+"""About the reach of the largest cells. Users who are farther from all stations belong to another data set."""
+_STATIONS_FIX = "if it lists stations, add a column SITE_ID, or call the file stations.csv"
 
 
 @dataclass(frozen=True, eq=False)
@@ -67,13 +70,26 @@ def positions_from_traces(traces: Sequence[Trace]) -> TracePositions:
             fix = "give it to a scenario, as edgora experiment demo --data FILE"
             raise Refused(f"{source.file} has arrivals, and no places", field="--data", fix=fix)
         if source.kind in by_kind:
-            raise Refused(f"{source.file} is the second file with {source.kind}", field="--data", fix="name one")
+            fix = f"name one; {_STATIONS_FIX}" if source.kind == "users" else "name one"
+            raise Refused(f"{source.file} is the second file with {source.kind}", field="--data", fix=fix)
         by_kind[source.kind] = values
     if "stations" not in by_kind:
-        detail = "there are users, and no stations"
-        raise Refused(detail, field="--data", fix="name a file with stations too: --data may be repeated")
+        files = ", ".join(trace.source.file for trace in traces)
+        detail = f"there are no stations: {files} has no column SITE_ID, and so is read as users"
+        raise Refused(detail, field="--data", fix=f"{_STATIONS_FIX}; else add a file of stations with another --data")
     stations = np.unique(by_kind["stations"], axis=0)  # cells on one mast are one station
+    if "users" in by_kind and (gap_m := _gap_m(stations, by_kind["users"])) > _MAX_GAP_M:
+        is_swapped = _gap_m(stations, by_kind["users"][:, ::-1]) <= _MAX_GAP_M
+        fix = "latitude and longitude are swapped in one file" if is_swapped else "name files of the same city"
+        raise Refused(f"every user is {gap_m / 1000:,.0f} km or more from every station", field="--data", fix=fix)
     return TracePositions(stations, by_kind.get("users"), tuple(trace.source for trace in traces))
+
+
+def _gap_m(stations: Floats, users: Floats) -> float:
+    """Return the distance between the rectangles around both. No user is nearer to a station."""
+    ours, theirs = _to_metres(stations, stations[0]), _to_metres(users, stations[0])
+    gaps = np.maximum(ours.min(axis=0) - theirs.max(axis=0), theirs.min(axis=0) - ours.max(axis=0))
+    return float(np.hypot(*np.maximum(gaps, 0.0)))
 
 
 def _require_enough(kind: TraceKind, count: int, rows: Floats) -> None:

@@ -11,6 +11,8 @@ into COMMAND_MODULES below. Its docstring is its --help text.
 
 import importlib
 import io
+import os
+import re
 import signal
 import sys
 from collections.abc import Iterator, Mapping
@@ -122,6 +124,22 @@ def _load_commands(module: str) -> Mapping[str, Any]:
 class _LazyGroup(TyperGroup):
     def __init__(self, **settings: Any) -> None:
         super().__init__(**{**settings, "commands": _LazyCommands()})
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        return super().parse_args(ctx, _with_amounts_joined(args))
+
+
+def _with_amounts_joined(words: list[str]) -> list[str]:
+    """Make one word of `0.01 ETH`, which people paste without quotes. What follows `--` is a program's."""
+    end = words.index("--") if "--" in words else len(words)
+    joined: list[str] = []
+    for word in words[:end]:
+        is_unit = word.lower() in {"eth", "ether", "gwei", "wei"} and not os.path.lexists(word)
+        if is_unit and joined and re.fullmatch(r"(--[a-z-]+=)?[\d.,]+", joined[-1]):
+            joined[-1] += word
+        else:
+            joined.append(word)
+    return [*joined, *words[end:]]
 
 
 app = typer.Typer(

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from edgora.wire.errors import Refused
-from edgora.wire.urls import LOCAL_NODES
+from edgora.wire.urls import LOCAL_NODES, base_url, with_scheme
 
 __all__ = [
     "LOCAL_NODES",
@@ -27,6 +27,7 @@ __all__ = [
     "ScenarioFile",
     "ScenarioOverrides",
     "Timeout",
+    "Verbose",
     "Workers",
     "lan_address",
     "nodes_or_local",
@@ -35,9 +36,15 @@ __all__ = [
 ]
 
 Json = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
+Verbose = Annotated[bool, typer.Option("--verbose", "-v", help="Show the quote, and every step on a line of its own.")]
 NodeUrls = Annotated[
     list[str] | None,
-    typer.Option("--node", envvar="EDGORA_NODE", help="URL of a node; may be repeated. Default: the four local nodes."),
+    typer.Option(
+        "--node",
+        envvar="EDGORA_NODE",
+        callback=lambda urls: urls and list(map(base_url, urls)),
+        help="URL of a node; may be repeated. Default: the four local nodes.",
+    ),
 ]
 TIMEOUT_S = 3.0
 """The default request timeout. A node that exceeds it counts as down for the current poll."""
@@ -45,7 +52,9 @@ Timeout = Annotated[
     float, typer.Option("--timeout", min=0.1, help="Seconds to wait for a node before trying the next one.")
 ]
 LOCAL_RPC_URL = "http://127.0.0.1:8545"
-RpcUrl = Annotated[str, typer.Option("--rpc", envvar="ETH_RPC_URL", help="JSON-RPC URL of the chain.")]
+RpcUrl = Annotated[
+    str, typer.Option("--rpc", envvar="ETH_RPC_URL", callback=with_scheme, help="JSON-RPC URL of the chain.")
+]
 KeyFile = Annotated[
     Path | None, typer.Option("--key", help="Your key file; created if missing. Default: ~/.edgora/ue.key.")
 ]

@@ -15,8 +15,10 @@ import inspect
 import os
 import re
 import sys
-from collections.abc import Callable, Iterable, Sequence
+import textwrap
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal
+from pathlib import Path
 from typing import Any, NoReturn, ParamSpec
 
 import msgspec
@@ -27,7 +29,7 @@ from rich.text import Text
 
 from edgora.cli.options import Json
 from edgora.wire import extras
-from edgora.wire.errors import EdgoraError, Refused, RuleRefused
+from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 
 __all__ = [
     "COLUMNS",
@@ -41,12 +43,16 @@ __all__ = [
     "missing_extra",
     "print_json",
     "print_table",
+    "print_wrapped",
     "progress",
+    "refuse_dash",
     "sanitise",
 ]
 
 P = ParamSpec("P")
 
+_NEVER_STREAMS = ("out_dir", "keep", "folder", "home", "homes", "key", "trace")
+"""Options of any command that name a folder, or a file that is opened again."""
 _UNSAFE_IN_JSON = re.compile("[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """Characters that JSON does not escape but terminals interpret: DEL, C1 controls, line separators and bidi marks."""
 
@@ -73,6 +79,18 @@ _PIPE_COLUMNS = 150
 
 console = _PlainConsole(width=None if sys.stdout.isatty() or "COLUMNS" in os.environ else _PIPE_COLUMNS)
 progress = _PlainConsole(stderr=True)
+
+
+def print_wrapped(to: Console, text: str, label: str = "", style: str | None = None) -> None:
+    """Print a sentence after `label`, within the screen's width. No path and no `command` is broken: people copy them."""
+    glued = re.sub("`[^`]*`", lambda command: command[0].replace(" ", "\0"), text.replace("\0", "\ufffd"))
+    width = to.width if to.is_terminal else COLUMNS
+    wrapper = textwrap.TextWrapper(
+        width, label, " " * max(len(label), 2), break_long_words=False, break_on_hyphens=False
+    )
+    for line in wrapper.wrap(glued):
+        shown = line.replace("\0", " ")
+        to.print(shown.strip() if len(shown) > width else shown, style=style, highlight=False, soft_wrap=True)
 
 
 def print_json(document: object) -> None:
@@ -150,6 +168,8 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
     def decorate(command: Callable[P, CommandResult | None]) -> Callable[P, None]:
         signature = inspect.signature(command)
         has_json_option = "as_json" in signature.parameters
+        is_research = command.__module__.startswith(("edgora.cli.research", "edgora.cli.measure"))  # --out is a place
+        never_streams = (*_NEVER_STREAMS, "out") if is_research else _NEVER_STREAMS
 
         @functools.wraps(command)
         def run(*args: P.args, **kwargs: P.kwargs) -> None:
@@ -157,9 +177,12 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
             if not has_json_option:
                 kwargs.pop("as_json", None)
             try:
+                _refuse_dashes(kwargs, never_streams)
                 result = command(*args, **kwargs)
             except EdgoraError as error:
                 fail(error, as_json=as_json)
+            except MemoryError:
+                fail(TooLarge("this takes more memory than there is", fix="give it a smaller input"), as_json=as_json)
             except ModuleNotFoundError as error:
                 is_dependency = error.name and not error.name.startswith("edgora")
                 if not (needs_extra and is_dependency):  # a bug: no extra would install the module
@@ -181,6 +204,18 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
     return decorate
 
 
+def _refuse_dashes(arguments: Mapping[str, object], names: Sequence[str]) -> None:
+    for name in names:
+        if arguments.get(name) == Path("-"):
+            refuse_dash(name)
+
+
+def refuse_dash(option: str) -> NoReturn:
+    """For an option that cannot mean standard output. A file named - would surprise, and is hard to remove."""
+    flag = f"--{option.replace('_', '-')}"
+    raise Refused(f"{flag} cannot be standard output here", field=option, fix=f"give {flag} a name")
+
+
 def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
     """Print the error with its field and fix, and exit: with 2 if the input was refused, with 1 otherwise."""
     if as_json:
@@ -196,7 +231,10 @@ def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
             }
         )
     where = f" [{error.field}]" if error.field else ""
-    progress.print(f"edgora: {error.detail}{where}", style="red", soft_wrap=True)
+    if progress.is_terminal:
+        print_wrapped(progress, f"{error.detail}{where}", "edgora: ", style="red")
+    else:  # one line, for grep
+        progress.print(f"edgora: {error.detail}{where}", soft_wrap=True)
     if error.fix:
         progress.print(f"fix: {error.fix}", soft_wrap=True)
     bad_input = isinstance(error, Refused) and not isinstance(error, RuleRefused)

@@ -39,7 +39,8 @@ from edgora.board.nodes import BoardNode, BoardNodes
 from edgora.board.problems import answer_problem
 from edgora.board.relay import relay_route
 from edgora.board.settings import BoardSettings
-from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.errors import EdgoraError, NotFound, Refused
+from edgora.wire.urls import NOT_A_NODE_FIX
 
 __all__ = ["STATIC", "build_board", "content_security_policy", "main", "run_board"]
 
@@ -137,6 +138,10 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
     async def healthz(_: Request) -> Response:
         return Response(msgspec.json.encode({"ok": True, "detail": "up"}), media_type="application/json")
 
+    async def not_a_node(request: Request) -> Response:
+        fix = f"give the URL of a node: --node {nodes.nodes[0].url}" if nodes.nodes else NOT_A_NODE_FIX
+        raise NotFound(f"{request.base_url} is the platform's page, not a node", field="node", fix=fix)
+
     @asynccontextmanager
     async def lifespan(_: Starlette) -> AsyncIterator[None]:
         discovery = asyncio.create_task(nodes.run())
@@ -160,6 +165,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             Route("/", page),
             Route("/board.json", board_json),
             Route("/healthz", healthz),
+            Route("/v1/{resource:path}", not_a_node),
             *faults,
             *([relay_route(nodes, relay)] if relay else ()),
             Mount("/static/edgora", StaticFiles(directory=JS_CLIENT_FOLDER)),

@@ -46,6 +46,7 @@ from edgora.client.programs.results import Result
 from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
+from edgora.client.tasks.locks import unless_open
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import Refused
@@ -326,7 +327,8 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                         self._signing_mutex.release()
                         holds_mutex = False
                     case OpenLock():  # locks money on the chain for one task
-                        await self._open_lock(step)
+                        with unless_open():
+                            await self._open_lock(step)
                     case _:
                         answer = self._perform_common(step)
         finally:

@@ -30,7 +30,7 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Kind, Receipt, ReceiptProof, Tx, TxProof
 from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode, SettlementPayload, TaskPayload
 from edgora.wire.tasks.inputs import OutputFile, ProgramOutput
-from edgora.wire.text import decode_text
+from edgora.wire.text import parse_json
 
 __all__ = [
     "Check",
@@ -163,11 +163,8 @@ def read_document(data: bytes) -> ProofDocument:
 
 def read_documents(data: bytes) -> Sequence[ProofDocument]:
     """Parse a file that holds one document, or a list with one per tile of a picture. Raises Refused if invalid."""
-    try:
-        content = msgspec.json.decode(decode_text(data, "the proof", "proof"), type=_Documents)
-        return content if isinstance(content, list) else [content]
-    except msgspec.DecodeError as error:
-        raise Refused(f"not a proof document: {error}", field="proof") from None
+    content: ProofDocument | list[ProofDocument] = parse_json(data, _Documents, "the file", "proof", "a proof document")
+    return content if isinstance(content, list) else [content]
 
 
 def check_document(document: ProofDocument, pinned: bytes | None, output: bytes | None = None) -> Sequence[Check]:

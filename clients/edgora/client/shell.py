@@ -6,6 +6,7 @@ A flow is a generator that holds the protocol's logic. It yields steps, such as 
 import asyncio
 import inspect
 import os
+import re
 import sys
 import threading
 import time
@@ -37,7 +38,8 @@ from edgora.client.network.steps import (
 from edgora.client.tasks.journal import Journal, MemoryJournal
 from edgora.outbound.clients import ENDLESS
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.urls import ESCAPE_FIX, HIDDEN, LOCAL_NODES, shown_url, without_userinfo
+from edgora.wire.text import plain
+from edgora.wire.urls import ESCAPE_FIX, HIDDEN, LOCAL_NODES, base_url, shown_url, without_userinfo
 
 __all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "request_arguments"]
 
@@ -108,6 +110,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
             wallet or Wallet.generate(),
             pinned=pinned,
             inside=inside,
+            opens_locks=open_lock is not None,
             reports_progress=on_progress is not None,
             files=FileMemory(Path(f"{journal.path}.files") if isinstance(journal, Journal) else None),
             open_runs=claims_of(journal.path.resolve()) if isinstance(journal, Journal) else Claims(),
@@ -161,11 +164,14 @@ def now_ms() -> int:
 
 
 def node_urls(nodes: str | Sequence[str]) -> list[str]:
-    """Return the base URLs without trailing slashes. Raises Refused for anything but http(s) URLs."""
-    urls = [u.rstrip("/") for u in ([nodes] if isinstance(nodes, str) else nodes)]
+    """Return the base URLs of nodes, also from what a browser shows of one. Raises Refused for other than http(s)."""
+    listed = [nodes] if isinstance(nodes, str) else nodes
+    urls = [base_url(plain(url)) for text in listed for url in re.split(r"(?i)[,;]\s*(?=https?://)", text)]
     for url in urls or [""]:  # an empty list is refused like an empty URL
         if not url.startswith(("http://", "https://")):
-            raise Refused(f"node {shown_url(url)!r} is not a URL", field="node", fix="give it as http://127.0.0.1:8100")
+            is_host = re.fullmatch(r"[a-zA-Z0-9.-]+\.[a-zA-Z0-9-]+(:\d+)?|[\w-]+:\d+", url)
+            fix = f"give it as https://{url} or http://{url}" if is_host else f"give it as {LOCAL_NODES[0]}"
+            raise Refused(f"node {shown_url(url)!r} is not a URL", field="node", fix=fix)
         if "@" in url and without_userinfo(url).endswith(f"//{HIDDEN}"):
             raise Refused("a node's URL is malformed", field="node", fix=ESCAPE_FIX)
     return urls

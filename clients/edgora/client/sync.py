@@ -52,6 +52,7 @@ from edgora.client.programs.results import Result
 from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
+from edgora.client.tasks.locks import unless_open
 from edgora.outbound.clients import http_client
 from edgora.wire import rest
 from edgora.wire.errors import Refused
@@ -356,7 +357,8 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                         self._signing_mutex.release()
                         holds_mutex = False
                     case OpenLock():  # locks money on the contract; unrelated to the mutex
-                        self._open_lock(step)
+                        with unless_open():
+                            self._open_lock(step)
                     case _:
                         answer = self._perform_common(step)
         finally:

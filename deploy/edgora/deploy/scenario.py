@@ -15,6 +15,7 @@ from edgora.market.model.execution import check_params, check_work_params
 from edgora.market.model.rules import MAX_POLICY_OCTETS
 from edgora.market.payments.stakes import required_stake_at
 from edgora.ue.plan import Fleet, Refunds, draw_positions
+from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.chain.coins import parse_address
 from edgora.wire.consortium.genesis import ConsensusParams
 from edgora.wire.errors import Refused
@@ -412,7 +413,7 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
             raise Refused(f"--set {setting}: expected key=value", field=path)
         try:
             value = msgspec.json.decode(text)
-        except msgspec.DecodeError:
+        except (msgspec.DecodeError, RecursionError):
             value = text
         *parents, leaf = path.split(".")
         table: Any = tables
@@ -455,8 +456,5 @@ def load(path: Path | None, settings: Sequence[str] = ()) -> Scenario:
     tables: dict[str, Any] = {}
     if path is not None:
         path = _find_file(path)
-        try:
-            tables = _lower_keys(parse_toml(path.read_bytes(), f"scenario {path}", "scenario"))
-        except OSError as error:
-            raise Refused(f"scenario {path}: {error.strerror}", field="scenario") from None
+        tables = _lower_keys(parse_toml(read_file(path, SMALL_FILE_BYTES, "scenario"), f"scenario {path}", "scenario"))
     return parse(override(tables, settings))

@@ -4,8 +4,6 @@ import struct
 from collections.abc import Mapping
 from typing import Final, Protocol
 
-import msgspec
-
 from edgora.kernels import Manifest, blur, cachemiss, hashpuzzle, load, matmul, nftcheck, sobel, spin
 from edgora.kernels.checking import Values
 from edgora.kernels.formats import Input
@@ -70,7 +68,9 @@ def _parse_number(name: str, value: Option) -> int:
     try:
         return int(value, 0) if isinstance(value, str) else value
     except ValueError:
-        raise Refused(f"{name} is {value!r}; a whole number is needed", field=name) from None
+        raise Refused(
+            f"{name} is {value!r}; a whole number is needed", field=name, fix="write only its digits"
+        ) from None
 
 
 def demo_input(kernel: str, seed: int) -> bytes:
@@ -104,7 +104,7 @@ def to_kernel_output(kernel: str, file: bytes) -> bytes:
         return file
     try:
         return _FOLDERS[kernel].from_file(file)
-    except (msgspec.DecodeError, KeyError, TypeError, ValueError, struct.error):
+    except (Refused, KeyError, TypeError, ValueError, struct.error):
         raise Refused(f"the file is not a result of {kernel}", field="output") from None
 
 

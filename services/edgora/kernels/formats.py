@@ -8,8 +8,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from edgora.kernels import Manifest
-from edgora.wire.errors import Refused
-from edgora.wire.text import decode_text, with_line_number
+from edgora.wire import text
 
 __all__ = ["Input", "fields_from_json", "fields_to_json", "options_input", "parse_json", "seeded_bytes", "to_json"]
 
@@ -25,13 +24,7 @@ def options_input(manifest: Manifest, _file: bytes, options: Mapping[str, int]) 
 
 
 def parse_json(file: bytes, kind: type[_T]) -> _T:
-    text = decode_text(file, "the file", "FILE")
-    try:
-        return msgspec.json.decode(text, type=kind)
-    except msgspec.DecodeError as error:
-        raise Refused(
-            f"the file is not the JSON that is needed: {with_line_number(text, str(error))}", field="FILE"
-        ) from None
+    return text.parse_json(file, kind, "the file", "FILE")
 
 
 def seeded_bytes(label: str, seed: int, octets: int) -> bytes:
@@ -56,7 +49,7 @@ def fields_to_json(formats: Mapping[str, str], output: bytes, flag: str | None =
 
 def fields_from_json(formats: Mapping[str, str], file: bytes) -> bytes:
     """Undo `fields_to_json`."""
-    document = msgspec.json.decode(file, type=dict[str, Any])
+    document = parse_json(file, dict[str, Any])
     output = b""
     for name, struct_format in formats.items():
         value = bytes.fromhex(document[name]) if struct_format == "32s" else int(document[name])

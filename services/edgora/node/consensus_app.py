@@ -22,6 +22,7 @@ from edgora.market.machine import Market
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.node.consensus.link import ConsensusSocket
 from edgora.node.host.process import (
+    read_file,
     read_genesis,
     read_secret,
     read_signing_key,
@@ -82,9 +83,7 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def read_config(path: Path) -> ConsensusConfig:
     """Read the configuration file and resolve its paths. Raises Refused, naming the invalid setting."""
     try:
-        config = msgspec.convert(parse_toml(path.read_bytes(), str(path), "config"), type=ConsensusConfig)
-    except OSError as error:
-        raise Refused(f"{path} cannot be read: {error.strerror}", field="config") from None
+        config = msgspec.convert(parse_toml(read_file(path, "config"), str(path), "config"), type=ConsensusConfig)
     except msgspec.ValidationError as error:
         raise Refused(f"{path}: {error}", field="config") from None
     path_settings = ("genesis_file", "signer_key_file", "link_key_file", "data_dir", "socket", "lie_file")

@@ -1,4 +1,4 @@
-"""Decode the text files that users supply. This is the only module that detects their encoding.
+"""Text as people save and type it. This is the only module that detects the encoding of a file.
 
 Editors on Windows write UTF-8 with a byte order mark (BOM), UTF-16 or a code page. macOS and Linux write plain UTF-8.
 The local locale is ignored, because the file may come from another machine.
@@ -7,11 +7,27 @@ The local locale is ignored, because the file may come from another machine.
 import codecs
 import re
 import tomllib
-from typing import Any, Final
+import unicodedata
+from decimal import Decimal
+from typing import Any, Final, TypeVar
+
+import msgspec
 
 from edgora.wire.errors import Refused
 
-__all__ = ["decode_text", "parse_toml", "with_line_number"]
+__all__ = [
+    "decode_text",
+    "detect_encoding",
+    "format_bytes",
+    "parse_decimal",
+    "parse_json",
+    "parse_toml",
+    "plain",
+    "three_digits",
+    "with_line_number",
+]
+
+T = TypeVar("T")
 
 _BOMS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -21,6 +37,21 @@ _BOMS: Final = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 _CURLY_QUOTES: Final = re.compile("[\u2018\u2019\u201c\u201d\u00ab\u00bb]")
+_MAX_DEPTH: Final = 32
+"""Our deepest TOML file nests four levels. Parsers and their callers recurse, and a dotted key takes quadratic time."""
+_LONG_DOTTED_KEY: Final = re.compile(rf"^[^=#.\n]*+(?:\.[^=#.\n]++){{{_MAX_DEPTH}}}", re.MULTILINE)
+_GROUPED: Final = r"[1-9]\d{0,2}(?P<mark>[ ,.'_])\d{3}(?:(?P=mark)\d{3})*"
+_NUMBER: Final = rf"(?P<whole>\d{{0,30}}|{_GROUPED})(?:(?P<point>[.,])(?P<fraction>\d{{0,30}}))?(?P<power>e[+-]?\d\d?)?"
+
+
+def detect_encoding(beginning: bytes) -> tuple[bytes, str]:
+    """Return a file's byte order mark, which may be empty, and its encoding, from its first four bytes."""
+    for mark, encoding in _BOMS:
+        if beginning.startswith(mark):
+            return mark, encoding
+    if beginning[:1] == b"\0":  # in UTF-16, one of the two bytes of an ASCII character is zero
+        return b"", "utf-16-be"
+    return b"", "utf-16-le" if beginning[1:2] == b"\0" else "utf-8"
 
 
 def decode_text(data: bytes, what: str, field: str = "$") -> str:
@@ -28,11 +59,7 @@ def decode_text(data: bytes, what: str, field: str = "$") -> str:
 
     Raises Refused. In the error, `what` names the file and `field` names the argument that supplied it.
     """
-    bom, encoding = next(((mark, name) for mark, name in _BOMS if data.startswith(mark)), (b"", "utf-8"))
-    if not bom and data[:1] == b"\0":  # in UTF-16, one of the two bytes of an ASCII character is zero
-        encoding = "utf-16-be"
-    elif not bom and data[1:2] == b"\0":
-        encoding = "utf-16-le"
+    bom, encoding = detect_encoding(data[:4])
     try:
         text = data[len(bom) :].decode(encoding)
     except UnicodeDecodeError as error:
@@ -53,8 +80,12 @@ def decode_text(data: bytes, what: str, field: str = "$") -> str:
 def parse_toml(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
     """Parse a TOML file. Raises Refused, naming the line."""
     text = decode_text(data, what, field)
+    if _LONG_DOTTED_KEY.search(text):
+        raise _too_deep(what, field)
     try:
-        return tomllib.loads(text)
+        tables = tomllib.loads(text)
+    except RecursionError:
+        raise _too_deep(what, field) from None
     except tomllib.TOMLDecodeError as error:
         match = re.search(r"line (\d+)", str(error))
         line = text.split("\n")[int(match[1]) - 1] if match else ""
@@ -64,6 +95,70 @@ def parse_toml(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
         elif re.search(r"=\s*-?\d+,\d+", line):
             fix = "write decimals with a point"
         raise Refused(f"{what}: {error}: {line.strip()[:80]}", field=field, fix=fix) from None
+    except ValueError as error:  # an integer of thousands of digits
+        raise Refused(f"{what}: {str(error).partition(';')[0]}", field=field) from None
+    level: list[Any] = [tables]
+    for _ in range(_MAX_DEPTH):
+        nested = (value for value in level if isinstance(value, dict | list))
+        level = [inner for value in nested for inner in (value.values() if isinstance(value, dict) else value)]
+    if level:
+        raise _too_deep(what, field)
+    return tables
+
+
+def parse_json(data: bytes, kind: type[T], what: str, field: str, expected: str = "the JSON that is needed") -> T:
+    """Parse a JSON file as `kind`. Raises Refused, naming the line; it says that `what` is not `expected`."""
+    text = decode_text(data, what, field)
+    if not text or text.isspace():
+        raise Refused(f"{what} is empty", field=field, fix="is it the right file?")
+    try:
+        return msgspec.json.decode(text, type=kind)
+    except RecursionError:
+        raise _too_deep(what, field) from None
+    except msgspec.DecodeError as error:
+        is_curly = not isinstance(error, msgspec.ValidationError) and _CURLY_QUOTES.search(text)
+        fix = 'use straight quotes: "' if is_curly else None
+        raise Refused(f"{what} is not {expected}: {with_line_number(text, str(error))}", field=field, fix=fix) from None
+
+
+def _too_deep(what: str, field: str) -> Refused:
+    return Refused(f"{what} is nested too deeply: over {_MAX_DEPTH} levels", field=field, fix="is it the right file?")
+
+
+def plain(text: str) -> str:
+    """Return a value that was copied from a page without its invisible characters, and with plain spaces."""
+    visible = "".join(char for char in text if unicodedata.category(char) != "Cf")
+    return " ".join(visible.replace("\u2019", "'").split())
+
+
+def parse_decimal(text: str, field: str) -> Decimal | None:
+    """Parse a number such as 1.5, 0,25, 1,000.5, 1 000 or 1e-3, exactly. Return None if it is none, or negative.
+
+    Raises Refused for one such as 1,500, which is 1500 in some countries and 1.5 in others.
+    """
+    if re.fullmatch(r"[1-9]\d{0,2},\d{3}", text):
+        fix = f"write {text.replace(',', '')} or {text.replace(',', '.')}"
+        raise Refused(f"the comma in {text} may mark thousands or decimals", field=field, fix=fix)
+    match = re.fullmatch(_NUMBER, text.lower(), re.ASCII)
+    if match is None or not (match["whole"] or match["fraction"]) or (match["mark"] or "") == match["point"]:
+        return None
+    whole = re.sub(r"\D", "", match["whole"])
+    return Decimal(f"0{whole}.{match['fraction'] or ''}{match['power'] or ''}")
+
+
+def format_bytes(count: int) -> str:
+    """Format a size. Limits are mostly whole binary units, and are shown as such."""
+    for unit, size in (("GiB", 2**30), ("MiB", 2**20)):
+        if count and not count % size:
+            return f"{count // size:,} {unit}"
+    for unit, size in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if count >= size:
+            return f"{three_digits(count / size)} {unit}"
+    return f"{count} bytes"
+
+
+def three_digits(number: float) -> str:
+    return f"{number:,.0f}" if number >= 100 else f"{number:.3g}"
 
 
 def with_line_number(text: str, error: str) -> str:

@@ -8,10 +8,23 @@ import re
 from typing import Final
 from urllib.parse import unquote
 
-__all__ = ["ESCAPE_FIX", "HIDDEN", "LOCAL_NODES", "redact", "shown_url", "without_userinfo"]
+__all__ = [
+    "ESCAPE_FIX",
+    "HIDDEN",
+    "LOCAL_NODES",
+    "NOT_A_NODE_FIX",
+    "base_url",
+    "redact",
+    "shown_url",
+    "with_scheme",
+    "without_userinfo",
+]
 
 LOCAL_NODES: Final = tuple(f"http://127.0.0.1:{port}" for port in (8100, 8110, 8120, 8130))
 """The node URLs of `edgora up`, `edgora demo --serve` and Docker Compose."""
+NOT_A_NODE_FIX: Final = (
+    f"give the URL of a node, such as {LOCAL_NODES[0]}; not that of the page, a gateway or the chain"
+)
 HIDDEN: Final = "***"
 ESCAPE_FIX: Final = "in a password, write / as %2F, ? as %3F and # as %23"
 _PARTS: Final = r"(?s)([A-Za-z][A-Za-z0-9+.-]*://)?([^/?#]*)(.*)"
@@ -21,6 +34,19 @@ _PLAIN_SEGMENT: Final = r"[a-z_-]{0,15}|v?\d{1,10}|0x[0-9a-fA-F]+|[\w.+%-]+\.[a-
 """A word, a number, one of our ids, a file's name or a placeholder. Any other part of a path may be a key."""
 _MIN_SECRET_CHARS: Final = 6
 """Shorter parts of a known URL, such as `v3` or `eth`, are not searched for: they also occur in ordinary words."""
+
+
+def with_scheme(text: str) -> str:
+    """Return a URL as it was typed, with `http://` for this machine. Elsewhere a guess could drop the encryption."""
+    url = re.sub("(?i)^https?://", lambda scheme: scheme[0].lower(), text.strip())
+    return f"http://{url}" if re.match(r"(localhost|127\.0\.0\.1|\[::1\]):\d", url) else url
+
+
+def base_url(text: str) -> str:
+    """Return the URL of a server, also from what a browser shows of one of its pages."""
+    return re.sub(
+        r"(/#/[^@]*|/docs/?(#[^@]*)?|/openapi\.json|/v1/(info|status))?[/,]*$", "", with_scheme(text), count=1
+    )
 
 
 def shown_url(url: str) -> str:

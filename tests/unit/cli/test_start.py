@@ -19,7 +19,8 @@ from edgora import __version__, cli
 START = {"edgora", "edgora.cli", "edgora.compat"}
 MESSAGES = START | {"edgora.wire"}
 CLIENT = MESSAGES | {
-    f"edgora.{name}" for name in ("client", "kernels", "crypto", "outbound", "fsync", "ports", "telemetry")
+    f"edgora.{name}"
+    for name in ("client", "kernels", "crypto", "outbound", "fsync", "user_files", "ports", "telemetry")
 }
 
 LIST = """

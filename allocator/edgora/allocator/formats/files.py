@@ -24,6 +24,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text, with_line_number
 
 __all__ = [
+    "MAX_FILE_BYTES",
     "InstanceFormat",
     "atomic_file",
     "check_seed",
@@ -41,6 +42,9 @@ __all__ = [
 
 T = TypeVar("T")
 
+MAX_FILE_BYTES = 2**29
+"""The limit for an instance or a solution. The largest instance has 20 million numbers of 20 characters."""
+
 _ERROR_PATH = re.compile(r"(?P<detail>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.DOTALL)
 _ERROR_FIELD = re.compile(r"field `(?P<name>[^`]+)`")
 
@@ -52,7 +56,9 @@ def read_json(data: bytes, kind: type[T], what: str) -> T:
         return msgspec.json.decode(text, type=kind)
     except msgspec.ValidationError as error:
         raise _refusal(str(error), what) from None
-    except (msgspec.DecodeError, RecursionError, UnicodeError) as error:
+    except RecursionError:
+        raise Refused(f"{what} is not a JSON document of ours: it is nested too deeply", field="$") from None
+    except (msgspec.DecodeError, UnicodeError) as error:
         detail = f"{what} is not a JSON document: {with_line_number(text, str(error))}"
         raise Refused(_safe_line(detail), field="$") from None
 

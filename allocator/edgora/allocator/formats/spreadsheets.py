@@ -22,12 +22,14 @@ from typing import Any
 
 import msgspec
 
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.extras import install_command
 
 __all__ = ["detect_separator", "parquet_to_csv", "read_csv", "to_csv", "with_decimal_point"]
 
 _IMPLIED_FIELDS = ("problem", "version")  # each has only one allowed value, so it needs no column
+_MAX_PARQUET_CELLS = 50_000_000
+"""A small file can hold billions of equal cells. The largest instance has 20 million."""
 
 
 def to_csv(document: Mapping[str, Any]) -> str:
@@ -132,7 +134,10 @@ def parquet_to_csv(data: bytes, what: str) -> str:
             fix=f"save the table as CSV, or: {install_command('parquet')}",
         ) from None
     try:
-        columns = parquet.read_table(io.BytesIO(data)).to_pydict()
+        file = parquet.ParquetFile(io.BytesIO(data))
+        if (cells := file.metadata.num_rows * file.metadata.num_columns) > _MAX_PARQUET_CELLS:
+            raise TooLarge(f"{what} has {cells:,} cells; at most {_MAX_PARQUET_CELLS:,} are read", field="$")
+        columns = file.read().to_pydict()
     except (ArrowException, OSError) as error:
         raise Refused(f"{what} is not a complete Parquet file: {error}", field="$") from None
     text = io.StringIO()

@@ -8,8 +8,8 @@ tabs as separators, decimal commas, title lines above the headings, and headings
 import csv
 import gzip
 import hashlib
-import io
 import math
+import re
 import zlib
 from array import array
 from collections.abc import Callable, Iterator, Sequence
@@ -24,6 +24,7 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.formats.spreadsheets import detect_separator, with_decimal_point
+from edgora.user_files import open_text
 from edgora.wire.errors import Refused
 
 __all__ = ["LAYOUTS", "MAX_ROWS", "Layout", "Trace", "TraceKind", "TraceSource", "read_trace"]
@@ -67,17 +68,35 @@ class Layout(NamedTuple):
     """A further column that must be present, to distinguish this layout from others."""
 
 
-_OPENCELLID_HEADING = "radio,mcc,net,area,cell,unit,lon,lat,range,samples,changeable,created,updated,averagesignal"
+_OPENCELLID_HEADING = (
+    "radio,mcc,net,area,cell,unit,longitude,latitude,range,samples,changeable,created,updated,averagesignal"
+)
 _OPENCELLID_COLUMNS = _OPENCELLID_HEADING.split(",")
-"""The column names of OpenCelliD. Its per-country files have the same columns, but no heading line."""
+"""The columns of OpenCelliD. Its per-country files have the same columns, but no heading line."""
 _RADIOS = {"GSM", "UMTS", "LTE", "NR", "CDMA"}  # the values of its first column, by which such a file is recognised
 LAYOUTS = (
     Layout("stations", _position_columns("latitude", "longitude"), "site_id"),  # EUA datasets
-    Layout("stations", _position_columns("lat", "lon"), "radio"),  # OpenCelliD
+    Layout("stations", _position_columns("latitude", "longitude"), "radio"),  # OpenCelliD
     Layout("users", _position_columns("latitude", "longitude")),  # EUA datasets
     Layout("arrivals", (_Column("timestamp", _parse_time),), "contexttokens"),  # Azure LLM inference traces
     Layout("arrivals", (_Column("end_timestamp", _parse_time), _Column("duration", float))),  # Azure Functions
 )
+_SYNONYMS = {
+    "lat": "latitude",
+    **dict.fromkeys(("lon", "lng", "long"), "longitude"),
+    **dict.fromkeys(("siteid", "station_id", "base_station_id", "bs_id", "cell_id"), "site_id"),
+}
+
+
+def _column_name(heading: str) -> str:
+    name = "_".join(heading.casefold().split())
+    return _SYNONYMS.get(name, name)
+
+
+def _is_named_for_stations(file_name: str) -> bool:
+    """Lists of stations and of users may have the same columns, as those of Shanghai Telecom do."""
+    words = {word.removesuffix("s") for word in re.findall("[a-z]+", Path(file_name).name.casefold())}
+    return bool(words & {"station", "basestation", "site", "tower", "server"}) and not words & {"user", "device"}
 
 
 class TraceSource(msgspec.Struct, frozen=True, kw_only=True):
@@ -100,9 +119,9 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
     """Read a trace file. Raises Refused naming file, line, column and value. `field` is the option that gave `path`."""
     try:
         with path.open("rb") as file:
+            layout, values = _read_values(file, str(path), field)  # first, because it refuses a wrong file at once
+        with path.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
-            file.seek(0)
-            layout, values = _read_values(file, str(path), field)
     except (OSError, ValueError, EOFError, zlib.error, csv.Error) as error:
         raise Refused(f"{path} cannot be read: {error}", field=field, fix="name a CSV file, or one in .gz") from None
     if layout.kind == "arrivals":
@@ -117,10 +136,7 @@ def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Fl
     gzipped = file.read(2) == b"\x1f\x8b"  # gzip's magic number
     file.seek(0)
     plain = gzip.GzipFile(fileobj=file) if gzipped else file
-    buffered = io.BufferedReader(cast("io.RawIOBase", plain))
-    encoding = "utf-16" if buffered.peek(2)[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"  # byte order marks
-    # Text columns are ignored, so decoding errors in them do no harm.
-    text = io.TextIOWrapper(buffered, encoding, errors="replace", newline="")
+    text = open_text(cast("BinaryIO", plain))  # text columns are ignored, so decoding errors in them do no harm
     lines = iter(partial(text.readline, _MAX_LINE_LENGTH), "")
     head = list(islice(lines, _HEAD_LINES))
     separator = detect_separator("".join(head))
@@ -149,12 +165,14 @@ def _detect_layout(
     """Detect the layout and return it with its column indices. Advances `rows` past any title and heading lines."""
     for index, cells in enumerate(csv.reader(head, delimiter=separator)):
         headless = len(cells) == len(_OPENCELLID_COLUMNS) and cells[0] in _RADIOS
-        names = _OPENCELLID_COLUMNS if headless else [cell.strip().casefold() for cell in cells]
+        names = _OPENCELLID_COLUMNS if headless else [_column_name(cell) for cell in cells]
         for layout in LAYOUTS:
             needed = [column.name for column in layout.columns]
             if set(needed) <= set(names) and (not layout.marker_column or layout.marker_column in names):
                 for _ in range(index if headless else index + 1):
                     next(rows)
+                if layout.kind == "users" and _is_named_for_stations(file_name):
+                    return LAYOUTS[0], [names.index(name) for name in needed]
                 return layout, [names.index(name) for name in needed]
     layouts = "; ".join(
         ", ".join(filter(None, (layout.marker_column, *(column.name for column in layout.columns))))

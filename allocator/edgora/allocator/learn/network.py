@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from edgora.allocator.formats.files import write_atomically
+from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -36,6 +37,8 @@ __all__ = [
 
 Arrays = Mapping[str, NDArray[Any]]
 
+_MAX_UNPACKED_BYTES = 2**31
+"""Tables of a learner are mostly zeros, and shrink a lot. A file that claims more would exhaust the memory."""
 _HEADER_KEY = "header"
 MODULE = "module"
 """The prefix of the arrays that hold a torch module's own state. Only the program that defines it can run them."""
@@ -56,6 +59,8 @@ def decode_npz(data: bytes | str, what: str, field: str = "policy") -> tuple[dic
     """
     try:
         with np.load(io.BytesIO(b64decode(data) if isinstance(data, str) else data), allow_pickle=False) as file:
+            if (size := sum(entry.file_size for entry in file.zip.infolist())) > _MAX_UNPACKED_BYTES:
+                raise ValueError(f"it is too large: {size:,} bytes when unpacked")
             arrays = {name: file[name] for name in file.files}
         header = json.loads(arrays.pop(_HEADER_KEY).tobytes())
         if not isinstance(header, dict):
@@ -73,10 +78,7 @@ def write(path: Path, arrays: Arrays, header: Mapping[str, object]) -> None:
 
 def read(path: Path, what: str, field: str = "policy") -> tuple[dict[str, NDArray[Any]], dict[str, Any]]:
     """Read the arrays and the header of an .npz file. `what` and `field` are as in `decode_npz`."""
-    try:
-        return decode_npz(path.read_bytes(), f"{what} {path}", field)
-    except OSError as error:
-        raise Refused(f"{what} {path} cannot be read: {error}", field=field) from None
+    return decode_npz(read_file(path, _MAX_UNPACKED_BYTES, field), f"{what} {path}", field)
 
 
 def read_header(path: Path) -> dict[str, Any]:

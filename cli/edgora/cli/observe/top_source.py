@@ -20,7 +20,7 @@ from edgora.outbound.clients import async_http_client, failure_name
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.problems import error_from_response
-from edgora.wire.urls import redact
+from edgora.wire.urls import NOT_A_NODE_FIX, redact
 
 __all__ = ["NodePoller", "query_nodes"]
 
@@ -103,6 +103,8 @@ class NodePoller:
             raise Unavailable(f"does not answer ({failure_name(error)})") from None
         if reply.status_code != 200:
             refusal = error_from_response(reply.status_code, reply.content, path)
+            if reply.status_code in {400, 404} and b"urn:edgora:problem" not in reply.content:
+                raise Refused(f"{redact(url)} does not answer like a node", field="node", fix=NOT_A_NODE_FIX)
             if reply.status_code in {400, 404, 422}:  # final; any other status causes a failover
                 raise refusal
             cure = f"; {refusal.fix}" if refusal.field == "proxy" else ""

@@ -9,6 +9,7 @@ import typer
 from edgora.cli.options import LOCAL_NODES
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.wire.errors import Refused
+from edgora.wire.urls import base_url
 
 if TYPE_CHECKING:
     from edgora.deploy.operate.membership import ValidatorStatus
@@ -28,7 +29,9 @@ def consortium_upgrade(
         typer.Option("--home", help="Your node's folder. If given, approve the newest rules on behalf of this node."),
     ] = None,
     from_height: Annotated[int, typer.Option("--from", min=0, help="Block height from which the approval counts.")] = 0,
-    node: Annotated[str, typer.Option("--node", help="Without --home: URL of a node to ask.")] = LOCAL_NODES[0],
+    node: Annotated[
+        str, typer.Option("--node", callback=base_url, help="Without --home: URL of a node to ask.")
+    ] = LOCAL_NODES[0],
 ) -> CommandResult:
     """Show or approve an upgrade of the ledger's rules.
 
@@ -62,7 +65,9 @@ def consortium_raise(
             help="With --home: fuel to vote for. Default: as much as the stakes cover, up to a new consortium's.",
         ),
     ] = None,
-    node: Annotated[str, typer.Option("--node", help="Without --home: URL of a node to ask.")] = LOCAL_NODES[0],
+    node: Annotated[
+        str, typer.Option("--node", callback=base_url, help="Without --home: URL of a node to ask.")
+    ] = LOCAL_NODES[0],
 ) -> CommandResult:
     """Show or raise the credit of servers, which bounds the largest task.
 
@@ -89,7 +94,7 @@ def consortium_raise(
 @consortium_app.command("members")
 @cli_command(needs_extra="node")
 def consortium_members(
-    node: Annotated[str, typer.Option("--node", help="URL of a node to ask.")] = LOCAL_NODES[0],
+    node: Annotated[str, typer.Option("--node", callback=base_url, help="URL of a node to ask.")] = LOCAL_NODES[0],
 ) -> CommandResult:
     """Show the validators, and any decided or proposed changes to them."""
     from edgora.deploy.operate.membership import fetch_validators
@@ -150,7 +155,7 @@ def consortium_reward(
         Path,
         typer.Option("--homes", help="Folder that contains deployer/deployer.key, as created by `edgora genesis`."),
     ],
-    node: Annotated[str, typer.Option("--node", help="URL of a node.")] = LOCAL_NODES[0],
+    node: Annotated[str, typer.Option("--node", callback=base_url, help="URL of a node.")] = LOCAL_NODES[0],
 ) -> CommandResult:
     """Fund rewards for the servers that publish batches.
 

@@ -15,6 +15,7 @@ from edgora.cli.operate import faults
 from edgora.cli.operate.operations import retry_until_available
 from edgora.cli.options import LOCAL_RPC_URL, Json, RpcUrl, RunFolder
 from edgora.cli.output import CommandResult, announce_server, cli_command, console, print_json, progress
+from edgora.user_files import read_text
 from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
@@ -121,7 +122,7 @@ def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
     try:
         return asyncio.run(fetch_number())
     except Unavailable:
-        return int(tomllib.loads(consensus_config.read_text())["index"])
+        return int(tomllib.loads(read_text(consensus_config, "home"))["index"])
 
 
 @node_app.command("unpace")

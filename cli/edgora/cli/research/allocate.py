@@ -22,6 +22,7 @@ import typer
 from edgora.allocator import papers
 from edgora.cli.options import parse_pairs
 from edgora.cli.output import CommandResult, cli_command, progress
+from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -95,7 +96,8 @@ def draw(
     summary = {"problem": problem, "seed": seed, "settings": overrides, "out": str(out)}
     if places:
         summary |= {"data": places.sources}
-    return CommandResult(summary, f"{problem} instance of seed {seed} written to {out}")
+    read = [f"read {source.rows:,} {source.kind} from {source.file}" for source in (places.sources if places else ())]
+    return CommandResult(summary, *read, f"{problem} instance of seed {seed} written to {out}")
 
 
 @cli_command(needs_extra="solve")
@@ -194,10 +196,9 @@ def parse_value(text: str) -> object:
 
 
 def _read_file(path: Path, option: str) -> bytes:
-    try:
-        return path.read_bytes()
-    except (OSError, ValueError) as error:
-        raise Refused(f"{option} {path} cannot be read: {error}", field=option) from None
+    from edgora.allocator.formats.files import MAX_FILE_BYTES
+
+    return read_file(path, MAX_FILE_BYTES, option)
 
 
 @contextmanager

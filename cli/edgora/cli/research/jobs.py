@@ -18,10 +18,11 @@ from edgora.cli.options import Json
 from edgora.cli.output import CommandResult, announce_server, build_table, cli_command, progress
 from edgora.cli.research.allocate import ProblemName, Seed, Settings, settings_of
 from edgora.cli.research.learning import LearnableProblem, seed_range
+from edgora.user_files import read_file
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.problems import error_from_response
-from edgora.wire.text import decode_text
-from edgora.wire.urls import redact, shown_url
+from edgora.wire.text import parse_json
+from edgora.wire.urls import base_url, redact, shown_url
 
 if TYPE_CHECKING:
     import httpx2
@@ -31,6 +32,8 @@ __all__ = ["app_commands"]
 Document = dict[str, Any]
 """A JSON object of the REST API: a request, a job or an event."""
 
+_MAX_INSTANCE_BYTES = 2**27
+"""Several times what an allocator takes, because a file may be indented or in UTF-16."""
 _ERROR_BYTES = 64 * 1024
 """How much of an error response is read."""
 _TIMEOUT_S = 180.0
@@ -143,11 +146,8 @@ def solve(
         "settings": settings_of(settings),
     }
     if instance is not None:
-        try:
-            text = decode_text(instance.read_bytes(), str(instance), "--instance")
-            request["instance"] = msgspec.json.decode(text, type=Document)
-        except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise Refused(f"--instance {instance} cannot be read: {error}", field="--instance") from None
+        content = read_file(instance, _MAX_INSTANCE_BYTES, "--instance")
+        request["instance"] = parse_json(content, Document, str(instance), "--instance", "an instance in JSON")
     return _queued_result(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
@@ -279,7 +279,7 @@ def _stream_request(
 
     try:
         with (
-            http_client(base_url=allocator.rstrip("/"), timeout=timeout_s) as http,
+            http_client(base_url=base_url(allocator), timeout=timeout_s) as http,
             http.stream(method, path, extensions=ENDLESS if endless else None, **options) as reply,
         ):
             if reply.status_code >= 300:

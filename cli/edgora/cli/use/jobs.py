@@ -2,6 +2,7 @@
 
 import functools
 import inspect
+import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
 from pathlib import Path
@@ -12,10 +13,22 @@ from typer.core import TyperCommand, TyperOption
 
 from edgora.cli.output import progress
 from edgora.client.account.orders import Price, exact_price
+from edgora.client.amounts import parse_bytes
 from edgora.kernels import names
 from edgora.wire.errors import Refused
 
-__all__ = ["Env", "Files", "Job", "Memory", "OutDir", "ProgramCommand", "PublicFiles", "takes_job", "words_of"]
+__all__ = [
+    "Env",
+    "Files",
+    "Job",
+    "Memory",
+    "MemoryPages",
+    "OutDir",
+    "ProgramCommand",
+    "PublicFiles",
+    "takes_job",
+    "words_of",
+]
 
 T = TypeVar("T")
 
@@ -63,6 +76,9 @@ Memory = Annotated[
         rich_help_panel=_LIMITS,
     ),
 ]
+MemoryPages = Annotated[
+    int | None, typer.Option("--memory-pages", hidden=True, help="The older form of --memory, in units of 64 KiB.")
+]
 
 
 def _limit(name: str, text: str, metavar: str | None = None) -> Any:
@@ -84,7 +100,7 @@ class Job:
         Path | None,
         typer.Option(
             "--module",
-            help="Your own program (.wasm, .wat, .py), instead of --kernel. Its arguments follow --.",
+            help="Your own program (.wasm, .wat, .py; - for stdin), instead of --kernel. Its arguments follow --.",
             rich_help_panel=_PROGRAM,
         ),
     ] = None
@@ -109,7 +125,7 @@ class Job:
     seconds: Annotated[float | None, _limit("--seconds", "The most processor time. Default: what servers allow.")] = (
         None
     )
-    max_cost: Annotated[str | None, _limit("--max-cost", "The most to pay in all, such as 5000gwei.", "AMOUNT")] = None
+    max_cost: Annotated[str | None, _limit("--max-cost", "The most to pay in all, such as 0.001 ETH.", "AMOUNT")] = None
     memory: Memory = None
     max_price: Annotated[
         str | None,
@@ -121,10 +137,14 @@ class Job:
         float | None, _limit("--deadline", "Pay nothing if the result takes longer than this many seconds.")
     ] = None
     fuel_limit: Annotated[int | None, _limit("--fuel-limit", "The most fuel. Default: as much as is needed.")] = None
-    output_octets: Annotated[
-        int | None, _limit("--output-octets", "With --module: the most output, in bytes. Default: raised as needed.")
+    max_output: Annotated[
+        str | None,
+        _limit("--max-output", "With --module: the most output, such as 5MB. Default: raised as needed.", "SIZE"),
     ] = None
-    memory_pages: Annotated[int | None, _limit("--memory-pages", "Like --memory, in pages of 64 KiB.")] = None
+    output_octets: Annotated[
+        int | None, typer.Option("--output-octets", hidden=True, help="The older form of --max-output, in bytes.")
+    ] = None
+    memory_pages: MemoryPages = None
     words: Sequence[str] = ()
     """What follows `--`."""
 
@@ -138,6 +158,11 @@ class Job:
         except ValueError:
             exact_price(self.max_price, "max_price")
             return self.max_price
+
+    @property
+    def output_bytes(self) -> int | None:
+        """Raises Refused if --max-output is not a size."""
+        return self.output_octets if self.max_output is None else parse_bytes(self.max_output, "max_output")
 
     @property
     def is_script(self) -> bool:
@@ -159,6 +184,8 @@ class Job:
             return script.checked()
         if (self.kernel is None) == (self.module is None):
             fix = f"or name a script.py; kernels: {', '.join(names())}"
+            if self.kernel is None and self.file is not None and self.file.suffix.lower() in {".wasm", ".wat"}:
+                fix = f"to run that program, write --module {shlex.quote(str(self.file))}"
             raise Refused("give either --kernel or --module", field="kernel", fix=fix)
         if self.packages and not self.is_script:
             raise Refused("--package is for a Python script", field="package", fix="leave it out")
@@ -175,6 +202,7 @@ class Job:
             ("public-file", self.public_files),
             ("env", self.env),
             ("memory", self.memory),
+            ("max-output", self.max_output),
         ):
             if value and self.kernel is not None:
                 raise Refused(f"--{option} is for your own program", field=option, fix="leave it out, or use --module")

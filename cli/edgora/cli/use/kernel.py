@@ -8,11 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
+from rich.console import Console
 
 from edgora.cli.options import Json
-from edgora.cli.output import cli_command, console, print_json, print_table, progress
-from edgora.cli.use.jobs import Env, Files, Job, Memory, OutDir
-from edgora.cli.use.programs import build_program, check_out_dir
+from edgora.cli.output import build_table, cli_command, console, print_json, progress
+from edgora.cli.use.jobs import Env, Files, Job, Memory, MemoryPages, OutDir
+from edgora.cli.use.programs import STDOUT, build_program, check_out_dir, write_stdout
 from edgora.cli.use.submit import check_writable, print_log
 from edgora.client import Program
 from edgora.client.amounts import format_bytes
@@ -48,13 +49,12 @@ def kernel_check(
     files: Files = None,
     env: Env = None,
     out: Annotated[
-        Path | None, typer.Option("--out", help="Save the program's file of this name, or else its stdout, here.")
+        Path | None,
+        typer.Option("--out", help="Save the program's file of this name, or else its stdout, here; - for stdout."),
     ] = None,
     out_dir: OutDir = None,
     memory: Memory = None,
-    memory_pages: Annotated[
-        int | None, typer.Option("--memory-pages", help="Like --memory, in pages of 64 KiB.")
-    ] = None,
+    memory_pages: MemoryPages = None,
     seconds: Annotated[
         int, typer.Option("--seconds", min=1, max=3600, help="Stop the trial run after this many seconds.")
     ] = 60,
@@ -80,7 +80,9 @@ def kernel_check(
     )
     if classic and (files or env):
         raise Refused("the classic runtime has no files or variables", field="classic", fix="leave --classic out")
-    check_writable(out, None)
+    if out == STDOUT and as_json:
+        raise Refused("--json and --out - both need standard output", field="out", fix="name a file")
+    check_writable(None if out == STDOUT else out, None)
     check_out_dir(out_dir)
     if memory is not None and memory_pages is not None:
         raise Refused("--memory and --memory-pages set the same limit", field="memory", fix="give one of them")
@@ -92,9 +94,10 @@ def kernel_check(
     if as_json:
         print_json(_result_document(program.info, result, output))
     else:
-        _print_result(file, program.info, result, output)
+        to = progress if out == STDOUT else console
+        _print_result(to, file, program.info, result, output)
         if not result.code:
-            console.print(f"have it run: {shlex.join(_submit_command(job, out, out_dir))}", soft_wrap=True)
+            to.print(f"have it run: {shlex.join(_submit_command(job, out, out_dir))}", soft_wrap=True)
     if result.code:  # 0 is OK
         raise typer.Exit(1)
 
@@ -154,7 +157,10 @@ def _save(output: ProgramOutput, out: Path | None, out_dir: Path | None, *, is_o
     files = {file.path: file.content for file in output.files}
     if out_dir is not None and files:
         save_files(out_dir, files)
-    if out is not None:
+    if out == STDOUT:
+        if not write_stdout(output.stdout):
+            progress.print("the output is not for a terminal; redirect it, or name a file with --out")
+    elif out is not None:
         content = files.get(out.as_posix().lstrip("/"), files.get(out.name, output.stdout))
         if content or is_ok:  # else an earlier result stays
             out.write_bytes(content)
@@ -197,7 +203,7 @@ def _result_document(info: ModuleInfo, result: "RunResult", output: ProgramOutpu
     }
 
 
-def _print_result(file: Path, info: ModuleInfo, result: "RunResult", output: ProgramOutput) -> None:
+def _print_result(to: Console, file: Path, info: ModuleInfo, result: "RunResult", output: ProgramOutput) -> None:
     peak = max(result.log.peak_memory, result.memory_pages * PAGE)
     rows = [
         ("form", "WASI command" if info.form.value == "wasi" else "library with alloc and run"),
@@ -210,15 +216,15 @@ def _print_result(file: Path, info: ModuleInfo, result: "RunResult", output: Pro
     ]
     if len(output.files) > _SHOWN_LINES:
         rows.append(("", f"and {len(output.files) - _SHOWN_LINES:,} more"))
-    print_table(f"module {file}", "what | value", rows)
-    if b"\0" not in (tail := output.stdout[-_SHOWN_BYTES:]):
+    to.print(build_table(f"module {file}", "what | value", rows))
+    if to is console and b"\0" not in (tail := output.stdout[-_SHOWN_BYTES:]):
         for line in tail.decode(errors="replace").splitlines()[-_SHOWN_LINES:]:
             console.print(f"stdout: {line.expandtabs()}", highlight=False, soft_wrap=True)
-    print_log(result.reason, result.log.stderr.decode(errors="replace"))
+    print_log(result.reason, result.log.stderr.decode(errors="replace"), to)
     if result.code is ResultCode.WALL:
-        console.print("fix: give it more --seconds")
+        to.print("fix: give it more --seconds")
     elif result.log.memory_wanted and result.log.memory_wanted <= RUNTIMES[WASI].memory_pages * PAGE:
-        console.print("fix: give it more --memory, or leave that out")
+        to.print("fix: give it more --memory, or leave that out")
 
 
 def app_commands(app: typer.Typer) -> None:

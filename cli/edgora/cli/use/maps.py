@@ -1,5 +1,6 @@
 """`edgora map` runs a kernel or a program on each file of a folder, and saves the results in another."""
 
+import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, replace
@@ -10,7 +11,7 @@ from typing import Annotated, Any
 import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
-from edgora.cli.output import CommandResult, cli_command, progress
+from edgora.cli.output import CommandResult, cli_command, console, print_wrapped, progress
 from edgora.cli.use.jobs import Job, ProgramCommand, takes_job
 from edgora.cli.use.programs import build_program, check_out_dir
 from edgora.cli.use.submit import ProofFile, check_writable, kernel_work
@@ -31,6 +32,8 @@ from edgora.wire.units import shown_price
 __all__ = ["app_commands", "differing_files"]
 
 _STDOUT_SUFFIX, _FILES_SUFFIX = ".out", ".files"
+_SUFFIX = re.compile(r"\.(?:[A-Za-z][A-Za-z0-9]{0,7}|7z|3[a-z]{2})")
+"""What names a file's type. The ends of "Apache-2.0" and "run.17" do not."""
 
 
 @cli_command(needs_extra="chain")
@@ -46,9 +49,9 @@ def map_folder(
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signing. --json implies this.")] = False,
     as_json: Json = False,
 ) -> None:
-    """Run a bundled kernel or your own program on each file of a folder, on many servers at once.
+    """Run a kernel or a program on each file of a folder.
 
-    FILE is the folder. Each of its files is the kernel's input, or the program's standard input:
+    Many servers work at once. FILE is the folder. Each of its files is the kernel's input, or the program's standard input:
 
     edgora map photos/ --kernel sobel --out-dir edges/ --max-cost 0.001ether
 
@@ -69,7 +72,7 @@ def map_folder(
     failed: dict[int, dict[str, str]] = {}
     with open_client(node, key, genesis_id) as client:
         if not as_json:
-            progress.print(_terms(client, files, budget), soft_wrap=True)
+            print_wrapped(progress, _terms(client, files, budget))
             if not yes and not typer.confirm("sign and submit?", err=True):
                 raise typer.Exit(1)
         named = None if proof is None else NamedProof(proof, names.__getitem__)
@@ -77,7 +80,7 @@ def map_folder(
         for index, result in results.indexed():
             if isinstance(result, Exception):
                 failed[index] = {"file": str(files[index]), "error": str(result)}
-                progress.print(f"{files[index]}: {result}", style="red", soft_wrap=True)
+                print_wrapped(progress, f"{files[index]}: {result}", style="red")
             else:
                 _save(result, out_dir / names[index])
     spent = results.progress
@@ -96,7 +99,9 @@ def map_folder(
         f"{document['saved']:,} results in {out_dir}" + (f"; {len(failed):,} failed" if failed else ""),
     ]
     lines += [] if proof is None else [f"proof in {proof}"]
-    CommandResult(document, *lines, success=not failed).emit(as_json=as_json)
+    for line in () if as_json else lines:
+        print_wrapped(console, line)
+    CommandResult(document, success=not failed).emit(as_json=as_json)
 
 
 def _terms(client: Client, files: Sequence[Path], budget: int | None) -> str:
@@ -132,7 +137,7 @@ def _listed(folder: Path, pattern: str, out_dir: Path, proof: Path | None) -> li
 
 def _result_names(files: Sequence[Path], suffix: str) -> list[str]:
     """Each result has its file's path with a new suffix. Where two would be the same, all keep their old one too."""
-    short = [file.with_suffix(suffix).as_posix() for file in files]
+    short = [(file.with_suffix("") if _SUFFIX.fullmatch(file.suffix) else file).as_posix() + suffix for file in files]
     is_unique = max(Counter(map(str.casefold, short)).values()) == 1
     return short if is_unique else [f"{file.as_posix()}{suffix}" for file in files]
 

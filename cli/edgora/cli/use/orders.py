@@ -4,9 +4,8 @@ import sys
 from pathlib import Path
 
 from edgora.cli.output import missing_extra
-from edgora.client.amounts import format_bytes
-from edgora.client.programs.program import MAX_MODULE_FILE, read_file
-from edgora.wire.errors import TooLarge
+from edgora.client.programs.program import MAX_MODULE_FILE
+from edgora.user_files import read_file, read_stream
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.text import decode_text
 
@@ -17,16 +16,13 @@ def read_input(path: Path, field: str, limit: int = RUNTIMES[WASI].file_bytes) -
     """Read a file, or stdin if the path is "-". Raises Refused, also for more than `limit` bytes."""
     if str(path) != "-":
         return read_file(path, limit, field)
-    content = sys.stdin.buffer.read(limit + 1)
-    if len(content) > limit:
-        raise TooLarge(f"standard input has more than {format_bytes(limit)}", field=field, fix="split the work")
-    return content
+    return read_stream(sys.stdin.buffer, "standard input", limit, field)
 
 
 def read_module(path: Path) -> bytes:
     """Read a WASM module, assembling it if it is a .wat file. The assembler needs the `node` extra."""
     content = read_input(path, "module", MAX_MODULE_FILE)
-    if path.suffix != ".wat":
+    if path.suffix.lower() != ".wat":
         return content
     try:
         from edgora.compute.engine import assemble

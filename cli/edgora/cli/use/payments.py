@@ -1,7 +1,6 @@
 """Shared steps of commands that send a contract transaction: show the cost, confirm, wait, and print the balance."""
 
 import asyncio
-import os
 import time
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
@@ -11,10 +10,9 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from edgora.cli.output import CommandResult, build_table, progress
+from edgora.cli.output import CommandResult, build_table, print_wrapped, progress
 from edgora.client.keys.home import edgora_home
-from edgora.client.keys.keystore import load_signing_key
-from edgora.client.keys.wallet import read_secret_file
+from edgora.client.keys.keystore import load_signing_key, stored_passphrase
 from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.errors import Conflict, Refused
@@ -36,8 +34,8 @@ YesFlag = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before se
 
 def read_passphrase(*, new: bool = False) -> str:
     """Read a key file's passphrase from the first line of the file in EDGORA_PASSWORD_FILE, or else prompt for it."""
-    if path := os.environ.get("EDGORA_PASSWORD_FILE"):
-        return read_secret_file(Path(path)).decode().partition("\n")[0]
+    if (stored := stored_passphrase()) is not None:
+        return stored
     entered: str = typer.prompt("passphrase of the key file", hide_input=True, confirmation_prompt=new, err=True)
     return entered
 
@@ -52,7 +50,7 @@ def format_time(unix_s: int) -> str:
 
 
 def _print_progress(sentence: str) -> None:
-    progress.print(sentence, highlight=False, soft_wrap=True)
+    print_wrapped(progress, sentence)
 
 
 class ContractSession:
@@ -101,7 +99,7 @@ class ContractSession:
                     f"the gas price rose: at most {format_ether(bill.max_fee)} for it, instead of {format_ether(int(bill.saved_tx.fee))}"
                 )
         else:
-            amount = f"{format_ether(wei)} ({wei} wei) and " if wei else ""
+            amount = f"{format_ether(wei)} and " if wei else ""
             data = f" and its data (about {format_ether(bill.rollup_fee)} at most)" if bill.rollup_fee else ""
             _print_progress(
                 f"{what}: {amount}at most {format_ether(bill.max_fee)} for {bill.tx_fields['gas']:,} gas{data}, "
@@ -139,7 +137,7 @@ class ContractSession:
             ("other payments meanwhile", other_payments),
             ("after", payment.balance_after),
         ]
-        rows = [(name, format_ether(wei), wei) for name, wei in amounts if wei or name in {"before", "after"}]
+        rows = [(name, format_ether(wei)) for name, wei in amounts if wei or name in {"before", "after"}]
         document = {
             "transaction": "0x" + payment.tx_hash.hex(),
             "block": payment.block_number,
@@ -153,7 +151,7 @@ class ContractSession:
             **fields,
         }
         return CommandResult(
-            document, build_table(f"coins of 0x{self._payer.address.hex()}", "what | amount | wei", rows), *lines
+            document, build_table(f"coins of 0x{self._payer.address.hex()}", "what | amount", rows), *lines
         )
 
 

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from rich.table import Table
 
 from edgora.cli.options import parse_pairs
-from edgora.cli.output import build_table, progress, sanitise
+from edgora.cli.output import COLUMNS, build_table, progress, sanitise
 from edgora.cli.use.jobs import Job
 from edgora.cli.use.orders import read_input, read_module
 from edgora.client import Plan, Program, Result
@@ -27,6 +27,7 @@ __all__ = [
     "build_program",
     "check_out_dir",
     "exit_status_of",
+    "is_short_text",
     "plan_table",
     "print_streams",
     "save_result",
@@ -37,6 +38,7 @@ __all__ = [
 STDOUT = Path("-")
 _MAX_SHOWN_BYTES = 2**20
 """The most output that goes to a terminal or into a JSON document."""
+_SHORT_LINES = 24
 
 
 def build_program(job: Job, *, lock: bool = False) -> Program:
@@ -51,6 +53,12 @@ def build_program(job: Job, *, lock: bool = False) -> Program:
     stdin: Path | bytes = b"" if job.file is None else job.file
     if job.file == STDOUT:
         stdin = read_input(job.file, "FILE", RUNTIMES[WASI].file_bytes)
+    if job.is_script and job.module.is_file() and not job.module.stat().st_size:
+        raise Refused(f"{job.module} is empty", field="FILE", fix="is it the right file?")
+    if job.file is not None and (
+        not stdin if isinstance(stdin, bytes) else stdin.is_file() and not stdin.stat().st_size
+    ):
+        progress.print(f"{job.file} is empty, so the program gets no input", soft_wrap=True)
     make: Callable[..., Program] = partial(script_program, packages=job.packages or ()) if job.is_script else Program
     try:
         return make(
@@ -67,12 +75,16 @@ def build_program(job: Job, *, lock: bool = False) -> Program:
             verify=job.verify,
             deadline=job.deadline,
             fuel_limit=job.fuel_limit,
-            output_bytes=job.output_octets,
+            output_bytes=job.output_bytes,
             lock=lock,
             name="task" if job.is_metered_by_hand else job.module.stem,
         )
     except Refused as error:
-        options_of = {"stdin": "FILE", "output_bytes": "output_octets", "packages": "package"}
+        options_of = {
+            "stdin": "FILE",
+            "output_bytes": "max_output" if job.max_output else "output_octets",
+            "packages": "package",
+        }
         if job.is_script:
             options_of |= {"module": "FILE", "function": "FILE"}
         if job.memory_pages is not None:
@@ -203,12 +215,23 @@ def write_stdout(content: bytes) -> bool:
     return True
 
 
-def print_streams(result: Result, saved: Saved, *, shows_stdout: bool) -> list[str]:
-    """Print what the program printed. Return lines about its files, and about what was neither shown nor saved."""
+def is_short_text(content: bytes) -> bool:
+    """Whether a result is text that fits on a screen."""
+    if len(content) > _SHORT_LINES * COLUMNS or content.count(b"\n") > _SHORT_LINES:
+        return False
+    text = content.decode(errors="replace")
+    return "\ufffd" not in text and "".join(text.split()).isprintable()
+
+
+def print_streams(result: Result, saved: Saved, *, shows_stdout: bool, options: str = "") -> list[str]:
+    """Print what the program printed. Return lines about its files, and about what was neither shown nor saved.
+
+    `options` are those with which another command finds the same platform and key.
+    """
     for line in result.stderr.decode(errors="replace").splitlines():
         progress.print(line.expandtabs(), highlight=False, soft_wrap=True)
-    fetch, notes = f"edgora tasks fetch {hex0x(result.task)[:14]}", []
-    if saved.stdout and not (shows_stdout and write_stdout(saved.stdout)):
+    fetch, notes = f"edgora tasks fetch {hex0x(result.task)[:14]}{options}", []
+    if saved.stdout and not ((shows_stdout or is_short_text(saved.stdout)) and write_stdout(saved.stdout)):
         notes.append(f"its output has {format_bytes(len(saved.stdout))}; save it with `{fetch} --out FILE`")
     if saved.files:
         notes.append(f"saved {_some(list(map(str, saved.files)))}")

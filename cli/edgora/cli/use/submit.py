@@ -1,6 +1,7 @@
 """`edgora quote` shows what a computation would cost. `edgora submit` runs it on the platform."""
 
 import os
+import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -12,8 +13,18 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
-from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, KeyFile, NodeUrls, RpcUrl, parse_pairs
-from edgora.cli.output import CommandResult, build_table, cli_command, console, print_json, progress
+from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, KeyFile, NodeUrls, RpcUrl, Verbose, parse_pairs
+from edgora.cli.output import (
+    COLUMNS,
+    CommandResult,
+    build_table,
+    cli_command,
+    console,
+    print_json,
+    print_wrapped,
+    progress,
+    refuse_dash,
+)
 from edgora.cli.use.jobs import Job, OutDir, ProgramCommand, takes_job
 from edgora.cli.use.orders import read_input
 from edgora.cli.use.programs import (
@@ -21,22 +32,26 @@ from edgora.cli.use.programs import (
     build_program,
     check_out_dir,
     exit_status_of,
+    is_short_text,
     plan_table,
     print_streams,
     save_result,
     takers,
     write_stdout,
 )
-from edgora.cli.use.ue_client import end_progress, open_client
+from edgora.cli.use.timeline import end_progress
+from edgora.cli.use.ue_client import open_client
 from edgora.client import Client, Delivery, Program, Quote, Result, Ticket
 from edgora.client.amounts import format_money, format_ms
 from edgora.client.kernels import from_kernel_output
+from edgora.client.keys.home import edgora_home
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.arguments import budget_of
-from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork, largest_file
+from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork, check_file, largest_file
 from edgora.client.proofs import ProofDocument, document_of
 from edgora.client.tiles import TileResults
 from edgora.wire.errors import Refused
+from edgora.wire.urls import redact
 
 __all__ = [
     "Outputs",
@@ -46,6 +61,7 @@ __all__ = [
     "WaitTimeout",
     "app_commands",
     "check_writable",
+    "connection_options",
     "kernel_work",
     "print_log",
     "print_result",
@@ -122,7 +138,13 @@ def kernel_work(job: Job, *, lock: bool = False) -> KernelWork:
 
 def _read_kernel_job(job: Job, *, lock: bool = False) -> tuple[KernelWork, KernelInput]:
     work = kernel_work(job, lock=lock)
-    return work, work.read(b"" if job.file is None else read_input(job.file, "FILE", largest_file(work.name)))
+    if job.file is None:
+        if work.name == "matmul":
+            progress.print("no FILE is given, so the matrices are random")
+        return work, work.read(b"")
+    content = read_input(job.file, "FILE", largest_file(work.name))
+    check_file(work.name, content, "standard input" if job.file == STDOUT else str(job.file))
+    return work, work.read(content)
 
 
 def _kernel_quote(client: Client, job: Job, work: KernelWork, given: KernelInput) -> Quote:
@@ -159,7 +181,7 @@ def _quote_table(job: Job, tasks: int, total: Quote) -> Table:
     ]
     if job.verify:
         rows.append(("verified", f"by {total.runs} servers, each of which is paid that price"))
-    rows.append(("maximum cost", f"{format_money(total.maximum)} ({total.maximum} wei)"))
+    rows.append(("maximum cost", format_money(total.maximum)))
     if total.settling:  # the highest fee for settling on the chain; 0 where gas is free
         rows.append(("of that for gas", f"{format_money(total.settling)}; less if settled with other tasks"))
     rows += [
@@ -181,6 +203,8 @@ class Outputs:
     as_json: bool
     passes_on: bool
     """Whether the command stands in for a program: it prints the program's stdout, and exits with its status."""
+    options: str = ""
+    """See `connection_options`."""
 
     def check(self) -> None:
         """Raise Refused for a place that cannot be written. Call this before paying for the task."""
@@ -188,6 +212,8 @@ class Outputs:
             raise Refused("--json and --out - both need standard output", field="out", fix="name a file")
         check_writable(None if self.out == STDOUT else self.out, self.proof)
         check_out_dir(self.out_dir)
+        if self.out is not None and self.proof is not None and self.out.resolve() == self.proof.resolve():
+            raise Refused("the proof would overwrite the result", field="proof", fix="give each a file of its own")
 
     @property
     def report(self) -> Console:
@@ -211,8 +237,20 @@ class Outputs:
         document["exit"] = exit_status_of(result) if self.passes_on else int(not result.ok)
         if not self.as_json:
             shows_stdout = self.passes_on or self.out == STDOUT
-            document |= {"notes": print_streams(result, saved, shows_stdout=shows_stdout), "stderr": ""}
+            document |= {
+                "notes": print_streams(result, saved, shows_stdout=shows_stdout, options=self.options),
+                "stderr": "",
+            }
         return document
+
+    def write_kernel(
+        self, client: Client, tickets: Sequence[Ticket], deliveries: Sequence[Delivery], tiles: TileResults | None
+    ) -> dict[str, Any]:
+        """Save or show a kernel's result. Return a summary for `finish`."""
+        end_progress()
+        return write_results(
+            client, tickets, deliveries, self.out, self.proof, raw=self.raw, tiles=tiles, as_json=self.as_json
+        )
 
     def finish(self, document: dict[str, Any]) -> None:
         """Print the summary, and exit with its status."""
@@ -246,6 +284,7 @@ def submit(
     wait_settled: Annotated[bool, typer.Option("--settled", help="Also wait until the servers are paid.")] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signing. --json implies this.")] = False,
     timeout: WaitTimeout = None,
+    verbose: Verbose = False,
     as_json: Json = False,
 ) -> None:
     """Run a bundled kernel or your own program on the edge servers.
@@ -267,19 +306,29 @@ def submit(
     if job.kernel is not None and out_dir is not None:
         raise Refused("a kernel writes no files", field="out_dir", fix="use --out")
     passes_on = job.module is not None and (out_dir is not None or not job.is_metered_by_hand)
-    outputs = Outputs(out=out, out_dir=out_dir, proof=proof, raw=raw, as_json=as_json, passes_on=passes_on)
+    outputs = Outputs(
+        out=out,
+        out_dir=out_dir,
+        proof=proof,
+        raw=raw,
+        as_json=as_json,
+        passes_on=passes_on,
+        options=connection_options(node, key),
+    )
     outputs.check()
     lock, waits = pay == "lock", timeout_options(timeout)
     work = build_program(job, lock=lock) if job.kernel is None else _read_kernel_job(job, lock=lock)
 
-    def confirm(table: Table) -> None:
+    def confirm(table: Table, maximum: int) -> None:
         end_progress()
-        if not as_json:
-            outputs.report.print(table)
+        if must_confirm or (verbose and not as_json):
+            outputs.report.print(table, width=COLUMNS)
+        elif not as_json:
+            progress.print(f"it costs {format_money(maximum)} at most", highlight=False)
         if must_confirm and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
 
-    with open_client(node, key, genesis_id, lock_rpc=rpc) as client:
+    with open_client(node, key, genesis_id, lock_rpc=rpc, verbose=verbose) as client:
         if isinstance(work, Program):
             document, tasks = _run_program(client, work, outputs, confirm, waits)
         else:
@@ -295,11 +344,11 @@ def submit(
 
 
 def _run_program(
-    client: Client, program: Program, outputs: Outputs, confirm: Callable[[Table], None], waits: Mapping[str, int]
+    client: Client, program: Program, outputs: Outputs, confirm: Callable[[Table, int], None], waits: Mapping[str, int]
 ) -> tuple[dict[str, Any], Sequence[bytes]]:
     """Return the summary, and the tasks of all attempts."""
     plan = client.plan(program)
-    confirm(plan_table(program, plan))
+    confirm(plan_table(program, plan), plan.maximum)
     document: dict[str, Any] = {}
     result = client.run(
         program,
@@ -323,21 +372,19 @@ def _run_kernel(
     work: KernelWork,
     given: KernelInput,
     outputs: Outputs,
-    confirm: Callable[[Table], None],
+    confirm: Callable[[Table, int], None],
     waits: Mapping[str, int],
 ) -> tuple[dict[str, Any], Sequence[bytes]]:
     total = _kernel_quote(client, job, work, given)
-    confirm(_quote_table(job, len(given), total))
+    confirm(_quote_table(job, len(given), total), total.maximum)
     work.keep_to(total)
     document: dict[str, Any] = {}
 
     def write(result: KernelResult) -> None:
         tickets, deliveries = [part.ticket for part in result.parts], [part.delivery for part in result.parts]
-        document.update(
-            write_results(client, tickets, deliveries, outputs.out, outputs.proof, raw=outputs.raw, tiles=result.tiles)
-        )
+        document.update(outputs.write_kernel(client, tickets, deliveries, result.tiles))
 
-    with _told_if_interrupted(client, is_tiled=len(given) > 1):
+    with _told_if_interrupted(client, outputs.options, is_tiled=len(given) > 1):
         budget = job.max_cost or total.maximum
         result = client.run(
             work, given, max_cost=budget, detach=True, remark=outputs.remark(), on_result=write, **waits
@@ -346,25 +393,36 @@ def _run_kernel(
 
 
 @contextmanager
-def _told_if_interrupted(client: Client, *, is_tiled: bool) -> Iterator[None]:
+def _told_if_interrupted(client: Client, options: str, *, is_tiled: bool) -> Iterator[None]:
     earlier = client.journal.tasks()
     try:
         yield
     except KeyboardInterrupt:
         end_progress()
-        if task := next((hex0x(task)[:14] for task in client.journal.tasks() if task not in earlier), None):
+        new = (
+            task for task, fields in client.journal.tasks().items() if task not in earlier and "submission" in fields
+        )
+        if task := next((f"{hex0x(task)[:14]}{options}" for task in new), None):
             goes_on = f"the task goes on: `edgora tasks fetch {task}`, or `edgora tasks cancel {task}`"
-            progress.print(
-                "the tiles that were sent go on: run the same again for the picture" if is_tiled else goes_on
-            )
+            tiles_go_on = "the tiles that were sent go on: run the same again for the picture"
+            print_wrapped(progress, tiles_go_on if is_tiled else goes_on)
         raise
+
+
+def connection_options(nodes: Sequence[str] | None, key: Path | None) -> str:
+    """Return the options, each after a space, that a suggested command needs to find the same tasks."""
+    is_named = nodes and not os.environ.get("EDGORA_NODE")
+    words = [*(("--node", redact(nodes[0])) if nodes and is_named else ()), *(("--key", str(key)) if key else ())]
+    return "".join(f" {shlex.quote(word)}" for word in words)
 
 
 def check_writable(out: Path | None, proof: Path | None) -> None:
     """Raise Refused if a path is a folder or its parent folder is missing. Call this before paying for the task."""
     for field, file in (("out", out), ("proof", proof)):
+        if file == STDOUT:
+            refuse_dash(field)
         if file is not None and not file.parent.is_dir():
-            raise Refused(f"{file.parent} is not a folder", field=field)
+            raise Refused(f"{file.parent} is not a folder", field=field, fix="make it, or name another place")
         if file is not None and file.is_dir():
             raise Refused(f"{file} is a folder", field=field, fix="name a file in it")
         if file is not None and not os.access(file if file.exists() else file.parent, os.W_OK):
@@ -385,8 +443,13 @@ def write_results(
     *,
     raw: bool,
     tiles: TileResults | None = None,
+    as_json: bool = False,
 ) -> dict[str, Any]:
-    """Write the result and proof files, merging the tiles of a picture. Return a summary for `print_result`."""
+    """Write the result and proof files, merging the tiles of a picture. Return a summary for `print_result`.
+
+    Without `out`, a short text is shown, or with `as_json` put into the summary. Another result is kept in the user's
+    folder, because it is paid for and the nodes soon forget it.
+    """
     summaries = [_summarise_delivery(ticket, delivery) for ticket, delivery in zip(tickets, deliveries, strict=True)]
     failed = [summary for summary in summaries if summary["code"] != "OK"]
     document = failed[0] if failed else summaries[0]
@@ -402,15 +465,14 @@ def write_results(
     if not failed:
         output = deliveries[0].output if tiles is None else tiles.merge([delivery.output for delivery in deliveries])
         document["output_octets"] = len(output)
-        if out is not None:
-            content = output
-            if not raw:
-                content, _suffix = from_kernel_output(tickets[0].label, output)
-            if out != STDOUT:
-                out.write_bytes(content)
-                document["out"] = str(out)
-            elif not write_stdout(content):
-                progress.print("the result is not for a terminal; redirect it, or name a file with --out")
+        content, suffix = (output, ".bin") if raw else from_kernel_output(tickets[0].label, output)
+        is_short = out is None and is_short_text(content)
+        if is_short and as_json:
+            document["result"] = content.decode()
+        elif not ((is_short or out == STDOUT) and write_stdout(content)):
+            file = _kept_file(tickets[0], suffix) if out is None or out == STDOUT else out
+            file.write_bytes(content)
+            document["kept" if out is None else "out"] = str(file)
     if proof is not None:
         trust, _ = client.session.known()
         proofs = [
@@ -426,6 +488,12 @@ def write_results(
         _write_proof(proof, proofs if tiles is not None else proofs[0])
         document["proof"] = str(proof)
     return document
+
+
+def _kept_file(ticket: Ticket, suffix: str) -> Path:
+    folder = edgora_home() / "results"
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return folder / f"{hex0x(ticket.task)[:14]}{suffix}"
 
 
 def _write_proof(file: Path, content: ProofDocument | Sequence[ProofDocument]) -> None:
@@ -464,22 +532,22 @@ def print_result(document: Mapping[str, Any], *, as_json: bool, to: Console = co
     confirmed = "".join(f"confirmed by server {server}, " for server in document.get("confirmed_by", ()))
     # The ledger's code for an exit status is TRAP too, but to many programs a status is an answer.
     exited = document["reason"] == f"exit status {document['exit_status']}"
-    to.print(
-        f"{document['reason' if exited else 'code']}{took}: server {document['executor']} used {document['fuel_used']:,} fuel, "
-        f"cost {cost}, {confirmed}certified by a quorum at height {document['certified_height']}",
-        soft_wrap=True,
-    )
+    ending = document["reason" if exited else "code"]
+    print_wrapped(to, f"{ending}{took}: server {document['executor']} used {document['fuel_used']:,} fuel, cost {cost}")
+    print_wrapped(to, f"{confirmed}certified by a quorum at height {document['certified_height']}")
     print_log(None if exited else document["reason"], document["stderr"], to)
     lines = [f"fix: {document['fix']}"] if document.get("fix") else []
-    lines += [f"{what} in {document[key]}" for what, key in (("result", "out"), ("proof", "proof")) if document[key]]
+    lines += [f"proof in {document['proof']}"] if document["proof"] else []
+    lines += [f"result in {document['out']}"] if document["out"] else []
+    lines += [f"result in {document['kept']}; --out names another place"] if document.get("kept") else []
     for line in (*lines, *document.get("notes", ())):
-        to.print(line, soft_wrap=True)
+        print_wrapped(to, line)
 
 
 def print_log(reason: str | None, stderr: str | None, to: Console = console) -> None:
     """Print why a run ended as it did, and what it wrote to stderr."""
     if reason:
-        to.print(f"reason: {reason}", soft_wrap=True)
+        print_wrapped(to, reason, "reason: ")
     for line in (stderr or "").splitlines():
         progress.print(f"stderr: {line}", highlight=False, soft_wrap=True)
 

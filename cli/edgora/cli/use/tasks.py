@@ -4,6 +4,7 @@ The journal is the client's local file of the tasks that a key has sent. `fields
 "stage" is the client's own progress, whereas a task's `state` comes from the ledger.
 """
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -17,7 +18,15 @@ from edgora.cli.output import CommandResult, build_table, cli_command
 from edgora.cli.use.jobs import OutDir
 from edgora.cli.use.maps import differing_files
 from edgora.cli.use.orders import read_input
-from edgora.cli.use.submit import Outputs, ProofFile, RawFlag, ResultFile, WaitTimeout, timeout_options, write_results
+from edgora.cli.use.submit import (
+    Outputs,
+    ProofFile,
+    RawFlag,
+    ResultFile,
+    WaitTimeout,
+    connection_options,
+    timeout_options,
+)
 from edgora.cli.use.ue_client import open_client
 from edgora.client import Client, Ticket
 from edgora.client.amounts import format_money
@@ -36,7 +45,8 @@ from edgora.wire.tasks.inputs import ProgramOutput
 
 __all__ = ["app_commands"]
 
-_TASK_ID_OCTETS = 32
+_MAX_PROOF_BYTES = 2**28
+"""A proof has some 10 kB for each tile of a picture, and two rows of its pixels."""
 _SHOWN_ID_LENGTH = 14
 """How much of a task id `tasks list` shows: "0x" and 12 hex digits."""
 
@@ -47,20 +57,16 @@ TaskId = Annotated[str, typer.Argument(help="Id of the task, 0x-hex. A prefix is
 
 
 def _resolve_task_id(client: Client, text: str) -> bytes:
-    matches = [task for task in client.journal.tasks() if hex0x(task).startswith(text.lower())]
+    prefix = "0x" + text.strip().lower().removeprefix("0x").rstrip(".\u2026")  # as a table shortens it
+    matches = [task for task in client.journal.tasks() if hex0x(task).startswith(prefix)]
     if len(matches) == 1:
         return matches[0]
     if len(matches) > 1:
         raise Refused(f"{text} matches {len(matches)} of your tasks; give a longer prefix", field="task")
-    task = unhex(text)
-    if len(task) != _TASK_ID_OCTETS:
-        raise Refused(f"{text} is none of your tasks and no whole task id", field="task")
-    return task
-
-
-def _exact(wei: str) -> str:
-    short = format_money(int(wei))
-    return short if short.endswith(" wei") else f"{short} ({wei} wei)"
+    if not re.fullmatch("0x[0-9a-f]{64}", prefix):
+        detail = f"{text} is none of your tasks and no whole task id"
+        raise Refused(detail, field="task", fix="`edgora tasks list` shows those of your key")
+    return unhex(prefix)
 
 
 @tasks_app.command("list")
@@ -102,11 +108,11 @@ def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis
         ("why", why.sentence),
         *([] if running is None else [("progress", running.sentence)]),
         ("executor", record.executor),
-        ("maximum", _exact(record.maximum)),
-        ("amount", _exact(record.amount)),
+        ("maximum", format_money(int(record.maximum))),
+        ("amount", format_money(int(record.amount))),
     ]
     if int(record.settling):  # the task's share of the settlement's gas
-        rows.append(("for gas", _exact(record.settling)))
+        rows.append(("for gas", format_money(int(record.settling))))
     if why.choice is not None:
         rows += [(f"not server {other.server}", other.reason.sentence) for other in why.choice.alternatives]
     document = {"task": record, "why": why, "progress": running}
@@ -162,6 +168,7 @@ def tasks_fetch(
             raw=raw,
             as_json=as_json,
             passes_on="passes_on" in fields,
+            options=connection_options(node, key),
         )
         outputs.check()
         waits = timeout_options(timeout)
@@ -169,7 +176,7 @@ def tasks_fetch(
             document = outputs.write_program(client, client.fetch_result(task_id, **waits))
         else:
             deliveries = [client.deliver(ticket, **waits) for ticket in tickets]
-            document = write_results(client, tickets, deliveries, outputs.out, proof, raw=raw, tiles=tiles)
+            document = outputs.write_kernel(client, tickets, deliveries, tiles)
     outputs.finish(document)
 
 
@@ -231,7 +238,7 @@ def verify(
                 if output is not None:
                     raise Refused("the proof of a map has many results", field="output", fix="use --out-dir")
                 return _verdict(check_map_proof(file, pinned, None if out_dir is None else differing_files(out_dir)))
-    documents = read_documents(read_input(proof, "proof"))
+    documents = read_documents(read_input(proof, "proof", _MAX_PROOF_BYTES))
     # A reading is one way to interpret the --output file: an output for each document, or None to compare nothing.
     readings: Sequence[Sequence[bytes | None]] = [[None] * len(documents)]
     if output is not None or out_dir is not None:

@@ -95,7 +95,7 @@ def wallet_address(key: KeyFile = None) -> CommandResult:
 @wallet_app.command("deposit")
 @cli_command(needs_extra="chain")
 def wallet_deposit(
-    amount: Annotated[str, typer.Argument(help="Amount with a unit, such as 0.01ether or 5gwei.")],
+    amount: Annotated[str, typer.Argument(help="Amount with a unit, such as 0.01 ETH or 5 gwei.")],
     to: Annotated[
         str | None, typer.Option("--for", help="Address to deposit for, such as a phone's. Default: your own.")
     ] = None,
@@ -149,7 +149,7 @@ def wallet_balance(
     amounts = {"coins": coins, "deposit": account.balance, "unpaid": unpaid, "reserved": reserved}
     amounts["free"] = max(0, account.balance - unpaid - reserved)
     labels = ("coins of the address", "deposit", "of that, for tasks that are done", "for tasks under way", "free")
-    rows = [(name, format_ether(wei), wei) for name, wei in zip(labels, amounts.values(), strict=True)]
+    rows = [(name, format_ether(wei)) for name, wei in zip(labels, amounts.values(), strict=True)]
     document = {f"{name}_wei": str(wei) for name, wei in amounts.items()}
     exit_status = (
         f"an exit is under way: withdraw it from {format_time(account.exit_at_s)} on"
@@ -158,7 +158,7 @@ def wallet_balance(
     )
     return CommandResult(
         {"address": f"0x{address.hex()}", **document, "exit_at_s": account.exit_at_s or None},
-        build_table(f"money of 0x{address.hex()}", "what | amount | wei", rows),
+        build_table(f"money of 0x{address.hex()}", "what | amount", rows),
         exit_status,
     )
 
@@ -257,6 +257,8 @@ def wallet_export(file: _KeystoreFile, key: KeyFile = None) -> CommandResult:
 
     Other wallets can read the file too.
     """
+    if file == Path("-"):
+        raise Refused("a key is not written to standard output", field="FILE", fix="name a file")
     wallet, _ = open_wallet(key)
     export_wallet(wallet, file, read_passphrase(new=True))
     summary = f"the key of 0x{wallet.address.hex()} is in {file}; keep it and its passphrase apart"
@@ -265,13 +267,20 @@ def wallet_export(file: _KeystoreFile, key: KeyFile = None) -> CommandResult:
 
 @wallet_app.command("import")
 @cli_command(needs_extra="chain")
-def wallet_import(file: _KeystoreFile, key: KeyFile = None) -> CommandResult:
-    """Import a key from a passphrase-protected file.
+def wallet_import(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A keystore file, or a private key in hex.")],
+    key: KeyFile = None,
+) -> CommandResult:
+    """Import a key from a file.
 
-    The file can be a backup from `edgora wallet export`, or come from another wallet.
+    The file can be a backup from `edgora wallet export`, another wallet's keystore, or a private key in hex as MetaMask,
+    anvil and `cast wallet new` show it.
     """
-    wallet = import_wallet(file, read_passphrase)
     path = key or edgora_home() / "ue.key"
+    if path.exists():
+        fix = "import it beside that one with --key new.key, and give other commands the same option"
+        raise Refused(f"key file {path} exists; it is not overwritten", field="key", fix=fix)
+    wallet = import_wallet(file, read_passphrase)
     wallet.save(path)
     document = {"address": f"0x{wallet.address.hex()}", "key": str(path)}
     return CommandResult(document, f"the key of 0x{wallet.address.hex()} is in {path}, without a passphrase")

@@ -96,6 +96,8 @@ class Session(Nodes):
     """Whether to use the nodes' addresses inside the deployment's own network."""
     reports_progress: bool = False
     """Whether there is a progress callback. Without one, `client.tasks.delivery` does not follow a task's events."""
+    opens_locks: bool = False
+    """Whether the client was given a way to call the contract."""
     listing: Listing | None = None
     stored_modules: set[tuple[str, str]] = field(default_factory=set)
     """The modules that servers are known to hold, as pairs of server URL and module digest."""

@@ -49,9 +49,11 @@ def _own_modules(script: Path, packages: Packages) -> dict[str, Path]:
         try:
             with warnings.catch_warnings(action="ignore"):
                 tree = ast.parse(read_file(file, _MAX_SOURCE_BYTES, "FILE"))
+            uses = uses_of(tree, may_skip_functions=file is not pending[0])
         except (SyntaxError, ValueError):  # it may be for the servers' newer Python, which has the last word
             continue
-        uses = uses_of(tree, may_skip_functions=file is not pending[0])
+        except (RecursionError, MemoryError):  # the second is how Python's parser reports a full stack
+            raise Refused(f"{file} is nested too deeply for Python", field="FILE") from None
         may_find_more |= any(path.startswith("sys.path") for path in uses.paths)
         for statement in uses.imports:
             if _is_beside(statement, folder):

@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edgora.client.keys.keystore import import_wallet, is_keystore
-from edgora.client.keys.wallet import Wallet, read_secret_file
+from edgora.client.keys.keystore import import_wallet, is_keystore, stored_passphrase
+from edgora.client.keys.wallet import Wallet
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
@@ -53,9 +53,8 @@ def open_key(
 
 
 def _passphrase() -> str:
-    if path := os.environ.get("EDGORA_PASSWORD_FILE"):
-        return read_secret_file(Path(path)).decode().partition("\n")[0]
-    return getpass("passphrase of the key file: ")
+    stored = stored_passphrase()
+    return getpass("passphrase of the key file: ") if stored is None else stored
 
 
 def journal_path(key: Path) -> Path:

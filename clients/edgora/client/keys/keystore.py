@@ -4,20 +4,34 @@ Such a keystore file holds the signing key, which owns the money. Files written 
 decrypts task results, in a field that other programs ignore.
 """
 
-from collections.abc import Callable
+import os
+import unicodedata
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from edgora.client.keys.wallet import Wallet, read_secret_file, write_secret_file
+from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.wire.errors import Refused
+from edgora.user_files import read_text
+from edgora.wire.errors import Refused, TooLarge
+from edgora.wire.text import decode_text, parse_json
 
-__all__ = ["export_wallet", "import_wallet", "is_keystore", "load_signing_key"]
+__all__ = ["export_wallet", "import_wallet", "is_keystore", "load_signing_key", "stored_passphrase"]
 
 _SEALING_FIELD = "edgora_sealing_key"
+_PASSWORD_VARIABLE = "EDGORA_PASSWORD_FILE"  # noqa: S105 - the variable's name
+_MAX_KDF_STEPS = 2**23
+"""Four times geth's scrypt (n * r * p), which makes it 1 GiB of memory, and 32 times the usual rounds of PBKDF2."""
+
+
+def stored_passphrase() -> str | None:
+    """Return the first line of the file in EDGORA_PASSWORD_FILE, or None if that is not set."""
+    path = os.environ.get(_PASSWORD_VARIABLE)
+    return decode_text(read_secret_file(Path(path)), path, "passphrase").partition("\n")[0] if path else None
 
 
 def export_wallet(wallet: Wallet, path: Path, passphrase: str) -> None:
@@ -30,58 +44,83 @@ def export_wallet(wallet: Wallet, path: Path, passphrase: str) -> None:
 
 
 def import_wallet(path: Path, passphrase: Callable[[], str], *, allow_foreign: bool = True) -> Wallet:
-    """Load a wallet from a keystore file. Raises Refused for a wrong passphrase.
+    """Load a wallet from a keystore file, a key file of ours, or a private key in hex. Raises Refused.
 
     A file from another program has no sealing key. With `allow_foreign`, the wallet then gets a new one; without, the
     file is refused.
     """
-    document = _parse_keystore(path, read_secret_file(path))
+    document = _read_document(path)
+    if "signing_key" in document:
+        return Wallet.load(path)
     sealing_pem = document.get(_SEALING_FIELD)
     if sealing_pem is None and not allow_foreign:
         raise Refused(
             f"key file {path} has no key that opens results", field="key", fix=f"run `edgora wallet import {path}`"
         )
-    phrase = passphrase()
-    signing = _decrypt_key(path, document, phrase)
+    if "crypto" not in document:
+        return Wallet(_hex_key(path), SealingKey.generate())
+    signing, phrase = _decrypt_key(path, document, passphrase())
     if sealing_pem is None:
         return Wallet(signing, SealingKey.generate())
-    return Wallet(signing, SealingKey.from_pem(sealing_pem.encode(), phrase.encode()))
+    return Wallet(signing, SealingKey.from_pem(str(sealing_pem).encode(), phrase))
 
 
 def is_keystore(path: Path) -> bool:
     """Return whether the file looks like a keystore file."""
     try:
-        return b'"crypto"' in path.read_bytes().lower()
-    except OSError:
+        return '"crypto"' in read_text(path, "key").lower()
+    except Refused:
         return False  # the caller reports the error when it opens the file
 
 
 def load_signing_key(path: Path, passphrase: Callable[[], str]) -> SigningKey:
-    """Read the signing key from any key file: a wallet, a node's signer.key, or a keystore file."""
-    if is_keystore(path):
-        return _decrypt_key(path, _parse_keystore(path, read_secret_file(path)), passphrase())
-    try:
-        return SigningKey(bytes.fromhex(read_secret_file(path).decode().strip().removeprefix("0x")))
-    except ValueError:  # not the plain hex of a signer.key
-        return Wallet.load(path).signing
+    """Read the signing key from any key file: a wallet, a keystore file, or one in hex, such as a node's signer.key."""
+    document = _read_document(path)
+    if "crypto" in document:
+        return _decrypt_key(path, document, passphrase())[0]
+    return Wallet.load(path).signing if "signing_key" in document else _hex_key(path)
 
 
-def _parse_keystore(path: Path, data: bytes) -> dict[str, Any]:
-    try:
-        document = msgspec.json.decode(data, type=dict[str, Any])
-    except msgspec.DecodeError as error:
-        raise Refused(f"key file {path} holds no key: {error}", field="key") from None
+def _read_document(path: Path) -> dict[str, Any]:
+    """Return the fields of a key file in JSON, and none for another file."""
+    data, what = read_secret_file(path), f"key file {path}"
+    if not decode_text(data, what, "key").lstrip().startswith("{"):
+        return {}
+    document = parse_json(data, dict[str, Any], what, "key", "whole")
     return {name.lower(): value for name, value in document.items()}  # some programs write "Crypto"
 
 
-def _decrypt_key(path: Path, document: dict[str, Any], passphrase: str) -> SigningKey:
+def _hex_key(path: Path) -> SigningKey:
+    secret = parse_secret(read_text(path, "key"), f"key file {path}", "key")
+    try:
+        return SigningKey(secret)
+    except ValueError:
+        raise Refused(f"key file {path} holds a number that is no private key", field="key") from None
+
+
+def _decrypt_key(path: Path, document: dict[str, Any], passphrase: str) -> tuple[SigningKey, bytes]:
+    """Return the key, and the spelling of the passphrase that opened it."""
     from eth_keyfile.keyfile import decode_keyfile_json
 
     if document.get("version") != 3:
         raise Refused(f"key file {path} is not a keystore of version 3", field="key")
-    try:
-        return SigningKey(decode_keyfile_json(document, passphrase.encode()))
-    except (KeyError, TypeError, ValueError) as error:
-        wrong_passphrase = "MAC" in str(error)  # eth_keyfile reports it as a MAC mismatch
-        reason = " with this passphrase" if wrong_passphrase else f": {error}"
-        raise Refused(f"key file {path} does not open{reason}", field="passphrase") from None
+    for spelling in dict.fromkeys(_spellings(passphrase)):
+        try:
+            cost = document["crypto"]["kdfparams"]
+            steps = int(cost.get("c", 1)) * int(cost.get("n", 1)) * int(cost.get("r", 1)) * int(cost.get("p", 1))
+            if steps > _MAX_KDF_STEPS:
+                detail = f"key file {path} takes {steps:,} steps to open; at most {_MAX_KDF_STEPS:,} are made"
+                raise TooLarge(detail, field="key", fix="export the key again, with the wallet's usual settings")
+            return SigningKey(decode_keyfile_json(document, spelling)), spelling
+        except (AttributeError, KeyError, TypeError, ValueError) as error:
+            if "MAC" not in str(error):  # eth_keyfile reports a wrong passphrase as a MAC mismatch
+                raise Refused(f"key file {path} does not open: {error}", field="passphrase") from None
+    raise Refused(f"key file {path} does not open with this passphrase", field="passphrase")
+
+
+def _spellings(passphrase: str) -> Iterator[bytes]:
+    yield passphrase.encode()
+    yield unicodedata.normalize("NFKC", passphrase).encode()  # as ethers does
+    yield passphrase.strip().encode()  # `echo` on Windows adds a space
+    if path := os.environ.get(_PASSWORD_VARIABLE):  # earlier releases took a BOM and a carriage return for part of it
+        yield read_secret_file(Path(path)).partition(b"\n")[0]

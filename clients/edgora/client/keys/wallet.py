@@ -1,6 +1,7 @@
 """A UE's two keys: one signs, and one decrypts results. Both stay on the device, in one file of mode 0600."""
 
 import os
+import shlex
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Self
@@ -10,9 +11,11 @@ import msgspec
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.fsync import sync
+from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import Upload
+from edgora.wire.text import decode_text
 from edgora.wire.units import Address
 
 __all__ = ["Wallet", "read_secret_file", "write_secret_file"]
@@ -20,13 +23,13 @@ __all__ = ["Wallet", "read_secret_file", "write_secret_file"]
 
 def read_secret_file(path: Path) -> bytes:
     """Read a key file. Raises Refused if it is unreadable, or if other users have access to it."""
-    try:
-        mode = path.stat().st_mode & 0o777
-        data = path.read_bytes()
-    except OSError as error:
-        raise Refused(f"key file {path}: {error.strerror}", field="key") from None
-    if mode & 0o077:
-        raise Refused(f"key file {path} has mode {mode:04o}; others can read it", field="key", fix=f"chmod 600 {path}")
+    data = read_file(path, SMALL_FILE_BYTES, "key")
+    if (mode := path.stat().st_mode & 0o777) & 0o077 and path.is_file():  # a pipe keeps nothing for others to read
+        raise Refused(
+            f"key file {path} has mode {mode:04o}; others can read it",
+            field="key",
+            fix=f"chmod 600 {shlex.quote(str(path))}",
+        )
     return data
 
 
@@ -42,7 +45,7 @@ def write_secret_file(path: Path, data: bytes) -> None:
     except OSError as error:
         exists = isinstance(error, FileExistsError) and path.exists()
         reason = "exists; it is not overwritten" if exists else f"cannot be made: {error.strerror}"
-        raise Refused(f"key file {path} {reason}", field="key") from None
+        raise Refused(f"key file {path} {reason}", field="key", fix="name another file") from None
 
 
 def _publish(draft: Path, path: Path) -> None:
@@ -94,14 +97,16 @@ class Wallet:
     @classmethod
     def load(cls, path: Path) -> Self:
         """Load the keys from a file. Raises Refused if other users have access to it, or if it is not a wallet."""
-        data = read_secret_file(path)
+        text = decode_text(read_secret_file(path), f"key file {path}", "key")
         try:
-            file = msgspec.json.decode(data, type=_KeyFile)
+            file = msgspec.json.decode(text, type=_KeyFile)
             wallet = cls(
                 SigningKey(bytes.fromhex(file.signing_key)), SealingKey.from_pem(file.sealing_key_pem.encode())
             )
         except (msgspec.DecodeError, ValueError) as error:
-            raise Refused(f"key file {path} does not hold Edgora keys: {error}", field="key") from None
+            reason = f": {error}" if text.lstrip().startswith("{") else ""
+            fix = f"if it has a private key: edgora wallet import {shlex.quote(str(path))} --key new.key"
+            raise Refused(f"key file {path} does not hold Edgora keys{reason}", field="key", fix=fix) from None
         if file.address != "0x" + wallet.address.hex():
             raise Refused(f"key file {path} names {file.address}, its key is 0x{wallet.address.hex()}", field="key")
         return wallet

@@ -21,7 +21,6 @@ from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, unpacked_results
 from edgora.client.network.steps import Flow
 from edgora.client.programs.ladder import Rung
-from edgora.client.programs.program import read_file
 from edgora.client.programs.results import ProgramFailed, Result
 from edgora.client.proofs import ProofDocument, document_of
 from edgora.client.tasks.delivery import Delivery
@@ -29,20 +28,33 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.client.tiles import TilePosition, TileResults, Tiles
 from edgora.kernels import load
 from edgora.kernels.bundled import Options, parse_options
+from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_INPUT, ResultCode
 from edgora.wire.tasks.packs import PackInput
-from edgora.wire.tasks.runtimes import RUNTIMES, WASI
+from edgora.wire.tasks.runtimes import WASI
 from edgora.wire.units import Wei
 
-__all__ = ["KernelCall", "KernelInput", "KernelResult", "KernelWork", "largest_file", "quote_kernel"]
+__all__ = ["KernelCall", "KernelInput", "KernelResult", "KernelWork", "check_file", "largest_file", "quote_kernel"]
 
 _PICTURE_KERNELS = ("sobel", "blur")
+_KERNELS_WITHOUT_FILE = ("spin", "cachemiss")
+_MAX_PICTURE_BYTES = 2**30
+"""More than the largest picture that is taken has uncompressed, with four channels of 16 bits."""
 
 
 def largest_file(kernel: str) -> int:
     """Numbers as indented JSON take many times the room that they have in a kernel's input."""
-    return RUNTIMES[WASI].file_bytes if kernel in _PICTURE_KERNELS else 16 * MAX_INPUT
+    return _MAX_PICTURE_BYTES if kernel in _PICTURE_KERNELS else 16 * MAX_INPUT
+
+
+def check_file(kernel: str, content: bytes, what: str) -> None:
+    """Refuse a file that a kernel would take for none: its owner would pay for a result that is not the file's."""
+    if kernel in _KERNELS_WITHOUT_FILE:
+        if content:
+            raise Refused(f"{kernel} would not read {what}", field="FILE", fix="leave the file out")
+    elif not content:
+        raise Refused(f"{what} is empty", field="FILE", fix="is it the right file?")
 
 
 class KernelInput:
@@ -53,6 +65,8 @@ class KernelInput:
             detail = f"{kernel} takes a file, not the {type(file).__name__} {file!r:.60}"
             raise Refused(detail, field="FILE", fix="give Path(name), or the file's content as bytes")
         content = read_file(file, largest_file(kernel), "FILE") if isinstance(file, os.PathLike) else bytes(file)
+        if isinstance(file, os.PathLike):
+            check_file(kernel, content, str(file))
         self.tiles = Tiles(kernel, content, options) if kernel in _PICTURE_KERNELS else None
         self.orders: Iterable[Order] = self.tiles or (order_for_kernel(kernel, content, options),)
 

@@ -10,6 +10,7 @@ A quorum certified each task with its output. Inputs are sealed, so which items 
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Annotated, BinaryIO, Literal, TypeVar
 
@@ -22,6 +23,7 @@ from edgora.client.proofs import Check, ProofDocument, check_document, document_
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tiles import TilePosition
+from edgora.user_files import open_text
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.packs import MAX_RUNS, PackOutput
@@ -30,6 +32,9 @@ from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 __all__ = ["Header", "Part", "ProofWriter", "check_map_proof", "is_map_proof", "outputs_of"]
 
 T = TypeVar("T")
+
+_MAX_LINE_LENGTH = 3 * RUNTIMES[WASI].output_bytes // 2
+"""A line holds one task's output in base64, and its proof."""
 _Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
@@ -108,7 +113,7 @@ class ProofWriter:
 
 
 def is_map_proof(beginning: bytes) -> bool:
-    return b'"edgora_map_proof"' in beginning[:40]
+    return b'"edgora_map_proof"' in beginning[:160].replace(b"\0", b"")  # UTF-16 pads each letter
 
 
 def outputs_of(part: Part, output: bytes) -> Sequence[bytes]:
@@ -123,7 +128,8 @@ def check_map_proof(
 
     `compare` is given each certified output, and names the saved results that differ from it.
     """
-    header = _decode(file.readline().removeprefix(b"\xef\xbb\xbf"), Header, 1)
+    lines = iter(partial(open_text(file).readline, _MAX_LINE_LENGTH), "")
+    header = _decode(next(lines, ""), Header, 1)
     genesis: Check | None = None
     faults: list[Check] = []
     differing: list[str] = []
@@ -131,7 +137,7 @@ def check_map_proof(
     tasks: set[str] = set()
     makers: set[tuple[str, str]] = set()
     footer = None
-    for line in _lines(file):
+    for line in _records(lines):
         if isinstance(line, Footer):
             footer = line
             continue
@@ -176,16 +182,16 @@ def check_map_proof(
     return checks
 
 
-def _decode(line: bytes, kind: type[T], number: int) -> T:
+def _decode(line: str, kind: type[T], number: int) -> T:
     try:
         return msgspec.json.decode(line, type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except (msgspec.DecodeError, RecursionError) as error:
         raise Refused(f"not the proof of a map: line {number}: {error}", field="proof") from None
 
 
-def _lines(file: BinaryIO) -> Iterator[Part | Footer]:
-    for number, line in enumerate(file, 2):
-        if line.startswith(b'{"total"'):
+def _records(lines: Iterable[str]) -> Iterator[Part | Footer]:
+    for number, line in enumerate(lines, 2):
+        if line.startswith('{"total"'):
             yield _decode(line, Footer, number)
         elif line.strip():
             yield _decode(line, Part, number)

@@ -18,6 +18,7 @@ from edgora.client.network.steps import Flow, Http, Now, Pause, Race, Reply, Tel
 from edgora.wire import errors, rest
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.problems import error_from_response
+from edgora.wire.urls import NOT_A_NODE_FIX, shown_url
 
 __all__ = [
     "PROBE_TIMEOUT_MS",
@@ -48,6 +49,7 @@ Later attempts get the request's full timeout.
 """
 _INFO_PATH = "/v1/info"
 _UNREACHABLE_FIX = "check the URL, and that the node runs"
+_UNREADABLE = "the node's answer is not a"
 _ROUNDS = 4
 """The most passes over all nodes for one request."""
 _PAUSE_MS = 300
@@ -316,7 +318,7 @@ def decode_reply(reply: Reply, kind: type[R]) -> R:
     try:
         return msgspec.json.decode(reply.body, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise errors.Unavailable(f"the node's answer is not a {kind.__name__}: {error}") from None
+        raise errors.Unavailable(f"{_UNREADABLE} {kind.__name__}: {error}") from None
 
 
 def connect(nodes: Nodes) -> Flow[rest.Info]:
@@ -328,7 +330,14 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
     """
     all_nodes = list(nodes.nodes)
     while True:
-        info = yield from get(nodes, _INFO_PATH, rest.Info)
+        try:
+            info = yield from get(nodes, _INFO_PATH, rest.Info)
+        except errors.EdgoraError as error:
+            if error.field is None and (error.status in {400, 404} or error.detail.startswith(_UNREADABLE)):
+                error.field, error.fix = "node", NOT_A_NODE_FIX
+                error.detail = f"{shown_url(nodes.first_node)} does not answer like a node: {error.detail}"
+                error.args = (error.detail,)
+            raise
         try:
             trust = Trust.from_document(unhex(info.genesis), nodes.pinned)
             break

@@ -12,6 +12,7 @@ from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x
 from edgora.client.programs.history import Entries, Known, known_needs
+from edgora.user_files import read_file
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES, MAX_RUN_MS
@@ -231,24 +232,6 @@ class Program:
                 field="files",
                 fix="split the work, or leave out what the program does not read",
             )
-
-
-def read_file(path: AnyPath, limit: int, field: str) -> bytes:
-    """Read a file of at most `limit` bytes. Raises Refused, for a larger regular file before it is read."""
-    try:
-        with Path(path).open("rb") as file:
-            size = os.fstat(file.fileno()).st_size
-            content = b"" if size > limit else file.read(size + 1)
-            if len(content) > size:  # a pipe or a device, whose size is not known
-                content += file.read(limit + 1 - len(content))
-    except OSError as error:
-        raise Refused(f"{path}: {error.strerror}", field=field) from None
-    if max(size, len(content)) > limit:
-        has = format_bytes(size) if size else "more"
-        raise TooLarge(
-            f"{path} has {has}; at most {format_bytes(limit)} are read", field=field, fix="is it the right file?"
-        )
-    return content
 
 
 def _runtime_of(module: AnyPath | bytes, named: str | None) -> str:

@@ -350,7 +350,7 @@ def limit_fix(program: Program, agreed: Plan, met: Limit, code: ResultCode) -> s
     if met == "memory" and (program.memory_pages is not None or agreed.seconds is None):
         return "allow more with --memory (memory=)"
     if met == "output" and (program.output_bytes is not None or agreed.seconds is None):
-        return "allow more with --output-octets (output_bytes=)"
+        return "allow more with --max-output (output_bytes=)"
     if met != "fuel":
         most = agreed.memory if met == "memory" else agreed.output_bytes
         return f"the servers allow {format_bytes(most)} of {met}: give the program less to do at once"

@@ -23,7 +23,7 @@ from functools import partial
 from itertools import count
 from typing import Any
 
-from edgora.client.account.funding import CLOCK_SLACK_S, fund, sign_voucher
+from edgora.client.account.funding import fund, sign_voucher
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
 from edgora.client.files import LocalFile
@@ -35,7 +35,6 @@ from edgora.client.network.steps import (
     Flow,
     Http,
     Now,
-    OpenLock,
     Pause,
     ReadJournal,
     ReleaseMutex,
@@ -45,6 +44,7 @@ from edgora.client.network.steps import (
 )
 from edgora.client.tasks.delivery import Delivery, deliver
 from edgora.client.tasks.journal import FINAL_STAGES
+from edgora.client.tasks.locks import Unsigned, interrupted_lock, lock_funds
 from edgora.client.tasks.offers import PreparedOffer, SourceFailed, ensure_funds, prepare_offer
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.client.tasks.transactions import is_seq_conflict, next_seq, next_tx, post_task_action
@@ -52,9 +52,8 @@ from edgora.client.tasks.watch import PAST_ASSIGNED, finish, watch
 from edgora.crypto.results import result_secret
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, Unavailable, Unknown
+from edgora.wire.errors import Conflict, EdgoraError, RuleRefused, Unavailable, Unknown
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.times import payable_by_ms
 from edgora.wire.market.transactions import Cancel, TaskPayload
 from edgora.wire.units import OfferId
 
@@ -159,36 +158,41 @@ def _submit(
     the two is executed, even if the refusing node lied. `is_retry` means that one source has already failed.
     """
     use_cache = session.is_cache_fresh((yield UnixTime()))
-    try:
-        prepared = yield from prepare_offer(
-            session, order, agreed, patience_ms, use_cache=use_cache, is_retry=is_retry, files=files
-        )
-    except EdgoraError as error:
-        source_failed = isinstance(error, SourceFailed)
-        if is_retry or not (use_cache or source_failed):
-            cause = error.__cause__ if source_failed else None  # SourceFailed only wraps the real error
-            raise (cause or error) from None
-        session.clear_cache()
-        session.files.confirmed.clear()
-        return (yield from _submit(session, order, files, agreed, remark, patience_ms, earlier, is_retry=source_failed))
-    funds = prepared.funds or (yield from account(session))
-    funds = yield from ensure_funds(session, order, prepared.quote, funds, patience_ms)
+    resumed = (yield from interrupted_lock(session, order, agreed)) if order.lock else None
+    if resumed is not None:
+        unsigned, funds = resumed, (yield from account(session))
+    else:
+        try:
+            prepared = yield from prepare_offer(
+                session, order, agreed, patience_ms, use_cache=use_cache, is_retry=is_retry, files=files
+            )
+        except EdgoraError as error:
+            source_failed = isinstance(error, SourceFailed)
+            if is_retry or not (use_cache or source_failed):
+                cause = error.__cause__ if source_failed else None  # SourceFailed only wraps the real error
+                raise (cause or error) from None
+            session.clear_cache()
+            session.files.confirmed.clear()
+            again = _submit(session, order, files, agreed, remark, patience_ms, earlier, is_retry=source_failed)
+            return (yield from again)
+        unsigned, funds = _unsigned(prepared), prepared.funds or (yield from account(session))
+        funds = yield from ensure_funds(session, order, prepared.quote, funds, patience_ms)
     retry_until_ms = (yield Now()) + patience_ms
     if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
-        lock_lag_ms = yield from _lock_funds(session, prepared)
+        lock_lag_ms = yield from lock_funds(session, order, unsigned)
         retry_until_ms += lock_lag_ms
     for attempt in count():
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
-        ticket = yield from _sign_task(session, prepared, remark, funds, seq)
+        ticket = yield from _sign_task(session, order, unsigned, remark, funds, seq)
         try:  # ask the source first: it has just answered, and it knows the account state that was used
-            yield from post_submission(session, ticket.task, ticket.body, patience_ms, prepared.quote.source_url)
+            yield from post_submission(session, ticket.task, ticket.body, patience_ms, unsigned.source_url)
         except RuleRefused as error:
             refusal = error
         else:
             if not order.lock:
-                session.max_owed_wei += prepared.offer.max_cost + prepared.quote.settling
+                session.max_owed_wei += unsigned.offer.max_cost + unsigned.settling
             return ticket
-        if use_cache and refusal.rule in _STALE_OFFER_RULES:
+        if (use_cache or resumed is not None) and refusal.rule in _STALE_OFFER_RULES:
             session.clear_cache()
             session.prefer_next()  # in case this node's clock is wrong
             return (yield from _submit(session, order, files, agreed, remark, patience_ms, ticket))
@@ -221,37 +225,23 @@ def _is_retryable(refusal: RuleRefused, attempt: int, until_ms: int) -> Flow[boo
     return False
 
 
-def _lock_funds(session: Session, prepared: PreparedOffer) -> Flow[int]:
-    """Lock the task's maximum cost until its latest possible payment. Return the ms until the ledger sees the lock."""
-    trust, _ = session.known()
-    platform = yield from get_listing(session, CACHE_TTL_MS)
-    lag_ms = 1000 * platform.info.chain_lag_s
-    left_ms = prepared.offer.deadline_ms - platform.to_node_time((yield UnixTime()))
-    if lag_ms >= left_ms:
-        raise Refused(
-            f"on this chain a lock counts after {lag_ms // 1000} s, and the task ends in {max(0, left_ms) // 1000} s",
-            field="lock",
-            fix="pay from a deposit, or give the task more time",
-        )
-    params = trust.genesis.market
-    offer = prepared.offer
-    latest_payment_ms = payable_by_ms(params, offer.deadline_ms, offer.run_ms, offer.file_bytes)
-    end_s = -(-latest_payment_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S  # both rounded up
-    yield OpenLock(offer.digest(trust.market), offer.max_cost, end_s)
-    return lag_ms
+def _unsigned(prepared: PreparedOffer) -> Unsigned:
+    key, quote = prepared.content_key, prepared.quote
+    secrets = key.result_salt, result_secret(key)
+    return Unsigned(prepared.offer, quote.source_url, prepared.source_signature, *secrets, quote.settling)
 
 
 def _sign_task(
-    session: Session, prepared: PreparedOffer, remark: Mapping[str, str], funds: rest.Account, seq: int
+    session: Session, order: Order, unsigned: Unsigned, remark: Mapping[str, str], funds: rest.Account, seq: int
 ) -> Flow[Ticket]:
     """Sign the transaction that carries the offer, write it to the journal, and return the ticket."""
-    order, offer = prepared.order, prepared.offer
+    offer, salt, secret = unsigned.offer, unsigned.salt, unsigned.secret
     trust, _ = session.known()
     voucher = None
     if not order.lock:
         platform = yield from get_listing(session, CACHE_TTL_MS)
         voucher = yield from sign_voucher(session, offer, funds, platform.to_node_time((yield UnixTime())))
-    payload = encode(TaskPayload(offer, prepared.source_signature, voucher))
+    payload = encode(TaskPayload(offer, unsigned.source_signature, voucher))
     tx = next_tx(session, Kind.TASK, order.lane, seq, payload, funds)
     tx_hash = tx.digest(trust.domain)
     voucher_body = None
@@ -263,7 +253,7 @@ def _sign_task(
         )
     submission = rest.TaskSubmission(
         offer=offer_body(offer),
-        stored=hex0x(prepared.source_signature),
+        stored=hex0x(unsigned.source_signature),
         lane=tx.lane,
         seq=tx.seq,
         valid_until_height=tx.valid_until,
@@ -272,8 +262,6 @@ def _sign_task(
         voucher=voucher_body,
     )
     task = OfferId(offer.digest(trust.market))
-    salt = prepared.content_key.result_salt
-    secret = result_secret(prepared.content_key)
     fields: dict[str, Any] = {
         **remark,
         "label": order.label,

@@ -1,6 +1,7 @@
 """The client's write-ahead journal: one line of JSON for each stage of a task, written before the client acts on it.
 
-The stages are "signed", "accepted", "delivered", and one of `FINAL_STAGES`.
+The stages are "signed", "accepted", "delivered", and one of `FINAL_STAGES`. A task that is paid by a lock begins with
+"locking".
 
 After a crash the client reads the journal and resends the same signed bytes, which the ledger executes only once. It
 can then still verify and open the result.
@@ -76,7 +77,7 @@ class Journal(MemoryJournal):
             self._read_bytes += len(line)
             self._read_lines += 1
             super().note(task, stage, fields)
-        if stage == "signed":  # later stages need no fsync: the nodes can report them again
+        if stage in {"locking", "signed"}:  # later stages need no fsync: the nodes can report them again
             sync(self._fd)
 
     def task(self, task: bytes) -> dict[str, Any] | None:

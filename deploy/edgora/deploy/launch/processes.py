@@ -21,7 +21,7 @@ import httpx2
 import msgspec
 from rich.console import Console
 
-from edgora.adapters.chain.anvil_chain import start_anvil
+from edgora.adapters.chain.anvil_chain import find_anvil, install_anvil, start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
@@ -290,6 +290,8 @@ def run_platform(
         setup = ensure_local_setup(scenario, folder)
         if differences := describe_differences(setup, scenario):
             report(f"{folder} goes on with the scenario that it was made from: {differences}")
+        if not _external_chain_url(setup.scenario) and find_anvil() is None:
+            install_anvil(report)
         install_offered(progress)
         ports = setup.scenario.ports
         node_urls = [endpoint.public_url for endpoint in setup.endpoints]

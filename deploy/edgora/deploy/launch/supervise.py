@@ -24,6 +24,7 @@ from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.node.host.backup import OBSERVER
 from edgora.node.host.process import stop_on_signal
 from edgora.node.host.settings import read_settings
+from edgora.user_files import read_text
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -147,7 +148,7 @@ def node_children(plan: LaunchConfig) -> list[Child]:
     if plan.faucet_key is not None:
         environment["EDGORA_DEPLOYER_KEY_FILE"] = str(plan.faucet_key)
     if deployment.exists():
-        contract = msgspec.json.decode(deployment.read_bytes())
+        contract = msgspec.json.decode(read_text(deployment, "folder"))
         first_block = os.environ.get("EDGORA_CONTRACT_BLOCK") or contract["block"]  # a later one skips expired history
         environment |= {"EDGORA_CONTRACT_CODE_HASH": contract["code_hash"], "EDGORA_CONTRACT_BLOCK": first_block}
     return [

@@ -37,9 +37,11 @@ from edgora.deploy.setup.run_folder import (
     write_genesis,
     write_home,
 )
+from edgora.user_files import SMALL_FILE_BYTES, read_file, read_stream, read_text
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.consortium.member_document import GenesisAgreement, MemberDocument
 from edgora.wire.errors import Refused
+from edgora.wire.text import decode_text
 
 __all__ = [
     "GenesisSignatures",
@@ -100,15 +102,14 @@ def read_member(path: Path) -> MemberDocument:
 
 
 def _read_bytes(path: Path) -> bytes:
-    try:
-        return sys.stdin.buffer.read() if str(path) == "-" else path.read_bytes()
-    except OSError as error:
-        raise Refused(f"{path} cannot be read: {error.strerror}", field="members") from None
+    if str(path) == "-":
+        return read_stream(sys.stdin.buffer, "standard input", SMALL_FILE_BYTES, "members")
+    return read_file(path, SMALL_FILE_BYTES, "members")
 
 
 def _parse_member(octets: bytes, path: Path) -> MemberDocument:
     try:
-        document = msgspec.json.decode(octets, type=dict[str, str])
+        document = msgspec.json.decode(decode_text(octets, str(path), "members"), type=dict[str, str])
         fields: dict[str, Any] = {
             name: bytes.fromhex(value.removeprefix("0x")) if name in _HEX_FIELDS else value
             for name, value in document.items()
@@ -193,8 +194,8 @@ def read_signatures(folder: Path) -> GenesisSignatures:
     agreed = []
     for i, address in enumerate(genesis.addresses):
         try:
-            signature = bytes.fromhex(_signature_path(folder, i).read_text().strip())
-        except (OSError, ValueError):
+            signature = bytes.fromhex(read_text(_signature_path(folder, i), "folder").strip())
+        except (Refused, ValueError):
             signature = b""
         agreed.append(recover(digest, signature) == address)
     return GenesisSignatures(genesis, tuple(agreed))

@@ -17,11 +17,13 @@ import os
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
 from edgora.adapters.net.loopback import free_port
 from edgora.compute.engine import ENGINE
+from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
@@ -30,6 +32,7 @@ from edgora.deploy.setup.addresses import check_publishable
 from edgora.deploy.setup.stakes import required_stake_gwei
 from edgora.fsync import sync
 from edgora.node.host.process import retired_key_files
+from edgora.user_files import SMALL_FILE_BYTES, read_file, read_text
 from edgora.wire.chain.coins import parse_address
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.consortium.genesis import (
@@ -44,6 +47,7 @@ from edgora.wire.consortium.genesis import (
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
+from edgora.wire.text import parse_json
 from edgora.wire.units import Address
 from edgora.wire.versions import NEWEST_VERSION
 
@@ -273,17 +277,15 @@ def write_genesis(folder: Path, scenario: Scenario, genesis: Genesis) -> None:
 def read_genesis(folder: Path) -> Genesis:
     """Read the genesis document in `folder`. Raises Refused if there is none."""
     path = folder / "genesis.bin"
-    try:
-        return Genesis.from_bytes(path.read_bytes())
-    except OSError as error:
-        raise Refused(
-            f"no genesis document at {path}: {error.strerror}", field="folder", fix="run `edgora genesis`"
-        ) from None
+    if not os.path.lexists(path):
+        raise Refused(f"no genesis document at {path}", field="folder", fix="run `edgora genesis`")
+    return Genesis.from_bytes(read_file(path, SMALL_FILE_BYTES, "folder"))
 
 
 def read_scenario(folder: Path) -> Scenario:
     """Read the scenario that `folder` was created from."""
-    tables = msgspec.json.decode((folder / "scenario.json").read_bytes())
+    path = folder / "scenario.json"
+    tables = parse_json(read_file(path, SMALL_FILE_BYTES, "folder"), dict[str, Any], str(path), "folder")
     tables.setdefault("paced", not tables.get("servers"))  # before there was this key, the built-in city was paced
     return msgspec.convert(tables, Scenario)
 
@@ -301,13 +303,17 @@ def read_node_keys(home: Path) -> NodeKeys:
     """Read a node's secret keys from its home."""
     try:
         return NodeKeys(
-            SigningKey(bytes.fromhex((home / "signer.key").read_text())),
-            SealingKey.from_pem((home / "sealing.pem").read_bytes()),
-            LinkKey.from_secret(bytes.fromhex((home / "link.key").read_text())),
+            SigningKey(_read_secret(home / "signer.key")),
+            SealingKey.from_pem(read_text(home / "sealing.pem", "folder").encode()),
+            LinkKey.from_secret(_read_secret(home / "link.key")),
         )
-    except (OSError, ValueError) as error:
+    except (Refused, ValueError) as error:
         fix = "`edgora keys new` draws keys into a folder of their own"
         raise Refused(f"the keys in {home} cannot be read: {error}", field="folder", fix=fix) from None
+
+
+def _read_secret(path: Path) -> bytes:
+    return parse_secret(read_text(path, "folder"), str(path), "folder")
 
 
 def rotate_sealing_key(home: Path) -> SealingKey:
@@ -328,8 +334,8 @@ def read_deployer_key(homes: Path, genesis: Genesis) -> SigningKey:
     """Read the deployer's key. Raises Refused if it is missing or does not match the genesis document."""
     path = homes / "deployer" / "deployer.key"
     try:
-        key = SigningKey(bytes.fromhex(path.read_text()))
-    except (OSError, ValueError) as error:
+        key = SigningKey(_read_secret(path))
+    except (Refused, ValueError) as error:
         raise Refused(f"{path} holds no key: {error}", field="homes") from None
     if key.address != genesis.deployer:
         raise Refused(
@@ -341,8 +347,8 @@ def read_deployer_key(homes: Path, genesis: Genesis) -> SigningKey:
 def read_endpoint(home: Path) -> Endpoint:
     """Read the URLs of the node in `home`. They are the ones in its certified key document."""
     try:
-        return msgspec.json.decode((home / "endpoint.json").read_bytes(), type=Endpoint)
-    except (OSError, msgspec.DecodeError) as error:
+        return msgspec.json.decode(read_text(home / "endpoint.json", "home"), type=Endpoint)
+    except (Refused, msgspec.DecodeError, RecursionError) as error:
         raise Refused(
             f"{home} is not a node's folder: {error}", field="home", fix="run `edgora genesis` first"
         ) from None

@@ -5,7 +5,8 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import httpx2
@@ -15,26 +16,29 @@ from edgora.adapters.net.loopback import describe_listener, free_port, is_port_f
 from edgora.outbound.clients import http_client
 from edgora.wire.errors import Unavailable
 
-__all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "find_anvil", "start_anvil"]
+__all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "find_anvil", "install_anvil", "start_anvil"]
 
 
-ANVIL_INSTALL_COMMAND = "npm install --no-save @foundry-rs/anvil@1.7.1"
+_PACKAGE = "@foundry-rs/anvil@1.7.1"
+ANVIL_INSTALL_COMMAND = f"npm install --no-save {_PACKAGE}"
 """The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
 _KEEP_STATE_SCRIPT = Path(__file__).parent.with_name("keep_anvil.sh")  # installed compose files mount it from there
 """A wrapper script that runs anvil, saves its state when that changes, and drops old blocks."""
 _START_ATTEMPTS = 3
+_INSTALL_S = 300
+"""Enough for its 15 MB on a slow line."""
 
 
 def find_anvil() -> Path | None:
     """Return the path of the anvil binary, or None if there is none.
 
-    The search order is $EDGORA_ANVIL, PATH, and npm's native package at or above the working folder or this file. npm's
-    launcher script leaves its child running when it is killed. If PATH leads to that script, this function looks for
-    the native binary instead.
+    The search order is $EDGORA_ANVIL, PATH, and npm's native package at or above the working folder or this file, or
+    where `install_anvil` puts it. npm's launcher script leaves its child running when it is killed. If PATH leads to
+    that script, this function looks for the native binary instead.
     """
     if configured := os.environ.get("EDGORA_ANVIL"):
         return Path(configured)
-    roots = [Path.cwd(), *Path.cwd().parents, *Path(__file__).resolve().parents]
+    roots = [Path.cwd(), *Path.cwd().parents, *Path(__file__).resolve().parents, _cache_folder()]
     if on_path := shutil.which("anvil"):
         launcher = Path(on_path).resolve()
         if launcher.suffix != ".mjs":  # a native binary
@@ -44,6 +48,26 @@ def find_anvil() -> Path | None:
         if binaries := sorted(root.glob(f"node_modules/@foundry-rs/anvil-{sys.platform}-*/bin/anvil*")):
             return binaries[0]
     return None
+
+
+def _cache_folder() -> Path:
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edgora" / "anvil"
+
+
+def install_anvil(report: Callable[[str], None]) -> None:
+    """Have npm fetch Foundry's binary into the user's cache. Raises Unavailable, with another way to a platform."""
+    problem = "npm, which would fetch it, is not installed"
+    if (npm := shutil.which("npm")) is not None:
+        report(f"fetching anvil, the development chain, into {_cache_folder()}")
+        quietly = ("--no-fund", "--no-audit", "--ignore-scripts", "--fetch-retries=1")
+        with suppress(OSError, subprocess.TimeoutExpired):
+            _cache_folder().mkdir(parents=True, exist_ok=True)
+            command = [npm, "install", "--prefix", str(_cache_folder()), "--no-save", *quietly, _PACKAGE]
+            subprocess.run(command, capture_output=True, timeout=_INSTALL_S, check=False)
+        problem = f"`npm install {_PACKAGE}` failed"
+    if find_anvil() is None:
+        fix = "run `edgora demo --serve`, which needs none; or install Foundry"
+        raise Unavailable(f"anvil, the development chain, was not found, and {problem}", fix=fix)
 
 
 class Anvil(ServiceProcess):

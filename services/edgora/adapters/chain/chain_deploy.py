@@ -14,6 +14,7 @@ from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.contracts import ContractParameters, expected_code, initcode
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain
+from edgora.user_files import read_text
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, NotFound, Refused, WireError
@@ -163,11 +164,9 @@ def write_deployment(path: Path, deployment: Deployment) -> None:
 
 def read_deployment(path: Path) -> Deployment:
     """Read a deployment file. Raises NotFound or WireError, with the path in the message."""
+    if not path.exists():
+        raise NotFound(f"no deployment file {path}", fix="run the deploy command first")
     try:
-        data = path.read_bytes()
-    except FileNotFoundError:
-        raise NotFound(f"no deployment file {path}", fix="run the deploy command first") from None
-    try:
-        return msgspec.json.decode(data, type=Deployment)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        return msgspec.json.decode(read_text(path, "folder"), type=Deployment)
+    except (msgspec.DecodeError, RecursionError) as error:
         raise WireError(f"{path}: {error}") from None

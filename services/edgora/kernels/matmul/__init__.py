@@ -75,7 +75,7 @@ def to_file(output: bytes) -> bytes:
 
 
 def from_file(file: bytes) -> bytes:
-    document = msgspec.json.decode(file, type=dict[str, Any])
+    document = parse_json(file, dict[str, Any])
     flat = [number for row in document["c"] for number in row]
     return struct.pack(f"<II{len(flat)}d", document["m"], document["n"], *flat)
 

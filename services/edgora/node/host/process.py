@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Any
 
+from edgora import user_files
+from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.node.host.gc_tuning import short_gc_pauses
@@ -29,10 +31,7 @@ __all__ = [
 
 def read_file(path: Path, setting: str) -> bytes:
     """Read the file that `setting` names. Raises Refused if it cannot be read."""
-    try:
-        return path.read_bytes()
-    except OSError as error:
-        raise Refused(f"{setting}: {path} cannot be read: {error.strerror}", field=setting) from None
+    return user_files.read_file(path, user_files.SMALL_FILE_BYTES, setting)
 
 
 def retired_key_files(sealing_key_file: Path) -> Sequence[Path]:
@@ -52,13 +51,7 @@ def read_genesis(path: Path) -> Genesis:
 
 def read_secret(path: Path, setting: str) -> bytes:
     """Read a 32-byte secret that is stored in hex. Error messages never include the secret."""
-    try:
-        secret = bytes.fromhex(read_file(path, setting).decode().strip().removeprefix("0x"))
-    except ValueError:
-        secret = b""
-    if len(secret) != 32:
-        raise Refused(f"{setting}: {path} does not hold a secret of 32 octets in hex", field=setting)
-    return secret
+    return parse_secret(user_files.read_text(path, setting), f"{setting}: {path}", setting)
 
 
 def read_signing_key(path: Path, setting: str) -> SigningKey:
@@ -70,7 +63,7 @@ def read_signing_key(path: Path, setting: str) -> SigningKey:
 
 def read_sealing_key(path: Path, setting: str) -> SealingKey:
     try:
-        return SealingKey.from_pem(read_file(path, setting))
+        return SealingKey.from_pem(user_files.read_text(path, setting).encode())
     except BadKey as error:
         raise Refused(f"{setting}: {path}: {error.detail}", field=setting) from None
 

@@ -20,6 +20,7 @@ from pydantic_settings import (
 )
 
 from edgora.ports.store import HISTORY_BYTES
+from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import INSTALLED
 from edgora.wire.text import parse_toml
@@ -142,7 +143,7 @@ class _TomlFile(TomlConfigSettingsSource):
     """Reads the settings file with `parse_toml`, like every other TOML file in the project."""
 
     def _read_file(self, file_path: Any) -> dict[str, Any]:
-        return parse_toml(file_path.read_bytes(), str(file_path), "file")
+        return parse_toml(read_file(file_path, SMALL_FILE_BYTES, "file"), str(file_path), "file")
 
 
 # A node has two processes: the consensus half orders and stores blocks, and the API half follows them and serves REST.

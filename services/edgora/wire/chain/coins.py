@@ -1,30 +1,36 @@
-"""Parse and format amounts such as `0.01ether` and `5 gwei`, exact to the wei, and parse addresses."""
+"""Parse and format amounts such as `0.01 ETH` and `5gwei`, exact to the wei, and parse addresses."""
 
 import re
+from fractions import Fraction
 from typing import Final
 
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
+from edgora.wire.text import parse_decimal, plain
 from edgora.wire.units import ZERO_ADDRESS, Address, Wei
 
 __all__ = ["format_ether", "parse_address", "parse_wei"]
 
-_DECIMALS: Final = {"wei": 0, "gwei": 9, "ether": 18}
+_DECIMALS: Final = {"wei": 0, "gwei": 9, "ether": 18, "ethers": 18, "eth": 18, "\u03be": 18}
+"""The decimals of each unit, by its name in lower case. The last is the sign of ether, a capital xi."""
+_UNIT: Final = "|".join(_DECIMALS)
 _WEI_LIMIT: Final = 2**96  # the contracts hold amounts as uint96
 
 
 def parse_wei(text: str, field: str) -> Wei:
     """Parse an amount with a unit into wei. Raises Refused, naming `field`."""
-    match = re.fullmatch(r"(\d{1,30})(?:\.(\d{1,18}))?\s*(wei|gwei|ether)", text.strip(), re.ASCII)
-    if match is None:
+    written = plain(text[:200]).lower()
+    match = re.fullmatch(rf"(?P<number>.+?) ?(?P<unit>{_UNIT})", written) or re.fullmatch(
+        rf"(?P<unit>{_UNIT}) ?(?P<number>[\d.].*)", written
+    )
+    number = None if match is None else parse_decimal(match["number"], field)
+    if match is None or number is None:
         raise Refused(
-            f"{text!r} is not an amount with a unit", field=field, fix="write it as 0.01ether, 5gwei or 1000wei"
+            f"{text!r} is not an amount with a unit", field=field, fix="write it as 0.01ETH, 5gwei or 1000wei"
         )
-    whole, unit = match[1], match[3]
-    fraction = (match[2] or "").rstrip("0")
-    if len(fraction) > _DECIMALS[unit]:
+    wei, rest = divmod(Fraction(number) * 10 ** _DECIMALS[match["unit"]], 1)  # a Decimal would round to 28 digits
+    if rest:
         raise Refused(f"{text!r} is not a whole number of wei", field=field, fix="leave out the last decimals")
-    wei = int(whole + fraction.ljust(_DECIMALS[unit], "0"))
     if not 0 < wei < _WEI_LIMIT:
         raise Refused(f"{text!r} is not above 0 and below 2^96 wei", field=field)
     return Wei(wei)
@@ -40,7 +46,10 @@ def format_ether(wei: int) -> str:
 
 def parse_address(text: str, field: str) -> Address:
     """Parse a hex address. Mixed case must match the EIP-55 checksum. Raises Refused, naming `field`."""
-    digits = text.strip().removeprefix("0x")
+    digits = re.sub(r"^(?:ethereum:|eth:)?(?:0[xX])?", "", plain(text))  # a wallet's QR code has the first prefix
+    if re.fullmatch(r"[0-9a-fA-F]{64}", digits):
+        detail = "that is not an address: 64 hex digits are a hash, or a private key"
+        raise Refused(detail, field=field, fix="write it as 0x and 40 hex digits")
     if re.fullmatch(r"[0-9a-fA-F]{40}", digits) is None:
         raise Refused(f"{text!r} is not an address", field=field, fix="write it as 0x and 40 hex digits")
     lower = digits.lower()

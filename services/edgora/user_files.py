@@ -1,0 +1,68 @@
+"""The one way to read a file that a user names: within a limit, and as text in whatever encoding it was saved."""
+
+import io
+import os
+from pathlib import Path
+from typing import BinaryIO, Final, cast
+
+from edgora.wire.errors import Refused, TooLarge
+from edgora.wire.text import decode_text, detect_encoding, format_bytes
+
+__all__ = ["SMALL_FILE_BYTES", "open_text", "read_file", "read_stream", "read_text"]
+
+SMALL_FILE_BYTES: Final = 2**20
+"""The limit for keys, settings and documents of members. The largest of them, a genesis of 64 servers, has a tenth."""
+_PIECE_BYTES: Final = 2**20
+
+
+def read_file(path: str | os.PathLike[str], limit: int, field: str) -> bytes:
+    """Read a file of at most `limit` bytes. Raises Refused, for a larger regular file before it is read."""
+    try:
+        with Path(path).open("rb") as file:
+            size = os.fstat(file.fileno()).st_size
+            if size > limit:
+                raise _too_large(str(path), format_bytes(size), limit, field)
+            return file.read(size) + read_stream(file, str(path), limit, field, already=size)
+    except (OSError, ValueError) as error:
+        reason = getattr(error, "strerror", None) or error
+        raise Refused(f"{path} cannot be read: {reason}", field=field, fix=_near_miss(Path(path))) from None
+
+
+def read_stream(stream: BinaryIO, what: str, limit: int, field: str, already: int = 0) -> bytes:
+    """Read a pipe or a device, whose size is not known. Raises TooLarge once it has given more than `limit` bytes."""
+    content = io.BytesIO()
+    while piece := stream.read(_PIECE_BYTES):  # `read(limit)` would set that much memory aside
+        if already + content.tell() + len(piece) > limit:
+            raise _too_large(what, "more", limit, field)
+        content.write(piece)
+    return content.getvalue()
+
+
+def read_text(path: str | os.PathLike[str], field: str, limit: int = SMALL_FILE_BYTES) -> str:
+    """Read a text file, with line feeds for its line ends. Raises Refused."""
+    return decode_text(read_file(path, limit, field), str(path), field)
+
+
+def open_text(file: BinaryIO) -> io.TextIOWrapper:
+    """Decode a file that is too large to hold. Bytes that are no text become U+FFFD."""
+    buffered = io.BufferedReader(cast("io.RawIOBase", file))
+    mark, encoding = detect_encoding(buffered.peek(4))
+    buffered.read(len(mark))
+    return io.TextIOWrapper(buffered, encoding, errors="replace")
+
+
+def _too_large(what: str, has: str, limit: int, field: str) -> TooLarge:
+    detail = f"{what} is too large: it has {has}; at most {format_bytes(limit)} are read"
+    return TooLarge(detail, field=field, fix="is it the right file?")
+
+
+def _near_miss(path: Path) -> str | None:
+    """Return a fix for a folder, and for a name that differs by its case or by an ending that Windows hides."""
+    name = path.name.casefold()
+    try:
+        if path.is_dir():
+            return "name a file in it"
+        similar = (other for other in path.parent.iterdir() if name in {other.name.casefold(), other.stem.casefold()})
+        return next((f"did you mean {other}?" for other in similar if other != path), None)
+    except (OSError, ValueError):
+        return None
