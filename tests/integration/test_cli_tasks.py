@@ -192,6 +192,19 @@ def test_for_people_it_shows_the_price_and_asks_before_it_signs(edgora: Edgora, 
     assert "certified by a quorum at height" in yes.stdout
 
 
+def test_a_result_without_out_is_shown_or_kept(edgora: Edgora, home: Path, tmp_path: Path) -> None:
+    (tmp_path / "m.json").write_text('{"a": [[1, 2]], "b": [[3], [4]]}')
+    shown = edgora("submit", "m.json", "--kernel", "matmul", "--max-cost", "0.01", "ETH", "--yes")
+    assert msgspec.json.decode(shown.stdout.partition("OK")[0])["c"] == [[11.0]]
+    assert max(map(len, shown.output.splitlines())) <= 80
+    assert not re.search("stored|ordered|assigned", shown.stderr), "only --verbose lists the steps"
+    (tmp_path / "photo.png").write_bytes(photo())
+    kept = edgora("submit", "photo.png", "--kernel", "sobel", "--yes", "--verbose")
+    [file] = re.findall(rf"{home}/results/\w+\.png", kept.stdout)
+    assert Path(file).read_bytes()[:4] == b"\x89PNG"
+    assert "ordered" in kept.stderr
+
+
 def test_quote(edgora: Edgora) -> None:
     told = document(edgora("quote", "--kernel", "spin", "--max-price", "20", "--json"))
     price = told["price_gwei_per_mfuel"]

@@ -17,6 +17,7 @@ from typer.testing import CliRunner, Result
 
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.cli import app
+from edgora.cli.use.payments import ContractSession
 from edgora.client import Wallet
 from edgora.client.keys.keystore import export_wallet
 from edgora.crypto.sign import SigningKey
@@ -137,6 +138,24 @@ def test_who_comes_once_pays_by_a_lock_and_gets_the_rest_back(platform: Embedded
 
     gas = ETHER - cost - platform.run(refunded())
     assert 0 < gas < ETHER // 1000
+
+
+def test_a_submission_that_dies_after_its_lock_goes_on_with_that_lock(
+    platform: Embedded, keys: Wallet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    line = ("submit", "--kernel", "spin", "--arg", "rounds=20000", "--pay", "lock", "--deadline", "600", "--yes")
+    transact = ContractSession.transact
+
+    def die_once_it_is_mined(*arguments: Any, **options: Any) -> None:
+        transact(*arguments, **options)
+        raise SystemExit(137)
+
+    with monkeypatch.context() as killed:
+        killed.setattr(ContractSession, "transact", die_once_it_is_mined)
+        assert run(platform, *line).exit_code == 137
+    done = told(platform, *line)
+    assert done["code"] == "OK"
+    assert [lock.offer.hex() for lock in locks_of(platform, keys.address)] == [done["task"][2:]]
 
 
 def test_a_user_deposits_spends_and_takes_the_rest_out(platform: Embedded, keys: Wallet) -> None:

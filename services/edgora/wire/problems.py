@@ -21,7 +21,7 @@ from edgora.wire.errors import (
 )
 from edgora.wire.rest import Problem
 
-__all__ = ["error_from_problem", "error_from_response", "problem_from_error", "proxy_refusal"]
+__all__ = ["error_from_problem", "error_from_response", "is_from_stranger", "problem_from_error", "proxy_refusal"]
 
 _ERROR_CLASSES: dict[str, type[EdgoraError]] = {
     kind.code: kind for kind in (WireError, BadSignature, Forbidden, TooLarge, NotFound, Conflict, NoSpace, Unknown)
@@ -83,6 +83,11 @@ def error_from_response(status: int, body: bytes, what: str) -> EdgoraError:
             detail, fix = f"{detail}: {refusal[0]}", refusal[1]
         kind = TooLarge if status == TooLarge.status else Refused if status < 500 else Unavailable
         return kind(detail, field="proxy" if fix else None, fix=fix)
+
+
+def is_from_stranger(status: int, body: bytes) -> bool:
+    """Return whether a request to a node was refused by something else: a node says why in a problem document."""
+    return status in {400, 404, 405} and b"urn:edgora:problem" not in body
 
 
 def proxy_refusal(status: int) -> tuple[str, str] | None:

@@ -16,6 +16,7 @@ import msgspec
 from edgora.wire.errors import Refused
 
 __all__ = [
+    "check_json_depth",
     "decode_text",
     "detect_encoding",
     "format_bytes",
@@ -38,8 +39,11 @@ _BOMS: Final = (
 )
 _CURLY_QUOTES: Final = re.compile("[\u2018\u2019\u201c\u201d\u00ab\u00bb]")
 _MAX_DEPTH: Final = 32
-"""Our deepest TOML file nests four levels. Parsers and their callers recurse, and a dotted key takes quadratic time."""
+"""Our deepest file nests about six levels. Parsers and their callers recurse, and a dotted key takes quadratic time."""
 _LONG_DOTTED_KEY: Final = re.compile(rf"^[^=#.\n]*+(?:\.[^=#.\n]++){{{_MAX_DEPTH}}}", re.MULTILINE)
+_JSON_STRING: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
+_TO_SQUARE: Final = bytes.maketrans(b"{}", b"[]")
+_NO_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _GROUPED: Final = r"[1-9]\d{0,2}(?P<mark>[ ,.'_])\d{3}(?:(?P=mark)\d{3})*"
 _NUMBER: Final = rf"(?P<whole>\d{{0,30}}|{_GROUPED})(?:(?P<point>[.,])(?P<fraction>\d{{0,30}}))?(?P<power>e[+-]?\d\d?)?"
 
@@ -111,14 +115,22 @@ def parse_json(data: bytes, kind: type[T], what: str, field: str, expected: str 
     text = decode_text(data, what, field)
     if not text or text.isspace():
         raise Refused(f"{what} is empty", field=field, fix="is it the right file?")
+    check_json_depth(text, what, field)
     try:
         return msgspec.json.decode(text, type=kind)
-    except RecursionError:
-        raise _too_deep(what, field) from None
     except msgspec.DecodeError as error:
         is_curly = not isinstance(error, msgspec.ValidationError) and _CURLY_QUOTES.search(text)
         fix = 'use straight quotes: "' if is_curly else None
         raise Refused(f"{what} is not {expected}: {with_line_number(text, str(error))}", field=field, fix=fix) from None
+
+
+def check_json_depth(text: str, what: str, field: str) -> None:
+    """Raise Refused for deep nesting. A RecursionError cannot be relied on: py_ecc raises Python's limit past the stack."""
+    brackets = _JSON_STRING.sub("", text).encode(errors="replace").translate(_TO_SQUARE, _NO_BRACKETS)
+    for _ in range(_MAX_DEPTH):
+        brackets = brackets.replace(b"[]", b"")
+    if brackets.count(b"[") > _MAX_DEPTH:
+        raise _too_deep(what, field)
 
 
 def _too_deep(what: str, field: str) -> Refused:

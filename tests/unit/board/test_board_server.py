@@ -96,6 +96,13 @@ async def test_nothing_but_the_page_is_served(browser: httpx2.AsyncClient) -> No
     assert (await browser.get("/faults")).status_code == 404, "no fault panel unless the scenario allows it"
 
 
+async def test_a_client_that_takes_it_for_a_node_is_told_of_one(browser: httpx2.AsyncClient) -> None:
+    problem = (await browser.get("/v1/info")).json()
+    [first, *_] = (await browser.get("/board.json")).json()["nodes"]
+    assert (problem["field"], "page, not a node" in problem["detail"]) == ("node", True)
+    assert problem["fix"].endswith(f"--node {first['url']}")
+
+
 async def test_it_answers_under_its_own_names_only(browser: httpx2.AsyncClient) -> None:
     for host in ("127.0.0.1:8080", "localhost:8080", "[::1]:8080"):
         assert (await browser.get("/", headers={"Host": host})).status_code == 200

@@ -21,7 +21,7 @@ from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Floats
 from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
 from edgora.fsync import sync
 from edgora.wire.errors import Refused
-from edgora.wire.text import decode_text, with_line_number
+from edgora.wire.text import check_json_depth, decode_text, with_line_number
 
 __all__ = [
     "MAX_FILE_BYTES",
@@ -52,12 +52,11 @@ _ERROR_FIELD = re.compile(r"field `(?P<name>[^`]+)`")
 def read_json(data: bytes, kind: type[T], what: str) -> T:
     """Decode a JSON document as `kind`. `what` names the document in error messages."""
     text = decode_text(data, what)
+    check_json_depth(text, what, "$")
     try:
         return msgspec.json.decode(text, type=kind)
     except msgspec.ValidationError as error:
         raise _refusal(str(error), what) from None
-    except RecursionError:
-        raise Refused(f"{what} is not a JSON document of ours: it is nested too deeply", field="$") from None
     except (msgspec.DecodeError, UnicodeError) as error:
         detail = f"{what} is not a JSON document: {with_line_number(text, str(error))}"
         raise Refused(_safe_line(detail), field="$") from None

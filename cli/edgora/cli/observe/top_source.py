@@ -19,7 +19,7 @@ from edgora.client.aio import node_urls
 from edgora.outbound.clients import async_http_client, failure_name
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
-from edgora.wire.problems import error_from_response
+from edgora.wire.problems import error_from_response, is_from_stranger
 from edgora.wire.urls import NOT_A_NODE_FIX, redact
 
 __all__ = ["NodePoller", "query_nodes"]
@@ -103,7 +103,7 @@ class NodePoller:
             raise Unavailable(f"does not answer ({failure_name(error)})") from None
         if reply.status_code != 200:
             refusal = error_from_response(reply.status_code, reply.content, path)
-            if reply.status_code in {400, 404} and b"urn:edgora:problem" not in reply.content:
+            if is_from_stranger(reply.status_code, reply.content):
                 raise Refused(f"{redact(url)} does not answer like a node", field="node", fix=NOT_A_NODE_FIX)
             if reply.status_code in {400, 404, 422}:  # final; any other status causes a failover
                 raise refusal

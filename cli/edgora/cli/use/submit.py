@@ -138,6 +138,7 @@ def kernel_work(job: Job, *, lock: bool = False) -> KernelWork:
 
 def _read_kernel_job(job: Job, *, lock: bool = False) -> tuple[KernelWork, KernelInput]:
     work = kernel_work(job, lock=lock)
+    budget_of(job.max_cost)  # raises Refused, before a platform is asked
     if job.file is None:
         if work.name == "matmul":
             progress.print("no FILE is given, so the matrices are random")

@@ -28,6 +28,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.packs import MAX_RUNS, PackOutput
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
+from edgora.wire.text import check_json_depth
 
 __all__ = ["Header", "Part", "ProofWriter", "check_map_proof", "is_map_proof", "outputs_of"]
 
@@ -183,9 +184,10 @@ def check_map_proof(
 
 
 def _decode(line: str, kind: type[T], number: int) -> T:
+    check_json_depth(line, f"line {number} of the proof", "proof")
     try:
         return msgspec.json.decode(line, type=kind)
-    except (msgspec.DecodeError, RecursionError) as error:
+    except msgspec.DecodeError as error:
         raise Refused(f"not the proof of a map: line {number}: {error}", field="proof") from None
 
 

@@ -19,12 +19,13 @@ from edgora.wire import rest
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode, to_u96
-from edgora.wire.errors import RuleRefused, Unavailable
+from edgora.wire.errors import Refused, RuleRefused, Unavailable
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, Upgrade
 from edgora.wire.ledger.members import NextMembers
 from edgora.wire.market.terms import RaiseCredit
 from edgora.wire.market.transactions import VoucherPart
-from edgora.wire.problems import error_from_response
+from edgora.wire.problems import error_from_response, is_from_stranger
+from edgora.wire.urls import NOT_A_NODE_FIX
 
 __all__ = ["TIMEOUT_S", "fund_reward_pool", "request_json", "submit_approval"]
 
@@ -41,9 +42,15 @@ def request_json(http: httpx2.Client, url: str, response_type: type[R], tx: byte
         response = http.get(url) if tx is None else http.post(url, content=tx, headers=_MSGPACK_HEADERS)
     except (httpx2.HTTPError, httpx2.InvalidURL) as error:
         raise Unavailable(f"{url}: {describe(error)}", field="node") from None
+    not_a_node = Refused(f"{url} does not answer like a node", field="node", fix=NOT_A_NODE_FIX)
     if response.status_code >= 300:
+        if is_from_stranger(response.status_code, response.content):
+            raise not_a_node
         raise error_from_response(response.status_code, response.content, url)
-    return msgspec.json.decode(response.content, type=response_type)
+    try:
+        return msgspec.json.decode(response.content, type=response_type)
+    except msgspec.DecodeError:
+        raise not_a_node from None
 
 
 def submit_approval(home: Path, change: Upgrade | NextMembers | RaiseCredit) -> None:

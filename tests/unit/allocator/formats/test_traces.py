@@ -59,15 +59,30 @@ def written(folder: Path, text: str | bytes, name: str = "trace.csv") -> Path:
             "users",
             [[-30.5, 151.6]],
         ),
+        ("Station ID,Lat,Lng\n1,31.2,121.4\n", "stations", [[31.2, 121.4]]),
         (REQUESTS, "arrivals", [1700158623.97996, 1700158624.97996, 1700158627.97996]),
         (CALLS, "arrivals", [10.0, 10.5]),
     ],
-    ids=["sites", "cells", "named cells", "users", "requests", "calls"],
+    ids=["sites", "cells", "named cells", "users", "other names", "requests", "calls"],
 )
 def test_each_layout_is_known_by_its_columns(tmp_path: Path, text: str, kind: str, values: list[float]) -> None:
     source, found = read_trace(written(tmp_path, text))
     assert (source.kind, source.rows) == (kind, len(values))
     assert np.allclose(found, values, rtol=0, atol=1e-6)
+
+
+def test_stations_without_site_id_are_known_by_their_files_name(tmp_path: Path) -> None:
+    text = "id,latitude,longitude\n1,31.2,121.4\n"
+    kinds = [read_trace(written(tmp_path, text, name)).source.kind for name in ("base_stations.csv", "site_users.csv")]
+    assert kinds == ["stations", "users"]
+
+
+@pytest.mark.parametrize(("place", "fix"), [("31.2,121.4", "same city"), ("20,-10", "swapped")])
+def test_users_who_cannot_reach_any_station_are_questioned(tmp_path: Path, place: str, fix: str) -> None:
+    users = read_trace(written(tmp_path, f"Latitude,Longitude\n{place}\n", "users.csv"))
+    with pytest.raises(Refused, match="km or more from every station") as refused:
+        positions_from_traces([read_trace(written(tmp_path, SITES)), users])
+    assert fix in str(refused.value.fix)
 
 
 def test_a_trace_is_read_as_people_save_it(tmp_path: Path) -> None:
@@ -76,6 +91,7 @@ def test_a_trace_is_read_as_people_save_it(tmp_path: Path) -> None:
     for saved in (
         gzip.compress(SITES.encode()),
         SITES.encode("utf-8-sig"),
+        SITES.replace("\n", "\r").encode("utf-16-le"),
         SITES.replace("\n", "\r\n").replace('"Mast, north"', "Mast").replace(",", "\t").encode("utf-16"),
         f"Sites of May\n\n{european}".encode("cp1252"),
         f"sep=;\n{european}".encode(),
@@ -159,7 +175,7 @@ def test_farther_stations_are_heard_less(tmp_path: Path) -> None:
     ("words", "text", "told"),
     [
         (("draw", "mta"), SITES, "mta has no places"),
-        (("draw", "tcr"), USERS, "no stations"),
+        (("draw", "tcr"), USERS, "has no column SITE_ID"),
         (("draw", "tcr"), REQUESTS, "has arrivals, and no places"),
         (("draw", "tcr", "--set", "M=4"), SITES, "4 stations are asked for: the trace has 3"),
         (("experiment", "demo", "--seeds", "1"), SITES, "a scenario takes one file with arrivals"),

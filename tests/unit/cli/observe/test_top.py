@@ -285,7 +285,7 @@ async def test_a_node_says_how_it_is_though_it_cannot_name_the_others() -> None:
 
 def test_a_node_must_be_a_url() -> None:
     with pytest.raises(Refused):
-        NodePoller(httpx2.AsyncClient(), ["localhost:8100"])
+        NodePoller(httpx2.AsyncClient(), ["edge.example:8100"])
 
 
 # ---- verbs -------------------------------------------------------------------------------------------------------------

@@ -64,7 +64,7 @@ def test_a_refused_grow_names_the_limit(check):
     assert check(grows).exit_code == 0
     done = check(grows, "--memory", "10MiB")
     assert done.exit_code == 1
-    assert "it asked for 29.0 MiB of memory; the limit is 10.0 MiB" in done.stdout
+    assert "it asked for 29.0 MiB of memory; the limit is 10.0 MiB" in " ".join(done.stdout.split())
     assert "fix: give it more --memory" in done.stdout
 
 

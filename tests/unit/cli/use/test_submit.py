@@ -1,16 +1,21 @@
 """`edgora submit` and `edgora verify`: what needs no platform."""
 
+import io
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import msgspec
 import pytest
+from rich.console import Console
 from typer.testing import CliRunner
 
 from edgora.cli import app
+from edgora.cli.use import timeline
+from edgora.cli.use.maps import _result_names
 from edgora.cli.use.programs import write_stdout
 from edgora.cli.use.tasks import _readings
+from edgora.client import Tell
 from edgora.client.kernels import from_kernel_output
 from edgora.client.proofs import Strip
 from edgora.kernels import load
@@ -26,6 +31,26 @@ def test_a_file_that_cannot_be_written_is_refused_before_a_task_is_paid(
     refused = CliRunner().invoke(app, ["submit", "--kernel", "spin", "--yes", option, place])
     assert refused.exit_code == 2
     assert "folder" in refused.stderr
+
+
+def test_a_results_name_loses_only_what_names_a_type() -> None:
+    files = [Path(name) for name in ("Apache-2.0", "GPL-3", "a.txt", "in/b.tar.gz", "run.17")]
+    assert _result_names(files, ".out") == ["Apache-2.0.out", "GPL-3.out", "a.out", "in/b.tar.out", "run.17.out"]
+
+
+def test_a_terminal_has_one_line_that_updates(monkeypatch: pytest.MonkeyPatch) -> None:
+    screen = io.StringIO()
+    monkeypatch.setattr(timeline, "progress", Console(file=screen, force_terminal=True, width=80, color_system=None))
+    show = timeline.Timeline(None, verbose=False)
+    for stage in ("stored", "ordered", "task", "assigned", "running", "raised", "verified"):
+        show(Tell(stage, f"{stage} " * (2 if stage == "raised" else 40)))
+    timeline.end_progress()
+    states = screen.getvalue().split("\r\x1b[2K")
+    assert max(len(line) for state in states for line in state.splitlines()) < 80
+    assert [line.rpartition("\x1b[2K")[2] for line in screen.getvalue().split("\n")] == [
+        "      raised  raised raised",
+        "",
+    ]
 
 
 def proof_of(kernel: str, strip: Strip | None = None) -> Any:

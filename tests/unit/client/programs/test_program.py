@@ -83,7 +83,7 @@ def test_files_above_the_limit_are_refused_unread() -> None:
             sparse.truncate(2**30 + 1)
     with pytest.raises(Refused, match="2,147,483,650 bytes; a task takes at most 2,147,483,648"):
         Program(MODULE, files=["a", "b"])
-    with pytest.raises(Refused, match=r"a has 1\.07 GB"):
+    with pytest.raises(Refused, match=r"a is too large: it has 1\.07 GB"):
         Program("a")
 
 

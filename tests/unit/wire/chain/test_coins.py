@@ -18,8 +18,40 @@ def test_an_amount_is_read_as_it_is_shown(wei: int) -> None:
 
 
 @pytest.mark.parametrize(
+    ("wei", "spellings"),
+    [
+        (
+            10**16,
+            ["0.01 ETH", ".01eth", "0,01\u00a0ETH", "\u039e0.01", "ETH 0.01", "1e-2 Ether", "\u200e0.010 ETH\r\n"],
+        ),
+        (5 * 10**9, ["5 Gwei", "5GWEI", "5,000,000,000 wei", "5\u202f000\u202f000\u202f000 Wei", "5e9wei"]),
+        (12345 * 10**8, ["1,234.5 gwei", "1.234,5 gwei", "1 234,5 gwei", "1\u2019234.5 gwei", "1_234.5gwei"]),
+        (10**18, ["1.000 ETH"]),
+    ],
+)
+def test_an_amount_is_read_as_wallets_write_it(wei: int, spellings: list[str]) -> None:
+    assert [parse_wei(text, "amount") for text in spellings] == [wei] * len(spellings)
+
+
+@pytest.mark.parametrize(
     "text",
-    ["", "1", "0ether", "0.0gwei", "-1ether", "1e18wei", "1,5ether", "0.1wei", "1.0000000001gwei", "1ETH", "٣ether"],
+    [
+        "",
+        "1",
+        "0ether",
+        "0.0gwei",
+        "-1ether",
+        "1e99wei",
+        "1,500ether",
+        "1,00,0wei",
+        "1.000.5ether",
+        "$5",
+        "ETH",
+        "0.1wei",
+        "1.0000000001gwei",
+        "1BTC",
+        "٣ether",
+    ],
 )
 def test_what_is_no_amount_is_refused(text: str) -> None:
     with pytest.raises(Refused) as refused:
