@@ -13,7 +13,7 @@ PAPER = Paper(
     learners="edgora.allocator.baas.learning:LEARNING",
     goals="edgora.allocator.baas.goals:measure",
     reproduction="edgora.allocator.baas.reproduction",
-    items=("fig4", "fig5", "fig6", "fig7", "table2", "table3"),
+    items=("fig4", "fig5", "fig6", "fig7", "table2", "table3", "training"),
     environments=(  # U users and M servers; `goal` is the target speed in slots per second
         EnvBenchmark(_ENV, _MODULE, {"U": 20, "M": 10}, batch=512, goal=600_000.0),
         EnvBenchmark(_ENV, _MODULE, {"U": 1000, "M": 100}, batch=16, goal=30_000.0),

@@ -20,16 +20,16 @@ import msgspec
 import numpy as np
 from matplotlib.figure import Figure
 
-from edgora.allocator.baas.learning import LEARNING, SCORE_SEEDS, play
+from edgora.allocator.baas.learning import LEARNING, SCORE_SEEDS, play, score_scale
 from edgora.allocator.baas.model import Params
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, Policy, load_policy
 from edgora.allocator.learn.libraries import Library
 from edgora.allocator.learn.problem import ignore_progress, never_stop
-from edgora.allocator.reproduce.item import Comparison, Note, Reproduction, Setting, learning_curve, plot_lines
+from edgora.allocator.reproduce.item import Comparison, Note, Reproduction, Setting, learning_curve, plot_lines, spread
 from edgora.contracts import gas_table
 from edgora.gas.paper_trading import measure_paper_trading
 
-__all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
+__all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3", "training"]
 
 PAPER_NAMES = {"ga": "GA", "qlearning": "Q-learning", "dqn": "DQN", "ddqn": "double DQN"}
 """Maps the solver name of each of the paper's schemes to its name in the paper."""
@@ -190,6 +190,45 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     )
 
 
+def training(setting: Setting, note: Note) -> Reproduction:
+    """The order of the schemes after as much training as the paper's: 100,000 samples."""
+    lengths, seeds, layouts, slots = ((640,), 2, 4, 20) if setting.quick else ((8_000, 100_000), 3, 16, 60)
+    params, library = Params(profile="paper"), setting.deep_library()
+    scale = score_scale(params, SCORE_SEEDS[:layouts], slots)
+
+    def score(policy: Policy) -> float:
+        return scale.score(play(params, policy, SCORE_SEEDS[:layouts], slots)).mean
+
+    genetic = score(SOLVERS["ga"]().policy(0))
+    rows, points, scores = [], [], {}
+    for length in lengths:
+        points.append(("", "ga", (length, genetic)))
+        for scheme in ("qlearning", "dqn", "ddqn"):
+            note(f"baas.training: {scheme}, {length:,} slots")
+            values = [score(_train_policy(scheme, params, length, library, seed)) for seed in range(seeds)]
+            rows += [(scheme, length, seed, value) for seed, value in enumerate(values)]
+            points.append(("", scheme, (length, spread(values).mean, spread(values).half)))
+            scores[scheme] = values  # those of the longest training remain
+    lead = spread(np.subtract(scores["ddqn"], scores["dqn"]).tolist(), ("+.2f", ".2f"))
+    best = spread(scores["ddqn"]).text
+    return Reproduction(
+        title="The order of the schemes after the paper's 100,000 samples",
+        how=f"Profile paper, U = 20, M = 10. {seeds} seeds of training, with intervals of 95 % over them; {layouts} "
+        f"layouts of {slots} slots that no training saw. DQNs trained with {library}.",
+        columns=("scheme", "slots", "seed", "score"),
+        rows=[("ga", 0, 0, genetic), *rows],
+        paragraph="The other figures train for 8,000 slots; this one checks whether their order comes from that. A score "
+        "of 0 is random play, and 1 a bound on every policy. The paper does not say how its network encodes a joint "
+        "action, so the networks' scores are those of our encoding: a sum of heads with an exact argmax.",
+        figure=plot_lines(points, "slots of training", "score", xscale="log"),
+        printed=[
+            Comparison(f"double DQN minus DQN after {lengths[-1]:,} slots", "above 0", lead.text),
+            Comparison("double DQN; Q-learning", "the first is higher", f"{best}; {spread(scores['qlearning']).text}"),
+            Comparison("double DQN; GA", "the first is higher", f"{best}; {genetic:.2f}"),
+        ],
+    )
+
+
 _PAPER_LATENCIES = {
     "ga": "63.03 / 89.05 / 145.97",
     "qlearning": "61.54 / 84.21 / 119.34",
@@ -230,12 +269,12 @@ def _evaluate_schemes(
     return rows
 
 
-def _train_policy(scheme: str, params: Params, slots: int, library: Library) -> Policy:
+def _train_policy(scheme: str, params: Params, slots: int, library: Library, seed: int = 0) -> Policy:
     settings = {**msgspec.to_builtins(params), "slots": slots}
     if scheme in LEARNING.torch_algorithms:
         settings |= library.settings()
     with tempfile.TemporaryDirectory() as folder:
-        trained = LEARNING.train(scheme, Path(folder), 0, settings, ignore_progress, never_stop)
+        trained = LEARNING.train(scheme, Path(folder), seed, settings, ignore_progress, never_stop)
         return load_policy(Path(str(trained.policy)))
 
 

@@ -214,6 +214,7 @@ _BATCH_SIZE_COLUMN = Column("tasks_per_batch", "tasks in a batch")
 
 _BAAS: _Figures = {
     "baas.fig4": "none: policies have learnt before they serve, and their weights stay as they are",
+    "baas.training": "none: policies have learnt before they serve, and their weights stay as they are",
     "baas.fig5": FigureRuns(
         scenario="baas",
         fixed=_SIXTEEN_TASKS,
