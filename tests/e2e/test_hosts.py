@@ -106,7 +106,7 @@ def test_four_operators_begin_a_consortium_and_replace_a_host(hosts: Hosts) -> N
     hosts.lose("west")
     hosts.run("north", f"({check.strip()} --json || true) | grep 'west.example:7000 does not answer'")
     hosts.start_next()
-    hosts.run(user, "until [ -s shared/fifth.json ]; do sleep 0.1; done")
+    hosts.run(user, """until grep -q '"event": "registered"' ../fifth/log; do sleep 1; done""")
     with ThreadPoolExecutor(1) as pool:
         replaced = pool.submit(hosts.run_next)
         while not replaced.done():
