@@ -11,7 +11,7 @@ import pytest
 from edgora.allocator import papers
 
 ROOT = Path(__file__).parents[2]
-STATES = ("live", "simulated", "missing")
+STATES = ("live", "estimated", "simulated", "missing")
 
 
 def rows(page: str) -> list[list[str]]:
@@ -53,7 +53,7 @@ def test_every_element_is_where_its_row_says(paper: str) -> None:
 def test_the_summary_counts_the_rows() -> None:
     summary = (ROOT / "docs/papers.md").read_text()
     counted = {paper: Counter(map(state, rows(f"{paper}.md"))) for paper in papers.names()}
-    told = re.findall(r"^\| \[(\w+)\]\(allocators/\w+\.md#.*\) \| (\d+) \| (\d+) \| (\d+) \|$", summary, re.MULTILINE)
+    told = re.findall(r"^\| \[(\w+)\]\(allocators/\w+\.md#.*\) \|" + r" (\d+) \|" * 4 + "$", summary, re.MULTILINE)
     assert {paper: dict(zip(STATES, map(int, numbers), strict=True)) for paper, *numbers in told} == {
         paper: {name: counts[name] for name in STATES} for paper, counts in counted.items()
     }

@@ -40,6 +40,15 @@ def test_the_repaired_learner_reaches_what_the_page_says(instances: list[Instanc
     assert greedy < swapped == pytest.approx(23_600, rel=0.01)
 
 
+def test_with_the_authors_rates_it_beats_greedy_on_all_instances_but_one(instances: list[Instance]) -> None:
+    rates = {"rate": 0.9, "discount": 0.01}
+    wins = [
+        solve("mta", "qlearning", e, seed=s, settings=rates).objective > solve("mta", "greedy", e).objective
+        for s, e in enumerate(instances)
+    ]
+    assert (sum(wins), len(wins)) == (23, 24)
+
+
 def test_with_the_printed_parameters_it_does_not_learn(instances: list[Instance]) -> None:
     """The curve is flat from episode 50 on, and the result is the best of many nearly random plans."""
     curves = np.array([solve("mta", "qlearning", e, seed=s).info["curve"] for s, e in enumerate(instances[:8])])
