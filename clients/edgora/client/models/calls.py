@@ -147,12 +147,23 @@ class Caller:
                 raise Refused(f"the model has no output {name!r}", field="outputs", fix=f"it has {', '.join(names)}")
         return wanted
 
-    def choose(self, session: Session) -> Flow[ModelProgram]:
-        """Return the program for the best runtime that the servers have, and say which that is."""
+    def defaulted(self, inputs: object) -> Refused | None:
+        """Return the refusal of a native class for inputs that replace a default value of the model."""
+        for info in self.file.inputs:
+            if info.is_optional and isinstance(inputs, Mapping) and info.name in inputs:
+                detail = f"natively, {info.name!r} always has its default value"
+                return Refused(detail, field="inputs", fix='leave it out, or give runtime="sandbox"')
+        return None
+
+    def choose(self, session: Session, inputs: object) -> Flow[ModelProgram]:
+        """Return the program for the best runtime that the servers have for these inputs, and say which that is."""
+        defaulted = self.defaulted(inputs)
+        if defaulted and self.wanted == "native":
+            raise defaulted
         platform = yield from get_listing(session, CACHE_TTL_MS)
         counted = [(runtime.name, runtime.engine) for runtime in platform.info.runtimes if is_class(runtime.name)]
         chosen = None
-        if counted and self.wanted != "sandbox":
+        if counted and self.wanted != "sandbox" and not defaulted:
             live = [seller.terms for seller in advertisers(platform.servers) if seller.server.live]
             found = classes_of((yield from in_thread(lambda: self.file.digest)), counted)
             sizes = {one: sum(terms.engine(one.runtime) == one.engine for terms in live) for one in found}
@@ -163,14 +174,14 @@ class Caller:
         program = self._program(chosen)
         if (where := where_of(program.runtime)) != self.used:
             self.used = where
-            why = "" if self.wanted else ": too few servers have it installed"
+            why = "" if self.wanted or defaulted else ": too few servers have it installed"
             yield Tell("runtime", f"{self.name} runs natively" if chosen else f"{self.name} runs in the sandbox{why}")
         return program
 
     def prepare(self, session: Session, arrays: Arrays, outputs: Sequence[str]) -> Flow[tuple[ModelProgram, Plan]]:
         """Raises Refused, before anything is signed, if the run is known not to fit."""
         for is_last in (False, True):
-            program = (yield from self.choose(session)).on(arrays, outputs)
+            program = (yield from self.choose(session, arrays)).on(arrays, outputs)
             try:
                 agreed = yield from plan(session, program)
             except (Refused, Unavailable) as error:

@@ -110,7 +110,7 @@ class Repository:
         except errors.HFValidationError as error:
             raise Refused(f"{what} is not a name on Hugging Face: {error}", field="model") from None
         except (errors.LocalEntryNotFoundError, errors.OfflineModeIsEnabled, httpx2.TransportError) as error:
-            why = describe(error.__cause__ if isinstance(error.__cause__, httpx2.HTTPError) else error)
+            why = describe(error if isinstance(error, httpx2.HTTPError) else error.__cause__ or error)
             raise Unavailable(f"{what} cannot be downloaded: {why}", field="model", fix=offline_fix) from None
         except errors.HfHubHTTPError as error:
             status = error.response.status_code

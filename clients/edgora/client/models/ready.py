@@ -37,6 +37,8 @@ class Vectors(np.ndarray[Any, np.dtype[np.float32]]):
     """None if there were no texts."""
     cost: Wei = Wei(0)
     """In wei, without settlement fees."""
+    tokens: int = 0
+    """Of all texts, as far as the model read them."""
 
     def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False, /) -> Any:
         return array[()] if return_scalar else array.view(np.ndarray)
@@ -135,7 +137,7 @@ class Batches:
         for batch, part in zip(self._batches, parts, strict=True):
             rows[batch] = part
         vectors = (rows[0] if self._is_one else rows).view(Vectors)
-        vectors.runtime, vectors.cost = runtime, Wei(cost)
+        vectors.runtime, vectors.cost, vectors.tokens = runtime, Wei(cost), sum(map(len, self._tokens))
         return vectors
 
 

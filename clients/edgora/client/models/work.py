@@ -47,8 +47,8 @@ class ModelWork(ProgramWork):
         self.may_repeat = True
         self._stays_apart = False
 
-    def open(self, session: Session, _first: Any, /) -> Flow[None]:
-        self._program = yield from self._caller.choose(session)
+    def open(self, session: Session, first: Any, /) -> Flow[None]:
+        self._program = yield from self._caller.choose(session, first)
         self._trust, _ = session.known()
         program = self._program
         self.fingerprint = f"{program.fingerprint()} {self._outputs} {self._joins} {program.verify}"
@@ -66,9 +66,11 @@ class ModelWork(ProgramWork):
         # A copy, because a loader may fill the same array with the next item.
         arrays = {name: array.copy() for name, array in checked(item, self._caller.file.inputs).items()}
         packed, shapes = pack(arrays), _shapes([arrays])
-        is_plain = not any(info.is_optional and info.name in arrays for info in self._caller.file.inputs)
+        defaulted = self._caller.defaulted(arrays)
+        if defaulted and self._program.runtime != ONNX:
+            raise defaulted
         group: object = "" if self._packs else None
-        if self._joins and is_plain and not self._stays_apart:
+        if self._joins and not defaulted and not self._stays_apart:
             group = tuple(shape[1:] for shape in shapes.values())
         needs = self._program.tariff(shapes)
         limits = needs and self.plan.ladder.first(needs, same_input=True)

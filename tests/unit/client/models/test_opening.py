@@ -1,0 +1,168 @@
+"""What is refused without a platform: files that are no model, and inputs that do not fit. The client has no node."""
+
+import json
+
+import httpx2
+import numpy as np
+import onnx
+import pytest
+from onnx import TensorProto, helper
+from typer.testing import CliRunner
+
+import small_models
+from edgora import Client, Refused
+from edgora.cli import app
+from embedded import wallet
+from small_models import FLOAT, model_of, save
+
+X = np.zeros((2, 8), np.float32)
+
+
+@pytest.fixture
+def edge(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    http = httpx2.Client(transport=httpx2.MockTransport(lambda request: pytest.fail(f"{request.url} was asked")))
+    with http, Client("http://node.test", wallet(), http=http) as client:
+        yield client
+
+
+def refusal(call, *args, **keywords):
+    with pytest.raises(Refused) as caught:
+        call(*args, **keywords)
+    return f"{caught.value.detail}; {caught.value.fix}"
+
+
+def test_a_model_says_what_it_takes_and_gives(edge):
+    model = edge.model(save(small_models.tokens(), "m.onnx"))
+    assert [str(info) for info in model.inputs] == ["ids: int64[batch, tokens]", "mask: int64[batch, tokens]"]
+    assert [(info.name, info.dtype, info.shape) for info in model.outputs] == [
+        ("vectors", "float32", ("batch", "tokens", 16)),
+        ("count", "int64", ("batch",)),
+    ]
+    assert model.runtime is None
+
+
+@pytest.mark.parametrize(
+    ("inputs", "message"),
+    [
+        ({"X": X}, "no input 'X'; the model takes x: float32[batch, 8]"),
+        ({}, "'x' is missing"),
+        (X, "not a dict"),
+        ({"x": X.astype(float)}, "'x' is float64, and the model takes float32; convert it with .astype('float32')"),
+        ({"x": X[:, :7]}, "the shape [2, 7], and the model takes x: float32[batch, 8]"),
+        ({"x": X[0]}, "array[None]"),
+        ({"x": [[1, 2], [3]]}, "not an array"),
+        ({"x": "photo.jpg"}, "give an array of numbers"),
+        ({"x": None}, "give an array of numbers"),
+    ],
+)
+def test_wrong_inputs_are_named(edge, inputs, message):
+    assert message in refusal(edge.model(save(small_models.dense(), "m.onnx")).run, inputs)
+
+
+def test_axes_of_one_name_have_one_length_and_fractions_are_no_integers(edge):
+    model = edge.model(save(small_models.tokens(), "m.onnx"))
+    assert "'tokens' has the length 2 in 'ids', and 3 in 'mask'" in refusal(
+        model.run, {"ids": [[1, 2]], "mask": [[1] * 3]}
+    )
+    assert "float64" in refusal(model.run, {"ids": [[1.5]], "mask": [[1]]})
+    assert "no output 'vector'; it has vectors, count" in refusal(model.run, {"ids": [[1]], "mask": [[1]]}, ["vector"])
+
+
+def test_wrong_options_are_named(edge):
+    path = save(small_models.dense(), "m.onnx")
+    assert "no runtime 'gpu'" in refusal(edge.model, path, runtime="gpu")
+    assert "verifi= is not an option" in refusal(edge.model, path, verifi=True)
+    assert "use `run`" in refusal(edge.model(path).map, {"x": X})
+    assert "give limits to `edge.model`" in refusal(edge.model(path).map, [{"x": X}], verify=True)
+
+
+def test_a_missing_operator_is_found_inside_a_branch(edge):
+    branch = small_models.unknown_operator().graph
+    del branch.input[:]
+    nodes = [helper.make_node("If", ["flag"], ["z"], then_branch=branch, else_branch=branch)]
+    model = model_of(nodes, [("x", FLOAT, [1, 8]), ("flag", TensorProto.BOOL, [])], [("z", FLOAT, [1, 8])])
+    assert "the runtime lacks: com.example.Frobnicate" in refusal(edge.model, save(model, "m.onnx"))
+
+
+def test_formats_and_types_that_no_server_reads(edge):
+    newer, later, halved = small_models.dense(), small_models.dense(), small_models.dense()
+    newer.opset_import[0].version, later.ir_version = 99, 99
+    halved.graph.input[0].type.tensor_type.elem_type = TensorProto.BFLOAT16
+    assert "opset 99 of ai.onnx" in refusal(edge.model, save(newer, "m.onnx"))
+    assert "version 99 of ONNX's format" in refusal(edge.model, save(later, "m.onnx"))
+    assert "of type bfloat16" in refusal(edge.model, save(halved, "m.onnx"))
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (b"", "not an ONNX model"),
+        (small_models.dense().SerializeToString()[:900], "not all of one"),
+        (b"version https://git-lfs.github.com/spec/v1\n", "git lfs pull"),
+        (b"PK\x03\x04archive/data.pkl", "as torch and Keras save"),
+        (bytes(8) + b'{"weight":', "safetensors"),
+    ],
+    ids=["empty", "cut", "lfs", "torch", "safetensors"],
+)
+def test_a_file_that_is_no_model_is_named_for_what_it_is(edge, tmp_path, content, message):
+    (tmp_path / "m.onnx").write_bytes(content)
+    assert message in refusal(edge.model, "m.onnx")
+
+
+def test_a_folder_has_one_model_or_a_usual_one(edge, tmp_path):
+    assert "No such file" in refusal(edge.model, "models/resnet50.onnx")
+    (tmp_path / "folder").mkdir()
+    assert "no ONNX file" in refusal(edge.model, "folder")
+    save(small_models.dense(), "folder/a.onnx")
+    assert edge.model("folder").inputs[0].name == "x"
+    save(small_models.dense(), "folder/b.onnx")
+    assert "2 ONNX files: a.onnx, b.onnx" in refusal(edge.model, "folder")
+    save(small_models.tokens(), "folder/onnx/model.onnx")
+    assert edge.model("folder").inputs[0].name == "ids"
+
+
+def test_external_weights_must_be_whole_and_in_the_models_folder(edge, tmp_path):
+    path = save(small_models.dense(), tmp_path / "folder/m.onnx", external=True)
+    weights, private = tmp_path / "folder/m.onnx.data", tmp_path / "private"
+    weights.rename(private)
+    assert "m.onnx.data is missing" in refusal(edge.model, path)
+    weights.write_bytes(private.read_bytes()[:-1])
+    assert "has 1,535 bytes, and m.onnx needs 1,536" in refusal(edge.model, path)
+    weights.unlink()
+    weights.symlink_to(private)
+    assert "outside its folder" in refusal(edge.model, path)
+    for location in ("../private", str(private)):
+        model = onnx.load(path, load_external_data=False)
+        model.graph.initializer[0].external_data[0].value = location
+        path.write_bytes(model.SerializeToString())
+        assert "outside its folder" in refusal(edge.model, path)
+
+
+def test_a_ready_model_is_for_one_task_and_takes_photos_or_texts(edge, tmp_path):
+    classifier, embedder = (small_models.ready(task, tmp_path / task) for task in ("classify", "embed"))
+    (tmp_path / "notes.jpg").write_text("no picture")
+    assert "for embed, not for classify" in refusal(edge.classify, "notes.jpg", model=embedder)
+    assert "notes.jpg: not a picture" in refusal(edge.classify, "notes.jpg", model=classifier)
+    assert "float64[4, 4, 3]" in refusal(edge.classify, np.zeros((4, 4, 3)), model=classifier)
+    assert "top is 0" in refusal(edge.classify, "notes.jpg", 0, model=classifier)
+    assert "from 0 to 1" in refusal(edge.detect, "notes.jpg", 80, model=classifier)
+    assert "text 1 is the float nan" in refusal(edge.embed, ["red", float("nan")], model=embedder)
+    assert edge.embed([], model=embedder).shape == (0, 4)
+    (classifier / "card.json").write_text('{"task": "classify", "title": "Colours"}')
+    assert "no `picture`" in refusal(edge.classify, "notes.jpg", model=f"{classifier}/")
+
+
+def test_check_says_it_all_without_a_platform(tmp_path):
+    def check(model, **how):
+        done = CliRunner().invoke(
+            app, ["model", "check", str(save(model, tmp_path / "m.onnx", **how)), "--no-run", "--json"]
+        )
+        return done.exit_code, json.loads(done.stdout)
+
+    status, report = check(small_models.dense(), external=True)
+    assert (status, report["ok"], report["weights"], report["batches"]) == (0, True, ["m.onnx.data"], True)
+    assert report["operators"] == {"Gemm": 1, "MatMul": 1, "Relu": 1}
+    status, report = check(small_models.unknown_operator())
+    assert (status, report["batches"]) == (1, False)
+    assert "com.example.Frobnicate" in report["faults"][0]
