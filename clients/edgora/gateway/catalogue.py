@@ -7,14 +7,15 @@ from pathlib import Path
 from typing import Any, Literal
 
 from edgora import kernels
+from edgora.client.models.cards import CARD, read_card
 from edgora.gateway.spool import Folder
 from edgora.wire.errors import Conflict, NotFound, Refused
 
-__all__ = ["READY_MODELS", "Catalogue", "Entry", "Kind", "kind_of"]
+__all__ = ["READY_MODELS", "Catalogue", "Entry", "Kind"]
 
-Kind = Literal["kernel", "module", "script", "model", "ready"]
+Kind = Literal["kernel", "module", "script", "model", "classify", "detect", "embed"]
 
-READY_MODELS = ("classify", "detect", "embed")
+READY_MODELS: tuple[Kind, ...] = ("classify", "detect", "embed")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 _KINDS: Mapping[str, Kind] = {".wasm": "module", ".py": "script", ".pyz": "script", ".onnx": "model"}
 _MOST_UPLOADS = 256
@@ -24,14 +25,15 @@ _MOST_UPLOADS = 256
 class Entry:
     name: str
     kind: Kind
-    path: Path = field(default_factory=Path)
+    path: Path | None = None
+    """None for what comes with Edgora."""
     upload: Folder | None = None
     """Set if a caller sent it. Jobs refer to their entry, so the file outlasts one that is replaced meanwhile."""
-    model: Any = None
-    """The SDK's model, once it is opened."""
+    opened: dict[str, Any] = field(default_factory=dict)
+    """The SDK's models, by their limits."""
 
 
-def kind_of(name: str) -> Kind | None:
+def _kind_of(name: str) -> Kind | None:
     return _KINDS.get(Path(name).suffix.lower())
 
 
@@ -39,14 +41,16 @@ class Catalogue:
     def __init__(self, offered: Mapping[str, Path]) -> None:
         """`offered` are the owner's files. Raises Refused."""
         self.entries = {name: Entry(name, "kernel") for name in kernels.names()}
-        self.entries |= {name: Entry(name, "ready") for name in READY_MODELS}
+        self.entries |= {name: Entry(name, name) for name in READY_MODELS}
         for name, path in offered.items():
-            kind = "model" if path.is_dir() else kind_of(path.name)
+            kind = "model" if path.is_dir() else _kind_of(path.name)
+            if (path / CARD).is_file():
+                kind = read_card(path).task
             if not path.exists():
                 raise Refused(f"{path}: No such file or directory", field="offer")
             if kind is None:
                 raise Refused(f"{path} is not one of {', '.join(_KINDS)}, nor a model's folder", field="offer")
-            if name in READY_MODELS and kind == "model":
+            if name in READY_MODELS and path.is_dir() and kind in {name, "model"}:
                 self.entries[name].path = path
             elif name in self.entries or not _NAME.fullmatch(name):
                 raise Refused(f"{name!r} cannot be its name", field="offer", fix=f"give another: --offer mine={path}")
@@ -60,9 +64,17 @@ class Catalogue:
             raise NotFound(f"nothing here is called {name[:100]!r}", field="name", fix=fix)
         return self.entries[name]
 
+    def among(self, *kinds: Kind, name: str) -> Entry:
+        """Like `get`, for a protocol that has only models."""
+        found = {entry.name: entry for entry in self.entries.values() if entry.kind in kinds}
+        if name not in found:
+            fix = f"name one of {', '.join(list(found)[:30])}"
+            raise NotFound(f"there is no model {name[:100]!r} for this request", field="model", fix=fix)
+        return found[name]
+
     def check_upload(self, name: str) -> Kind:
         """Return what a file of this name is. Raises Refused if it may not be uploaded."""
-        if not _NAME.fullmatch(name) or (kind := kind_of(name)) is None:
+        if not _NAME.fullmatch(name) or (kind := _kind_of(name)) is None:
             fix = f"use letters, digits, '.', '_' and '-', and end it with one of {', '.join(_KINDS)}"
             raise Refused(f"{name[:100]!r} cannot be the name of a program", field="name", fix=fix)
         if name in self.entries:

@@ -15,7 +15,7 @@ from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.problems import problem_from_error
 from edgora.wire.rest import Problem
 
-__all__ = ["NoToken", "NotInstalled", "OverLimit", "RunFailed", "problem_of", "problem_response"]
+__all__ = ["NoToken", "OverLimit", "RunFailed", "problem_of", "problem_response"]
 
 _log = logging.getLogger("edgora.gateway")
 
@@ -37,11 +37,6 @@ class RunFailed(Refused):
     status = 422
 
 
-class NotInstalled(EdgoraError):
-    code = "not_installed"
-    status = 501
-
-
 class _WrongMethod(Refused):
     code = "method_not_allowed"
     status = 405
@@ -61,7 +56,7 @@ def problem_of(error: BaseException) -> Problem:
             known = RunFailed(error.detail, fix=error.fix)
         case Untrusted():
             known = _NodesLie(error.detail, field=error.field, fix=error.fix)
-        case Refused(field="FILE" | "stdin"):
+        case Refused(field="FILE" | "stdin" | "photo"):
             known = error
             known.field = "body"
         case EdgoraError():

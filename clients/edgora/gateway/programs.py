@@ -5,51 +5,30 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Any
 
 import msgspec
-from pydantic import BaseModel, ConfigDict, Field
 
 from edgora.client import KernelResult, Program, Result
+from edgora.client.amounts import format_money
 from edgora.client.functions.scripts import script_program
 from edgora.client.maps.arguments import budget_of
 from edgora.client.maps.kernels import KernelInput, KernelWork
 from edgora.client.proofs import document_of
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import Jobs, Output, Work
+from edgora.gateway.options import RunOptions
 from edgora.gateway.spool import Part
 from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import count_samples
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = ["RunOptions", "kernel_work", "only_file", "picture_memory", "program_work", "within_limit"]
+__all__ = ["MEMORY_PER_JSON_BYTE", "kernel_work", "only_file", "picture_memory", "program_work"]
 
-_Seconds = Annotated[float, Field(gt=0, le=86_400)]
 _BYTES_PER_SAMPLE = 8
 """A picture exists decoded, in tiles, sealed, and as the result in the same forms."""
-_BYTES_PER_JSON_BYTE = 32
-
-
-class RunOptions(BaseModel):
-    """Further parameters are a kernel's own, such as `radius`."""
-
-    model_config = ConfigDict(extra="allow")
-
-    wait: bool = Field(default=True, description="`false` answers at once, with a job.")
-    verify: bool = Field(default=False, description="Answer only after several servers have computed the same.")
-    max_cost: str | None = Field(None, description="The most to pay, such as `5000gwei`.")
-    seconds: _Seconds | None = Field(None, description="The most processor time.")
-    deadline: _Seconds | None = Field(None, description="Pay nothing if it takes longer than this many seconds.")
-    memory: str | None = Field(None, description="A program's most memory, such as `1GB`.")
-    arg: list[str] = Field([], description="An argument of a program; may be repeated.")
-    env: list[str] = Field([], description="A variable of a program, as `NAME=VALUE`; may be repeated.")
-    output: str | None = Field(None, description="Answer with this file of a program, not with its standard output.")
-
-    def refuse(self, what: str, *names: str) -> None:
-        """Raise Refused if one of these options is given."""
-        for name in names:
-            if getattr(self, name, None) not in (None, []) or name in (self.model_extra or {}):
-                raise Refused(f"{what} has no option {name[:80]!r}", field=name[:80], fix="/docs lists the options")
+MEMORY_PER_JSON_BYTE = 32
+"""Two bytes of JSON can become a float of Python, and a place in a list and in two arrays."""
 
 
 def only_file(name: str, parts: Sequence[Part]) -> Path:
@@ -64,7 +43,7 @@ def picture_memory(file: Path) -> int:
 
 
 @contextmanager
-def within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
+def _within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
     """Yield the `max_cost` for the SDK. If that is the gateway's limit and too little, say so."""
     most = jobs.max_cost(asked)
     try:
@@ -85,7 +64,7 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wor
         given = await asyncio.to_thread(KernelInput, entry.name, file, own)
         quote = await jobs.client.quote_kernel(kernel, given)
         if asked is not None and quote.maximum > asked:
-            detail = f"{options.max_cost} are allowed, and it can cost {quote.maximum:,} wei"
+            detail = f"{format_money(asked)} are allowed, and it can cost {format_money(quote.maximum)}"
             raise Refused(detail, field="max_cost", fix="allow more")
         kernel.keep_to(quote)
         jobs.budget.promise(quote.maximum)
@@ -94,7 +73,7 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wor
         await asyncio.to_thread(_keep_kernel_result, result, output)
         result.check()
 
-    return Work(run, picture_memory(file) if is_picture else _BYTES_PER_JSON_BYTE * file.stat().st_size)
+    return Work(run, picture_memory(file) if is_picture else MEMORY_PER_JSON_BYTE * file.stat().st_size)
 
 
 def _keep_kernel_result(result: KernelResult, output: Output) -> None:
@@ -105,6 +84,7 @@ def _keep_kernel_result(result: KernelResult, output: Output) -> None:
 
 
 def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
+    assert entry.path is not None
     options.refuse(entry.name, *options.model_extra or ())
     env = {}
     for variable in options.env:  # on the command line, a bare name would fetch the owner's value
@@ -118,7 +98,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
     make: Any = partial(script_program, packages=()) if entry.kind == "script" and entry.upload is None else Program
 
     async def run(jobs: Jobs, output: Output) -> None:
-        with within_limit(jobs, asked) as max_cost:
+        with _within_limit(jobs, asked) as max_cost:
             program = await asyncio.to_thread(
                 make,
                 entry.path,

@@ -16,14 +16,17 @@ from edgora.client.programs.program import MAX_MODULE_FILE
 from edgora.gateway.answers import JobBody, answer_when_done, describe, event_stream, file_response
 from edgora.gateway.catalogue import Catalogue, Entry, Kind
 from edgora.gateway.jobs import Job, Jobs
-from edgora.gateway.programs import RunOptions, kernel_work, program_work
+from edgora.gateway.models import Models
+from edgora.gateway.options import Limits, RunOptions
+from edgora.gateway.programs import kernel_work, program_work
+from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE
 from edgora.wire.errors import Conflict, NotFound
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
 __all__ = ["router"]
 
-_MAX_READ_WHOLE = 2**28
-"""The largest body that has to be in memory at once. A program's files are sent on chunk by chunk."""
+_MAX_MODEL_BYTES = 2**29
+"""To check a model takes three times its size in memory. The owner can offer larger ones."""
 _BINARY = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
 _FILE_BODY: dict[str, Any] = {"requestBody": {"content": _BINARY}}
 _FILE_ANSWER: dict[int | str, dict[str, Any]] = {200: {"description": "The file.", "content": _BINARY}}
@@ -45,7 +48,7 @@ class BudgetBody(BaseModel):
     left_wei: str
 
 
-def router(jobs: Jobs, catalogue: Catalogue) -> APIRouter:
+def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
     routes = APIRouter(prefix="/v1")
     checking = asyncio.Lock()  # the check of an upload has the whole file in memory
 
@@ -66,9 +69,11 @@ def router(jobs: Jobs, catalogue: Catalogue) -> APIRouter:
         jobs.check_room()
         with jobs.spool.incoming() as body:
             if entry.kind == "kernel":
-                make, limit = kernel_work, min(largest_file(name), _MAX_READ_WHOLE)
-            else:
+                make, limit = kernel_work, min(largest_file(name), MAX_READ_WHOLE)
+            elif entry.kind in {"module", "script"}:
                 make, limit = program_work, RUNTIMES[WASI].file_bytes
+            else:
+                make, limit = models.work, MAX_JSON_BYTES if entry.kind in {"model", "embed"} else MAX_READ_WHOLE
             work = await asyncio.to_thread(make, entry, options, await body.receive_parts(request, limit))
             if options.wait:
                 return await answer_when_done(request, jobs, name, work, body)
@@ -85,9 +90,11 @@ def router(jobs: Jobs, catalogue: Catalogue) -> APIRouter:
         """Keep a module (`.wasm`), script (`.py`, `.pyz`) or model (`.onnx`) under this name, until the gateway ends."""
         kind = catalogue.check_upload(name)
         with jobs.spool.incoming() as folder:
-            entry = Entry(name, kind, await folder.receive(request, MAX_MODULE_FILE, name), folder)
-            async with checking:
-                await asyncio.to_thread(Program, entry.path)  # raises Refused
+            # It is alone in its folder, so a model can name no other file as its weights.
+            path = await folder.receive(request, _MAX_MODEL_BYTES if kind == "model" else MAX_MODULE_FILE, name)
+            entry = Entry(name, kind, path, folder)
+            async with checking:  # both raise Refused
+                await (models.open(entry, Limits()) if kind == "model" else asyncio.to_thread(Program, path))
             catalogue.add(entry)
         return _program_body(entry)
 

@@ -19,11 +19,12 @@ from starlette.middleware.cors import CORSMiddleware
 from edgora.adapters.net.http_connections import HttpConnection
 from edgora.api_pages import api_pages
 from edgora.client import Wallet
-from edgora.gateway import routes
+from edgora.gateway import embeddings, inference, routes
 from edgora.gateway.access import AccessMiddleware
 from edgora.gateway.answers import JOB_HEADERS
 from edgora.gateway.catalogue import Catalogue
 from edgora.gateway.jobs import Jobs
+from edgora.gateway.models import RUNTIME_HEADER, Models
 from edgora.gateway.problems import problem_response
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.spool import Spool
@@ -119,7 +120,9 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
         dependencies=[Depends(HTTPBearer(auto_error=False))] if settings.token else [],
     )
     app.include_router(api_pages(app.title, _ABOUT, _LINKS))
-    app.include_router(routes.router(jobs, catalogue))
+    models = Models(jobs.client)
+    for protocol in (routes, inference, embeddings):
+        app.include_router(protocol.router(jobs, catalogue, models))
 
     @app.get("/healthz", include_in_schema=False)
     async def healthz() -> dict[str, bool]:
@@ -137,6 +140,6 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
             allow_origins=settings.origins,
             allow_methods=["*"],
             allow_headers=["*"],
-            expose_headers=[*JOB_HEADERS, "Location"],
+            expose_headers=[*JOB_HEADERS, RUNTIME_HEADER, "Location"],
         )
     return app

@@ -21,8 +21,12 @@ from edgora.client.amounts import format_bytes
 from edgora.wire.errors import NoSpace, Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES
 
-__all__ = ["Folder", "Part", "Spool"]
+__all__ = ["MAX_JSON_BYTES", "MAX_READ_WHOLE", "Folder", "Part", "Spool"]
 
+MAX_READ_WHOLE = 2**28
+"""The largest body that has to be in memory at once. A program's files are sent on chunk by chunk."""
+MAX_JSON_BYTES = 2**25
+"""Parsed, JSON and texts take many times their size."""
 _CAPACITY = 8 * 2**30
 """A few of the largest requests."""
 _SILENCE_S = 60

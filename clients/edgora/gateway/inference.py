@@ -1,0 +1,182 @@
+"""The Open Inference Protocol over HTTP, with the binary tensors that Triton's clients send by default."""
+
+import asyncio
+import importlib.metadata
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+from fastapi import APIRouter, Header, Query, Request, Response
+from pydantic import BaseModel, Field
+
+from edgora.gateway.answers import answer_when_done
+from edgora.gateway.catalogue import READY_MODELS, Catalogue, Entry
+from edgora.gateway.jobs import Jobs, Output, Work
+from edgora.gateway.models import Models, keep_answer, keep_json
+from edgora.gateway.options import Limits
+from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
+from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE
+from edgora.wire.errors import NotFound, Refused, Unavailable
+
+__all__ = ["router"]
+
+_DTYPES = {
+    **{f"{sign}INT{bits}": f"{sign.lower()}int{bits}" for sign in ("", "U") for bits in (8, 16, 32, 64)},
+    **{f"FP{bits}": f"float{bits}" for bits in (16, 32, 64)},
+    "BOOL": "bool",
+    "BYTES": "str",
+}
+"""The protocol's names of types, and the SDK's."""
+_DATATYPES = {dtype: name for name, dtype in _DTYPES.items()} | {"object": "BYTES"}
+_VERSION = "1"
+_JSON_LENGTH = "Inference-Header-Content-Length"
+_MEMORY_PER_BINARY_BYTE = 6
+"""Tensors exist as they came, as arrays, packed, and sealed."""
+_Count = Annotated[int, Field(ge=0, lt=2**48)]
+_JSON_BODY: dict[str, Any] = {"requestBody": {"content": {"application/json": {"schema": {"type": "object"}}}}}
+
+
+class _Parameters(BaseModel):
+    binary_data_size: _Count | None = None
+    binary_data: bool | None = None
+    binary_data_output: bool = False
+    classification: None = None
+    shared_memory_region: None = None
+    """These two extensions are refused, because ignoring them would give another answer than was asked for."""
+
+
+class _Output(BaseModel):
+    name: str
+    parameters: _Parameters = _Parameters()
+
+
+class _Input(_Output):
+    shape: Annotated[list[_Count], Field(max_length=32)]
+    datatype: str
+    data: Any = None
+
+
+class _Inference(BaseModel):
+    id: str | None = None
+    parameters: _Parameters = _Parameters()
+    inputs: list[_Input]
+    outputs: list[_Output] = []
+
+
+def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
+    routes = APIRouter(prefix="/v2", tags=["Open Inference Protocol"])
+
+    def entry_of(request: Request, name: str) -> Entry:
+        if (version := request.path_params.get("version", _VERSION)) != _VERSION:
+            raise NotFound(f"there is no version {version[:20]!r}", fix=f"every model has only version {_VERSION}")
+        return catalogue.among("model", *READY_MODELS, name=name)
+
+    @routes.get("")
+    async def server_metadata() -> dict[str, Any]:
+        version = importlib.metadata.version("edgora")
+        return {"name": "edgora", "version": version, "extensions": ["binary_tensor_data"]}
+
+    @routes.get("/health/live")
+    async def server_live() -> dict[str, bool]:
+        return {"live": True}
+
+    @routes.get("/health/ready")
+    async def server_ready() -> dict[str, bool]:
+        """Whether a server of the platform is live."""
+        if not any(server.live for server in await jobs.client.servers()):
+            raise Unavailable("no server is live", fix="see `edgora doctor`")
+        return {"ready": True}
+
+    @routes.get("/models/{name}")
+    @routes.get("/models/{name}/versions/{version}", include_in_schema=False)
+    async def model_metadata(name: str, request: Request) -> dict[str, Any]:
+        model = await models.open(entry_of(request, name), Limits())
+        tensors = {"inputs": list(map(_metadata, model.inputs)), "outputs": list(map(_metadata, model.outputs))}
+        return {"name": name, "versions": [_VERSION], "platform": "onnx_onnxv1", **tensors}
+
+    @routes.get("/models/{name}/ready")
+    @routes.get("/models/{name}/versions/{version}/ready", include_in_schema=False)
+    async def model_ready(name: str, request: Request) -> dict[str, Any]:
+        await models.open(entry_of(request, name), Limits())
+        return {"name": name, "ready": True}
+
+    @routes.post("/models/{name}/infer", openapi_extra=_JSON_BODY)
+    @routes.post("/models/{name}/versions/{version}/infer", include_in_schema=False)
+    async def infer(
+        name: str,
+        request: Request,
+        limits: Annotated[Limits, Query()],
+        json_bytes: Annotated[int | None, Header(alias=_JSON_LENGTH, ge=0, le=MAX_JSON_BYTES)] = None,
+    ) -> Response:
+        """Run a model on `inputs`, each with `name`, `shape`, `datatype` and `data`."""
+        entry = entry_of(request, name)
+        jobs.check_room()
+        with jobs.spool.incoming() as body:
+            file = await body.receive(request, MAX_JSON_BYTES if json_bytes is None else MAX_READ_WHOLE)
+            head = body.size if json_bytes is None else json_bytes
+
+            async def run(_: Jobs, output: Output) -> None:
+                model = await models.open(entry, limits)
+                asked, arrays = await asyncio.to_thread(_read_request, file, head)
+                outputs = await model.run(arrays, [wanted.name for wanted in asked.outputs])
+                await asyncio.to_thread(_keep_response, output, name, asked, outputs)
+                await asyncio.to_thread(keep_answer, output, outputs)
+
+            memory = MEMORY_PER_JSON_BYTE * head + _MEMORY_PER_BINARY_BYTE * body.size
+            return await answer_when_done(request, jobs, name, Work(run, memory), body)
+
+    return routes
+
+
+def _metadata(info: Any) -> Mapping[str, Any]:
+    axes: Sequence[object] = [-1] if info.shape is None else info.shape
+    shape = [axis if isinstance(axis, int) else -1 for axis in axes]
+    return {"name": info.name, "datatype": _DATATYPES.get(info.dtype, info.dtype), "shape": shape}
+
+
+def _read_request(path: Path, json_bytes: int) -> tuple[_Inference, Mapping[str, Any]]:
+    from edgora.gateway.tensors import from_bytes, from_json
+
+    arrays = {}
+    with path.open("rb") as file:
+        asked = _Inference.model_validate_json(file.read(json_bytes))
+        left = path.stat().st_size - file.tell()
+        for given in asked.inputs:
+            name, size = given.name, given.parameters.binary_data_size
+            if given.datatype not in _DTYPES:
+                fix = f"there are {', '.join(_DTYPES)}"
+                raise Refused(f"{name!r} has the datatype {given.datatype[:20]!r}", field="inputs", fix=fix)
+            if name in arrays:
+                raise Refused(f"{name!r} is given twice", field="inputs")
+            if size is None:
+                arrays[name] = from_json(name, given.data, _DTYPES[given.datatype], given.shape)
+            elif size > left:
+                raise Refused(f"{name!r} has {size:,} bytes, and {left:,} are left of the body", field="inputs")
+            else:
+                arrays[name] = from_bytes(name, file.read(size), _DTYPES[given.datatype], given.shape)
+                left -= size
+    if left:
+        raise Refused(f"the last {left:,} bytes of the body belong to no input", field="inputs")
+    return asked, arrays
+
+
+def _keep_response(output: Output, model: str, asked: _Inference, arrays: Mapping[str, Any]) -> None:
+    from edgora.gateway.tensors import to_bytes
+
+    chosen = {wanted.name: wanted.parameters.binary_data for wanted in asked.outputs}
+    tensors, raw = [], []
+    for name, array in arrays.items():
+        tensor = {"name": name, "datatype": _DATATYPES[array.dtype.name], "shape": array.shape}
+        if asked.parameters.binary_data_output if chosen.get(name) is None else chosen[name]:
+            raw.append(to_bytes(array))
+            tensors.append({**tensor, "parameters": {"binary_data_size": len(raw[-1])}})
+        else:
+            tensors.append({**tensor, "data": array.reshape(-1).tolist()})
+    document = {"model_name": model, "model_version": _VERSION, "outputs": tensors}
+    document |= asked.model_dump(include={"id"}, exclude_none=True)
+    if raw:
+        head = msgspec.json.encode(document)
+        output.content, output.headers[_JSON_LENGTH] = output.folder.write(b"".join((head, *raw))), str(len(head))
+    else:
+        keep_json(output, document)

@@ -1,0 +1,38 @@
+"""The options of a request, which stand in its URL."""
+
+from typing import Annotated
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from edgora.wire.errors import Refused
+
+__all__ = ["Limits", "RunOptions"]
+
+_Seconds = Annotated[float, Field(gt=0, le=86_400)]
+
+
+class Limits(BaseModel):
+    """They have the SDK's names."""
+
+    verify: bool = Field(default=False, description="Answer only after several servers have computed the same.")
+    max_cost: str | None = Field(None, description="The most to pay, such as `5000gwei`.")
+    seconds: _Seconds | None = Field(None, description="The most processor time.")
+    deadline: _Seconds | None = Field(None, description="Pay nothing if it takes longer than this many seconds.")
+    memory: str | None = Field(None, description="The most memory of a program or model, such as `1GB`.")
+
+
+class RunOptions(Limits):
+    """Further parameters are those of a kernel or a ready model, such as `radius` or `top`."""
+
+    model_config = ConfigDict(extra="allow")
+
+    wait: bool = Field(default=True, description="`false` answers at once, with a job.")
+    arg: list[str] = Field([], description="An argument of a program; may be repeated.")
+    env: list[str] = Field([], description="A variable of a program, as `NAME=VALUE`; may be repeated.")
+    output: str | None = Field(None, description="Answer with this file of a program, not with its standard output.")
+
+    def refuse(self, what: str, *names: str) -> None:
+        """Raise Refused if one of these options is given."""
+        for name in names:
+            if getattr(self, name, None) not in (None, []) or name in (self.model_extra or {}):
+                raise Refused(f"{what} has no option {name[:80]!r}", field=name[:80], fix="/docs lists the options")
