@@ -1,0 +1,241 @@
+"""Scripts and models behind a gateway, with their real clients; its page of the manual; and `examples/`.
+
+They share one platform, which has the runtimes `python` and `onnx`. The ready models are small ones that know colours.
+"""
+
+import io
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+import onnx
+import openai
+import pytest
+import tritonclient.http as triton
+from PIL import Image
+from tritonclient.utils import InferenceServerException, np_to_triton_dtype
+
+import small_models
+from edgora.client.models.cards import DEFAULTS, folder_for
+from embedded import Embedded, wallet
+from first_curl import URL_IN_THE_MANUAL, assert_edges, jpeg
+from gateways import gateway, url_of
+from integration.test_gateway import verify
+from integration.test_manual import blocks
+from onnx_runtime import onnx_offered
+from python_runtime import INSTALL_S, python_offered
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+
+ROOT = Path(__file__).parents[2]
+TOKEN = "a-token-for-this-test"
+COUNT = "import fileinput\nprint(sum(len(line.split()) for line in fileinput.input()), 'words')\n"
+
+
+@pytest.fixture(scope="module")
+def platform():
+    with python_offered(), onnx_offered(), pytest.MonkeyPatch.context() as patch:
+        patch.setenv("EDGORA_RUNTIMES", "python,onnx")
+        with Embedded("market.margin_ms=240000", paced=False) as running:
+            yield running
+
+
+@pytest.fixture(scope="module")
+def owned(tmp_path_factory):
+    """The owner's files, and a cache in which the default models are small ones."""
+    folder = tmp_path_factory.mktemp("owner")
+    (folder / "helper.py").write_text("SECRET = 'of the owner'\n")
+    (folder / "own.py").write_text("import helper\nprint(helper.SECRET)\n")
+    small_models.save(small_models.tokens(), folder / "tokens/model.onnx", external=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("EDGORA_MODEL_CACHE", str(folder / "cache"))
+        patch.setenv("HF_HUB_OFFLINE", "1")
+        for task, default in DEFAULTS.items():
+            small_models.ready(task, folder_for(default.name, default.revision))
+        yield folder
+
+
+@pytest.fixture(scope="module")
+def http(platform, owned):
+    offered = {"own": owned / "own.py", "tokens": owned / "tokens"}
+    with gateway(platform.urls, wallet(), is_play=True, limit=10**18, offered=offered) as client:
+        client.put("/v1/programs/dense.onnx", content=small_models.dense().SerializeToString()).raise_for_status()
+        yield client
+
+
+@pytest.fixture
+def server(http):
+    with triton.InferenceServerClient(url_of(http).removeprefix("http://"), network_timeout=INSTALL_S) as client:
+        yield client
+
+
+def picture(colour):
+    file = io.BytesIO()
+    Image.new("RGB", (60, 40), colour).save(file, "JPEG")
+    return file.getvalue()
+
+
+def spent(http):
+    money = http.get("/v1/budget").json()
+    return int(money["spent_wei"]) + int(money["held_wei"])
+
+
+def test_only_the_owners_script_takes_files_of_this_machine_along(http, owned, monkeypatch):
+    assert http.post("/v1/run/own").content == b"of the owner\n"
+    monkeypatch.syspath_prepend(owned)
+    http.put("/v1/programs/theirs.py", content=(owned / "own.py").read_bytes()).raise_for_status()
+    failed = http.post("/v1/run/theirs.py")
+    assert failed.status_code == 422
+    assert "No module named 'helper'" in failed.json()["detail"]
+
+
+def test_an_uploaded_model_cannot_name_files_of_this_machine(http, owned):
+    model = onnx.load(owned / "tokens/model.onnx", load_external_data=False)
+    weights = owned / "tokens/model.onnx.data"
+    for location in (str(weights), f"../../..{weights}", weights.name):
+        for tensor in model.graph.initializer:
+            for entry in tensor.external_data:
+                entry.value = location if entry.key == "location" else entry.value
+        refused = http.put("/v1/programs/theirs.onnx", content=model.SerializeToString())
+        assert (refused.status_code, refused.json()["field"]) == (400, "model")
+        assert "edgora-gateway" not in refused.text
+    for name in (str(owned / "tokens"), str(folder_for(*DEFAULTS["embed"][:2])), DEFAULTS["embed"].name):
+        assert http.post("/v1/embeddings", json={"model": name, "input": "red"}).status_code == 404
+
+
+def test_ready_models_take_photos_and_lines(http, platform, tmp_path):
+    answer = http.post("/v1/run/classify?top=2", content=picture("blue"))
+    assert (answer.json()[0]["label"], len(answer.json()), answer.headers["edgora-runtime"]) == ("blue", 2, "sandbox")
+    assert verify(tmp_path, platform, http.get(f"/v1/jobs/{answer.headers['edgora-job']}/proof").content) == 0
+    (box,) = http.post("/v1/run/detect?threshold=0.5", content=picture("red")).json()
+    assert (box["label"], box["right"], box["bottom"]) == ("red", 60, 40)
+    answer = http.post("/v1/run/embed", content="red red\r\nblue sky\r\n".encode("utf-16"))
+    assert answer.json() == [[0, 2, 0, 0], [1, 0, 0, 1]]
+    assert verify(tmp_path, platform, http.get(f"/v1/jobs/{answer.headers['edgora-job']}/proof").content) == 0
+
+
+def test_bad_input_for_a_model_costs_nothing(http):
+    before = spent(http)
+    row = [0] * 8
+    for body in ({"z": [row]}, {"x": row}, {"x": [row, [0]]}, {"x": [[None] * 8]}, {"x": [["1"] * 8]}, [row]):
+        assert http.post("/v1/run/dense.onnx", json=body).status_code == 400, body
+    for name, body in (
+        ("dense.onnx", b'{"x":' + b"[" * 10**5),
+        ("tokens", b'{"ids":[[1.5]],"mask":[[1]]}'),
+        ("embed", b""),
+    ):
+        assert http.post(f"/v1/run/{name}", content=body).status_code == 400, name
+    for query in ("top=many", "top=0", "model=elsewhere"):
+        assert http.post(f"/v1/run/classify?{query}", content=picture("red")).status_code == 400, query
+    x = {"name": "x", "shape": [1, 8], "datatype": "FP32", "data": row}
+    for change in ({"shape": [2**40, 8]}, {"datatype": "FP8"}, {"parameters": {"binary_data_size": 2**40}}):
+        answer = http.post("/v2/models/dense.onnx/infer", json={"inputs": [{**x, **change}]})
+        assert (answer.status_code, list(answer.json())) == (400, ["error"]), change
+    assert spent(http) <= before
+
+
+@pytest.mark.parametrize("binary", [True, False])
+def test_tritons_client_gets_what_onnxruntime_computes(server, binary):
+    arrays = small_models.sample(small_models.tokens(), tokens=3)
+    inputs = [
+        triton.InferInput(name, array.shape, np_to_triton_dtype(array.dtype)).set_data_from_numpy(array, binary)
+        for name, array in arrays.items()
+    ]
+    outputs = None if binary else [triton.InferRequestedOutput("count", False), triton.InferRequestedOutput("vectors")]
+    result = server.infer("tokens", inputs, model_version="1", outputs=outputs, request_id="mine")
+    assert result.get_response()["id"] == "mine"
+    assert ("data" in result.get_output("count")) != binary
+    for name, expected in small_models.reference(small_models.tokens(), arrays).items():
+        assert result.as_numpy(name).dtype == expected.dtype
+        np.testing.assert_allclose(result.as_numpy(name), expected, atol=1e-4)
+
+
+def test_tritons_client_learns_about_models_and_errors(server):
+    assert [server.is_server_live(), server.is_server_ready(), server.is_model_ready("dense.onnx")] == [True] * 3
+    assert [server.is_model_ready("sobel"), server.is_model_ready("dense.onnx", "2")] == [False] * 2
+    assert "binary_tensor_data" in server.get_server_metadata()["extensions"]
+    assert server.get_model_metadata("dense.onnx")["inputs"] == [{"name": "x", "datatype": "FP32", "shape": [-1, 8]}]
+    wrong = triton.InferInput("x", [1, 7], "FP32").set_data_from_numpy(np.ones((1, 7), np.float32))
+    with pytest.raises(InferenceServerException, match=r"has the shape \[1, 7\]"):
+        server.infer("dense.onnx", [wrong])
+
+
+def test_openais_client_gets_embeddings_with_the_token_as_its_key(platform, owned):
+    with (
+        gateway(platform.urls, wallet(), token=TOKEN) as http,
+        openai.OpenAI(base_url=f"{url_of(http)}/v1", api_key=TOKEN) as client,
+    ):
+        answer = client.embeddings.create(model="embed", input=["green", "red or red"])
+        assert [(item.index, item.embedding) for item in answer.data] == [(0, [0, 0, 1, 0]), (1, [1, 2, 0, 0])]
+        assert answer.usage.total_tokens == 4
+        (item,) = client.embeddings.create(model="embed", input="blue", encoding_format="float").data
+        assert item.embedding == [0, 0, 0, 1]
+        assert [model.id for model in client.models.list()] == ["embed"]
+        with pytest.raises(openai.NotFoundError, match="name one of embed"):
+            client.embeddings.create(model="text-embedding-3-small", input="red")
+        with pytest.raises(openai.BadRequestError, match="send texts"):
+            client.embeddings.create(model="embed", input=[[1, 2]])
+        with pytest.raises(openai.AuthenticationError):
+            client.with_options(api_key="wrong").models.list()
+
+
+def test_the_limit_holds_for_models(platform, owned):
+    with gateway(platform.urls, wallet(), limit=1000) as http:
+        for answer in (http.post("/v1/run/classify", content=jpeg()), http.post("/v1/embeddings", json={"input": "a"})):
+            assert answer.status_code == 402
+        assert platform.get(f"/v1/tasks?ue={http.get('/v1/budget').json()['address']}").json()["items"] == []
+
+
+def test_the_page_of_the_manual(http, tmp_path, capsys):
+    (tmp_path / "count.py").write_text(COUNT)
+    (tmp_path / "notes.txt").write_text("one two\nthree\n")
+    small_models.save(small_models.dense(), tmp_path / "dense.onnx")
+    lines = blocks("docs/gateway.md", "sh")[1].replace(URL_IN_THE_MANUAL, url_of(http)).splitlines()
+    said = [subprocess.check_output([*shlex.split(line), "-fsS"], cwd=tmp_path, text=True) for line in lines]
+    assert said[1:3] == ["3 words\n"] * 2
+    assert said[4].startswith('{"y":[[')
+    for program in blocks("docs/gateway.md", "python"):
+        exec(program.replace("127.0.0.1:8070", url_of(http).removeprefix("http://")), {})
+    assert capsys.readouterr().out == "(1, 4)\n2\n"
+
+
+EXAMPLES = {
+    "edges.sh": (["photo.jpg"], r"(?s).*"),
+    "job.sh": (["notes.txt"], r"3 red\n2 green\n1 blue\n"),
+    "blur.py": (["photo.jpg"], r"blurred.png, for [\d,]+ gwei\n"),
+    "primes.py": ([], r"9592\n"),
+    "what_is_this.py": (["green.jpg"], r" *\d+%  green\n.*\n.*\n"),
+    "search.py": (["is it blue", "red", "blue blue", "green"], r"blue blue\n"),
+}
+
+
+def test_every_example_is_listed_and_run():
+    files = {path.name for path in (ROOT / "examples").glob("*.*")} - {"README.md"}
+    assert files == EXAMPLES.keys() == set(re.findall(r" examples/([\w.]+)", (ROOT / "examples/README.md").read_text()))
+
+
+@pytest.mark.parametrize("name", EXAMPLES)
+def test_an_example(name, platform, http, owned, tmp_path):
+    (tmp_path / "photo.jpg").write_bytes(jpeg())
+    (tmp_path / "green.jpg").write_bytes(picture("green"))
+    (tmp_path / "notes.txt").write_text("Red green red\nblue green red\n")
+    if not (key := owned / "home/ue.key").exists():
+        wallet().save(key)
+    env = {
+        **os.environ,
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "EDGORA_HOME": str(key.parent),
+        "EDGORA_NODE": platform.urls[0],
+        "GATEWAY": url_of(http),
+    }
+    arguments, printed = EXAMPLES[name]
+    command = ["sh" if name.endswith(".sh") else sys.executable, ROOT / "examples" / name, *arguments]
+    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert re.fullmatch(printed, done.stdout), done.stdout
+    if name == "edges.sh":
+        assert_edges(jpeg(), (tmp_path / "edges.png").read_bytes())
