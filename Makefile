@@ -17,7 +17,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo test test-all test-processes test-programs test-maps test-functions test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
+.PHONY: help demo test test-all test-processes test-programs test-maps test-functions test-door test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -79,6 +79,9 @@ test-maps: $(VENV)/.dev node_modules/.ready ## maps of functions, the executor w
 
 test-functions: $(VENV)/.dev node_modules/.ready ## calls and scripts on a platform, with packages and files; members that share a build of Python
 	$(BIN)/pytest -q -m slow tests/integration/test_functions.py tests/integration/test_python_runtime.py
+
+test-door: $(VENV)/.dev node_modules/.ready ## scripts and models behind the gateway, with Triton's and OpenAI's clients; examples/
+	$(BIN)/pytest -q -m slow tests/integration/test_front_door.py
 
 test-once: $(VENV)/.dev node_modules/.ready ## every flow that sends a transaction, with each of its calls lost, delayed, repeated, garbled or killed
 	$(BIN)/pytest -q -m slow tests/chain/test_once.py

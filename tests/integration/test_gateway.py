@@ -77,7 +77,11 @@ def test_a_form_is_as_good_as_a_plain_body(http):
     answer = http.post("/v1/run/sobel", files={"file": ("photo.jpg", jpeg())})
     assert answer.headers["content-type"] == "image/png"
     assert_edges(jpeg(), answer.content)
-    refused = http.post("/v1/run/sobel", content=b"photo.jpg")
+
+
+@pytest.mark.parametrize(("kernel", "body"), [("sobel", b"photo.jpg"), ("matmul", b""), ("spin", b"not read")])
+def test_a_body_that_cannot_be_meant_costs_nothing(http, kernel, body):
+    refused = http.post(f"/v1/run/{kernel}", content=body)
     assert (refused.status_code, refused.json()["field"], refused.headers["edgora-cost-wei"]) == (400, "body", "0")
 
 

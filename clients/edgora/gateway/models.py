@@ -18,7 +18,7 @@ from edgora.gateway.options import Limits, RunOptions
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_memory
 from edgora.gateway.spool import Part
 from edgora.wire.errors import Refused
-from edgora.wire.text import decode_text
+from edgora.wire.text import decode_text, parse_json
 
 if TYPE_CHECKING:
     from edgora.client.models.asynchronous import AsyncModel
@@ -80,7 +80,8 @@ class Models:
 
             async def look(_: Jobs, output: Output) -> None:
                 ask: Any = self._client.classify if entry.kind == "classify" else self._client.detect
-                found = await ask(file, model=await self._source(entry), progress=False, **own, **_given(options))
+                source, photo = await self._source(entry), await asyncio.to_thread(file.read_bytes)
+                found = await ask(photo, model=source, progress=False, **own, **_given(options))
                 await asyncio.to_thread(keep_json, output, [item._asdict() for item in found])
                 await asyncio.to_thread(keep_answer, output, found)
 
@@ -124,11 +125,8 @@ def _given(limits: Limits) -> Mapping[str, Any]:
 def _read_arrays(file: Path, model: "AsyncModel") -> Mapping[str, Any]:
     from edgora.gateway.tensors import from_json
 
-    try:
-        given = msgspec.json.decode(decode_text(file.read_bytes(), "the body", "body"), type=dict[str, Any])
-    except (msgspec.DecodeError, RecursionError) as error:
-        fix = f"send an array for each input, by name: {'; '.join(map(str, model.inputs))}"
-        raise Refused(f"the body is not a JSON object: {error}", field="body", fix=fix) from None
+    expected = f"a JSON object with an array for each of {'; '.join(map(str, model.inputs))}"
+    given = parse_json(file.read_bytes(), dict[str, Any], "the body", "body", expected)
     dtypes = {info.name: info.dtype for info in model.inputs}  # the SDK refuses other names
     return {name: from_json(name, data, dtypes[name]) if name in dtypes else None for name, data in given.items()}
 

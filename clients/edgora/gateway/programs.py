@@ -13,7 +13,7 @@ from edgora.client import KernelResult, Program, Result
 from edgora.client.amounts import format_money
 from edgora.client.functions.scripts import script_program
 from edgora.client.maps.arguments import budget_of
-from edgora.client.maps.kernels import KernelInput, KernelWork
+from edgora.client.maps.kernels import KernelInput, KernelWork, check_file
 from edgora.client.proofs import document_of
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import Jobs, Output, Work
@@ -60,8 +60,12 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wor
     kernel = KernelWork(entry.name, own, seconds=options.seconds, verify=options.verify, deadline=options.deadline)
     is_picture = result_suffix(entry.name) == ".png"
 
+    def read() -> KernelInput:
+        check_file(entry.name, content := file.read_bytes(), "the body")
+        return KernelInput(entry.name, content, own)
+
     async def run(jobs: Jobs, output: Output) -> None:
-        given = await asyncio.to_thread(KernelInput, entry.name, file, own)
+        given = await asyncio.to_thread(read)
         quote = await jobs.client.quote_kernel(kernel, given)
         if asked is not None and quote.maximum > asked:
             detail = f"{format_money(asked)} are allowed, and it can cost {format_money(quote.maximum)}"
