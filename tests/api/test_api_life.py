@@ -270,7 +270,7 @@ async def test_an_open_task_can_be_cancelled_by_its_ue_alone(platform: Platform)
     cancelled = await platform.clients[0].post(f"/v1/tasks/{task}/cancel", json=order(ue))
     assert cancelled.status_code == 200, cancelled.text
     assert cancelled.json()["state"] == "REFUNDED"
-    assert cancelled.json()["why"] == "cancelled by its UE"
+    assert cancelled.json()["why"] == "cancelled by its device"
     delivery = await get(platform, f"/v1/tasks/{task}/delivery?timeout_ms=60000")
     assert (delivery["task"]["state"], delivery["result"]) == ("REFUNDED", None)
     late = await platform.clients[0].post(f"/v1/tasks/{task}/cancel", json=order(ue))

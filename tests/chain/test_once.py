@@ -182,7 +182,7 @@ FLOWS = {
     "registration": registration(NEW, 6),
     "key document": registration(OWNER, 4),
     "relayed exit": Flow(relayed_exit),
-    "relayed withdrawal": Flow(relayed_withdrawal, "the deposit of 0 wei"),
+    "relayed withdrawal": Flow(relayed_withdrawal, "the deposit of 0 ether"),
     "settling": Flow(lambda chain, _: chain.settle(NODE, *BATCH), "SettlementOutOfOrder"),
     "refund": Flow(lambda chain, _: chain.refund(NODE, USER.address, EXPIRED), "TaskMarketOfferUnknown"),
     "evidence": Flow(lambda chain, _: chain.slash(NODE, *VOTES), "the contract refused"),

@@ -127,7 +127,7 @@ def follow(urls: list[str], log: Path, *arguments: str) -> None:
     for server, url in enumerate(urls):
         with urllib.request.urlopen(url + "/v1/status", timeout=60) as answer:
             says = json.loads(answer.read())["duties"]["pacing"]
-        assert says.startswith("0 UEs") == (server not in told)
+        assert says.startswith("0 devices") == (server not in told)
         assert "share this server" in says
 
 

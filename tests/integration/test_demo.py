@@ -145,7 +145,7 @@ def test_all_papers_run_at_once_and_every_balance_adds_up() -> None:
         report["gas"]["settle_mean"] * report["gas"]["settled_batches"], rel=0.01
     )
     [reason] = [record["reason"] for record in report["records"] if record["state"] == "REFUNDED"]
-    assert "cancelled by its UE" in reason
+    assert "cancelled by its device" in reason
     assert "nodes live on" in said
 
 
@@ -367,4 +367,4 @@ def test_a_mined_slot_whose_puzzle_came_to_nothing_is_a_problem() -> None:
     )
     assert problems_of([], mined=[slot]) == []
     [problem] = problems_of([], mined=[msgspec.structs.replace(slot, verified=False)])
-    assert problem.startswith("slot 4 of mining UE 2")
+    assert problem.startswith("slot 4 of mining device 2")

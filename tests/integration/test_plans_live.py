@@ -160,7 +160,7 @@ def test_a_plan_is_followed_by_ues_links_servers_and_runners(platform: Embedded,
     assert preferred, "the preferred policy sent no task to its source"
     assert any(share.speed < SPEED for share in wave.plan.ues), "the plan slows somebody down"
     told = platform.get("/v1/status", node=wave.plan.ues[0].server).json()["duties"]["pacing"]
-    assert "UEs share this server" in told
+    assert "devices share this server" in told
 
 
 def test_a_policy_that_fails_leaves_the_fleet_a_plan(platform: Embedded) -> None:

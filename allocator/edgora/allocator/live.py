@@ -223,7 +223,7 @@ def propose(
     """
     started = time.monotonic()
     if len(policy.name.encode()) > MAX_POLICY_OCTETS:
-        return Reason("FAILED", f"{policy.name}: name over {MAX_POLICY_OCTETS} octets", (instance.round,))
+        return Reason("FAILED", f"{policy.name}: name over {MAX_POLICY_OCTETS} bytes", (instance.round,))
     try:
         live = LiveRound(instance)
         if not live.wanted.any():

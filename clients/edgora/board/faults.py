@@ -80,7 +80,7 @@ async def _read_order(request: Request) -> FaultOrder:
     async for chunk in request.stream():
         body += chunk
         if len(body) > _MAX_ORDER_OCTETS:
-            raise TooLarge(f"a fault order has at most {_MAX_ORDER_OCTETS} octets", field="body")
+            raise TooLarge(f"a fault order has at most {_MAX_ORDER_OCTETS} bytes", field="body")
     try:
         return _order_decoder.decode(bytes(body))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -31,6 +31,8 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_MODULE, MAX_PAGES
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import inspect, strip_custom_sections
+from edgora.wire.tasks.runtimes import PAGE
+from edgora.wire.text import format_bytes
 
 __all__ = [
     "Option",
@@ -115,9 +117,10 @@ def order_for_module(
         memory_pages = min(initial_pages + _GROWTH_PAGES, MAX_PAGES)
     elif memory_pages < initial_pages:
         raise Refused(
-            f"the module starts with {initial_pages} pages of memory, {memory_pages} are offered",
+            f"the module starts with {format_bytes(PAGE * initial_pages)} of memory; "
+            f"{format_bytes(PAGE * memory_pages)} are offered",
             field="memory-pages",
-            fix=f"offer {initial_pages} or more, or leave it out",
+            fix=f"give memory_pages={initial_pages} or more, or leave it out",
         )
     return Order(
         module=module,

@@ -93,7 +93,7 @@ def _split_picture(manifest: Manifest, values: Mapping[str, int], data: bytes, c
 def _checked_body(output: bytes, header: bytes, octets: int) -> bytes:
     """Check a part's output for the expected header and `octets` bytes after it, and return those bytes."""
     if not output.startswith(header) or len(output) != len(header) + octets:
-        raise WireError(f"{len(output)} octets are not the output of a part of {octets}")
+        raise WireError(f"{len(output)} bytes are not the output of a part of {octets}")
     return output[len(header) :]
 
 

@@ -40,7 +40,7 @@ class Device:
         limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(MAX_WALL_MS))
         outcome = await self._runner.run(Job(module.digest, module.wasm, plaintext, limits, speed))
         if outcome.code is not ResultCode.OK:
-            raise Unavailable(f"the UE's own part ended {outcome.code.name}: {outcome.reason}", field="local")
+            raise Unavailable(f"the device's own part ended {outcome.code.name}: {outcome.reason}", field="local")
         return LocalRun(outcome.output, int(outcome.fuel_used), 1000.0 * (time.monotonic() - start))
 
     async def close(self) -> None:

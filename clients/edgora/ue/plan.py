@@ -1,4 +1,4 @@
-"""A fleet's settings, and its task arrivals and UE positions, which are drawn from a seed before the run.
+"""A fleet's settings, and its task arrivals and device positions, which are drawn from a seed before the run.
 
 The settings are the scenario's tables `[fleet]`, `[fleet.planning]`, `[fleet.mining]` and, for `Refunds`, `[plan]`.
 """
@@ -31,7 +31,7 @@ Weight = Annotated[float, msgspec.Meta(ge=0)]
 PositiveFloat = Annotated[float, msgspec.Meta(gt=0)]
 UnitInterval = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Fate = Literal["settle", "cancel", "expire"]
-"""How a task is meant to end: paid, cancelled by its UE, or expired."""
+"""How a task is meant to end: paid, cancelled by its device, or expired."""
 
 _POLICY_PATTERN = "[^:,]{1,100}:[^,]{1,190}"
 """Matches `PAPER:SOLVER`: the names of a paper's problem and of one of its solvers."""
@@ -39,7 +39,7 @@ MAX_PER_MINUTE = 600
 MAX_MINUTES = 1_440
 """The longest run is one day, so that a fleet always ends by itself."""
 MAX_SLOTS = 100_000
-"""The most time slots in which a UE mines."""
+"""The most time slots in which a device mines."""
 _DEFAULT_KERNELS = {"sobel": 2.0, "blur": 1.0, "hashpuzzle": 2.0, "matmul": 2.0, "nftcheck": 1.0}
 
 
@@ -53,13 +53,13 @@ class Planning(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     offload: tuple[UnitInterval, UnitInterval] = (0.5, 1.0)
     """Smallest and largest share of a task that a server may get."""
     clock: PositiveInt = 1_000_000
-    """Computing speed of a UE, in fuel/s."""
+    """Computing speed of a device, in fuel/s."""
     compute_w: PositiveFloat = 0.1
-    """Power that a UE draws when it computes at full speed, in watts."""
+    """Power that a device draws when it computes at full speed, in watts."""
     server_compute_w: PositiveFloat = 40.0
     """Power that a server draws with all slots at full speed, in watts."""
     server_power_w: PositiveFloat = 10.0
-    """Transmit power of a server, in watts. The server's UEs share it."""
+    """Transmit power of a server, in watts. The server's devices share it."""
     w_t: PositiveFloat = 0.5
     """Weight of delay in a plan's cost, in 1/s."""
     w_e: PositiveFloat = 0.5
@@ -71,12 +71,12 @@ class Planning(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
 
 
 class Mining(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """Settings for UEs that mine in addition to sending tasks, under a privacy policy (privacy.md; `ue.miner`)."""
+    """Settings for devices that mine in addition to sending tasks, under a privacy policy (privacy.md; `ue.miner`)."""
 
     policy: Annotated[str, msgspec.Meta(max_length=190)] = ""
-    """The mining policy: a solver of the privacy paper, `PAPER:SOLVER` or `module:object`. If empty, no UE mines."""
+    """The mining policy: a solver of the privacy paper, `PAPER:SOLVER` or `module:object`. If empty, no device mines."""
     ues: PositiveInt = 1
-    """Number of UEs that mine. They are the first UEs that send a hash puzzle."""
+    """Number of devices that mine. They are the first devices that send a hash puzzle."""
     slots: Annotated[int, msgspec.Meta(ge=1, le=MAX_SLOTS)] = 10  # time slots in which a UE mines
     slot_ms: Annotated[int, msgspec.Meta(ge=10, le=3_600_000)] = 1_000
     beta: UnitInterval = 0.5
@@ -84,11 +84,11 @@ class Mining(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     bits: Annotated[int, msgspec.Meta(ge=0, le=20)] = 4
     """Difficulty of a puzzle, in leading zero bits."""
     clock: PositiveInt = 10_000_000
-    """Computing speed of a UE's own processor, in fuel/s."""
+    """Computing speed of a device's own processor, in fuel/s."""
 
 
 class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """The simulated UEs of a scenario."""
+    """The simulated devices of a scenario."""
 
     ues: PositiveInt = 8
     tasks: PositiveInt = 24
@@ -102,11 +102,11 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     Tasks then arrive at the trace's intervals, scaled to a mean of `rate_per_s`.
     """
     area_m: PositiveFloat = 400.0
-    """Side length of the square that contains the UEs and servers, in metres."""
+    """Side length of the square that contains the devices and servers, in metres."""
     kernels: dict[str, Weight] = msgspec.field(default_factory=lambda: dict(_DEFAULT_KERNELS))
     """Relative share of the tasks for each kernel. Given enough tasks, each kernel with a share runs at least once."""
     margin: tuple[PositiveInt, PositiveInt] = (2, 40)
-    """Range of the margin that a UE bids above the highest ask of a live server, drawn uniformly. It is in gwei/Mfuel,
+    """Range of the margin that a device bids above the highest ask of a live server, drawn uniformly. It is in gwei/Mfuel,
     or in thousandths of that where all asks are below 1.
     """
     desired_ms: PositiveInt = 8_000  # how long a UE wants a task to take; it affects the server's reputation
@@ -116,12 +116,12 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     bandwidth_hz: PositiveFloat = 20e6
     power_w: PositiveFloat = 0.2  # a UE's transmit power
     fading: Literal["none", "rayleigh"] = "none"
-    """Random variation of a link's received power, on top of path loss. It is drawn once for each UE and server."""
+    """Random variation of a link's received power, on top of path loss. It is drawn once for each device and server."""
     allocation: Annotated[str, msgspec.Meta(pattern=f"^({_POLICY_PATTERN}(, *{_POLICY_PATTERN})*)?$")] = ""
     """The allocation policy, as `PAPER:SOLVER`, for example `tcr:priced`.
 
-    The policy chooses each UE's server, task split, bandwidth, transmit powers and computing speeds. Several policies,
-    separated by commas, take turns. If empty, each UE sends whole tasks to its nearest server, bandwidth is shared
+    The policy chooses each device's server, task split, bandwidth, transmit powers and computing speeds. Several policies,
+    separated by commas, take turns. If empty, each device sends whole tasks to its nearest server, bandwidth is shared
     evenly, and servers run at their advertised speeds.
     """
     planning: Planning = Planning()
@@ -131,7 +131,7 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
 def with_duration(fleet: Fleet, per_minute: float, minutes: float | None) -> Fleet:
     """Return a copy of `fleet` that sends `per_minute` tasks a minute on average, for `minutes`.
 
-    If `minutes` is None, the number of tasks stays the same. Mining UEs mine for the same duration.
+    If `minutes` is None, the number of tasks stays the same. Mining devices mine for the same duration.
     """
     if not (math.isfinite(per_minute) and 0 < per_minute <= MAX_PER_MINUTE):
         raise Refused(f"{per_minute} tasks a minute is not within (0, {MAX_PER_MINUTE}]", field="rate")
@@ -149,7 +149,7 @@ class Refunds(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=T
     """Tasks that are meant to end in a refund. They pay by voucher, because a lock would outlast a demo."""
 
     cancelled: Annotated[int, msgspec.Meta(ge=0)] = 1
-    """Number of tasks that their UE cancels.
+    """Number of tasks that their device cancels.
 
     Their price suits only the cheapest server and does not cover forwarding the input to it, so no server takes them.
     """
@@ -166,7 +166,7 @@ class Arrival(NamedTuple):
     seed: int
     """The seed of the task's input."""
     margin: int
-    """What the UE bids above the highest ask, in the unit of `Fleet.margin`."""
+    """What the device bids above the highest ask, in the unit of `Fleet.margin`."""
     fate: Fate
     is_long: bool = False
 
@@ -174,7 +174,7 @@ class Arrival(NamedTuple):
 def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
     """Draw the run's arrivals, in order of time.
 
-    The times follow a Poisson process or a trace. UEs take turns, and kernels are drawn by their shares. The tasks that
+    The times follow a Poisson process or a trace. Devices take turns, and kernels are drawn by their shares. The tasks that
     are meant to be refunded come early in the run.
     """
     names = sorted(name for name, share in fleet.kernels.items() if share > 0)
@@ -229,7 +229,7 @@ def _draw_intervals(fleet: Fleet, rng: random.Random) -> Iterator[float]:
 
 
 def draw_positions(fleet: Fleet, seed: int) -> list[tuple[float, float]]:
-    """Draw each UE's position, in metres."""
+    """Draw each device's position, in metres."""
     rng = random.Random(f"positions {seed}")  # noqa: S311 - a scenario must repeat
     return [(rng.uniform(0, fleet.area_m), rng.uniform(0, fleet.area_m)) for _ in range(fleet.ues)]
 

@@ -1,4 +1,4 @@
-"""A scenario describes a deployment: the servers and their prices, the load from UEs, and the faults to inject.
+"""A scenario describes a deployment: the servers and their prices, the load from devices, and the faults to inject.
 
 It is one TOML file, and the same file serves a platform in one process, in several, or in containers. It holds no
 secrets. An unknown key or a value of the wrong type is refused, and the error names its path.

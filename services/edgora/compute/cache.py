@@ -49,7 +49,7 @@ class Artifact(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
     code: bytes
 
     def __repr__(self) -> str:
-        return f"Artifact({len(self.code)} octets)"
+        return f"Artifact({len(self.code)} bytes)"
 
 
 class ArtifactCache:

@@ -47,7 +47,7 @@ class SealingPublicKey:
 
     def __init__(self, spki: bytes) -> None:
         if len(spki) > _MAX_SPKI_OCTETS:
-            raise BadKey(f"a public key of {len(spki)} octets; an RSA-{_MAX_BITS} SPKI has 550")
+            raise BadKey(f"a public key of {len(spki)} bytes; an RSA-{_MAX_BITS} SPKI has 550")
         try:
             key = serialization.load_der_public_key(spki)
         except (ValueError, UnsupportedAlgorithm):

@@ -144,7 +144,7 @@ class ContentKey:
 
     def __init__(self, octets: bytes) -> None:
         if len(octets) != _KEY_OCTETS:
-            raise ValueError("a content key has 32 octets")
+            raise ValueError("a content key has 32 bytes")
         self._octets = octets
 
     @property
@@ -205,7 +205,7 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
         """Parse a JWE. Raises TooLarge, or WireError if the JWE is not in the form that `to_jwe` produces."""
         max_chars = -(-MAX_SEALED_OCTETS * 4 // 3)  # the length in base64, rounded up
         if len(jwe.ciphertext) > max_chars:
-            raise TooLarge(f"sealed content is over {MAX_SEALED_OCTETS} octets", field="ciphertext")
+            raise TooLarge(f"sealed content is over {MAX_SEALED_OCTETS} bytes", field="ciphertext")
         if jwe.protected != _PROTECTED.decode():
             raise WireError('the protected header must be {"enc":"A256GCM"} and nothing else', field="protected")
         aad = cls._decode_field(jwe.aad, "aad", _AAD_OCTETS, _AAD_OCTETS)
@@ -234,12 +234,12 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
         if octets is None or _b64(octets) != text:
             raise WireError(f"{name} is not base64url without padding", field=name)
         if not min_octets <= len(octets) <= max_octets:
-            raise WireError(f"{name} has {len(octets)} octets; {min_octets} to {max_octets} are allowed", field=name)
+            raise WireError(f"{name} has {len(octets)} bytes; {min_octets} to {max_octets} are allowed", field=name)
         return octets
 
     def __repr__(self) -> str:
         kids = ", ".join(key_id(r.key)[:10] for r in self.recipients)
-        return f"Envelope({len(self.ciphertext)} octets for {kids})"
+        return f"Envelope({len(self.ciphertext)} bytes for {kids})"
 
 
 class Opened:
@@ -252,7 +252,7 @@ class Opened:
         self.key = key
 
     def __repr__(self) -> str:
-        return f"Opened({len(self.plaintext)} octets, hidden)"
+        return f"Opened({len(self.plaintext)} bytes, hidden)"
 
 
 def seal(
@@ -260,14 +260,14 @@ def seal(
 ) -> tuple[Envelope, ContentKey]:
     """Encrypt for these recipients. Return the envelope and its content key."""
     if len(plaintext) > MAX_SEALED_OCTETS:
-        raise TooLarge(f"{len(plaintext)} octets to seal; at most {MAX_SEALED_OCTETS} are allowed")
+        raise TooLarge(f"{len(plaintext)} bytes to seal; at most {MAX_SEALED_OCTETS} are allowed")
     if not 1 <= len(recipients) <= MAX_RECIPIENTS:
         raise ValueError(f"{len(recipients)} recipients; 1 to {MAX_RECIPIENTS} are allowed")
     key = ContentKey(entropy(_KEY_OCTETS))
     iv = entropy(_IV_OCTETS)
     aad = context.aad()
     if len(iv) != _IV_OCTETS:
-        raise ValueError("the entropy source gave too few octets")
+        raise ValueError("the entropy source gave too few bytes")
     sealed = AESGCM(key.octets).encrypt(iv, plaintext, _gcm_aad(aad))
     wrapped = tuple(_wrap(key, r) for r in recipients)
     return Envelope(aad, iv, sealed[:-_TAG_OCTETS], sealed[-_TAG_OCTETS:], wrapped), key
@@ -317,14 +317,14 @@ def open_sealed(envelope: Envelope, own: SealingKey, context: Context, commit: b
     `commit` is the Offer's keyCommit. Pass None for a result, whose digest is certified instead.
     """
     if len(envelope.ciphertext) > MAX_SEALED_OCTETS:
-        raise TooLarge(f"{len(envelope.ciphertext)} sealed octets; at most {MAX_SEALED_OCTETS} are allowed")
+        raise TooLarge(f"{len(envelope.ciphertext)} sealed bytes; at most {MAX_SEALED_OCTETS} are allowed")
     return open_with_key(envelope, unwrap(envelope, own, commit), context)
 
 
 def open_with_key(envelope: Envelope, key: ContentKey, context: Context) -> Opened:
     """As `open_sealed`, with a content key that is unwrapped already."""
     if envelope.aad != context.aad():
-        raise WrongContext("the envelope was sealed for another task, UE, module, chain or consortium")
+        raise WrongContext("the envelope was sealed for another task, device, module, chain or consortium")
     try:
         plaintext = AESGCM(key.octets).decrypt(envelope.iv, envelope.ciphertext + envelope.tag, _gcm_aad(envelope.aad))
     except InvalidTag:

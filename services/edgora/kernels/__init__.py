@@ -52,7 +52,7 @@ class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         width = _WIDTHS[self.type]
         if self.type.startswith("bytes"):
             if not isinstance(value, bytes) or len(value) != width:
-                raise Refused(f"{self.name} must be {width} octets", field=self.name)
+                raise Refused(f"{self.name} must be {width} bytes", field=self.name)
             return value
         maximum = (1 << (8 * width)) - 1 if self.most is None else self.most
         if isinstance(value, bytes) or not self.least <= value <= maximum:
@@ -118,7 +118,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def unpack(self, args: bytes) -> dict[str, Value]:
         """Decode what `pack` encoded. Raises Refused if the length is wrong."""
         if len(args) != self.arguments_octets:
-            raise Refused(f"{len(args)} octets of arguments; {self.name} has {self.arguments_octets}", field="args")
+            raise Refused(f"{len(args)} bytes of arguments; {self.name} has {self.arguments_octets}", field="args")
         values: dict[str, Value] = {}
         offset = 0
         for argument in self.arguments:

@@ -90,7 +90,7 @@ def from_kernel_output(kernel: str, output: bytes) -> tuple[bytes, str]:
     try:
         return _FOLDERS[kernel].to_file(output), _FOLDERS[kernel].SUFFIX
     except struct.error:
-        raise WireError(f"{len(output)} octets are not a result of {kernel}") from None
+        raise WireError(f"{len(output)} bytes are not a result of {kernel}") from None
 
 
 def result_suffix(kernel: str) -> str:

@@ -95,7 +95,7 @@ class Raster:
             or not height
             or width * height * channels + _HEADER.size != len(octets)
         ):
-            raise WireError(f"{len(octets)} octets are not a raster of {width} x {height} x {channels}")
+            raise WireError(f"{len(octets)} bytes are not a raster of {width} x {height} x {channels}")
         return cls(width, height, channels, octets[_HEADER.size :])
 
     def to_octets(self) -> bytes:

@@ -83,7 +83,7 @@ class Code(_ReceiptCode):
     )
 
     # Offers and their payment. A Stored is a server's signed statement that it has the input.
-    WRONG_UE = 32, "the offer names another UE than the sender; sign the transaction with the offer's ue key"
+    WRONG_UE = 32, "the offer names another device than the sender; sign the transaction with the offer's ue key"
     OFFER_SEEN = 33, "this very offer is on the ledger already; use a new nonce for a new task"
     FUEL_LIMIT = 34, "fuelLimit {0} is not within 1..{1}; choose one that is"
     DESIRED_TIME = 35, "desiredMs {0} is not within 1..3,600,000; choose one that is"
@@ -99,7 +99,10 @@ class Code(_ReceiptCode):
     SOURCE_UNKNOWN = 42, "no registered server has id {0}; name the server that the input was uploaded to"
     STORED_INVALID = 43, "server {0} did not sign the Stored for this offer; upload the input there and use its answer"
     TASKS_FULL = 44, "{0} tasks are open, the limit is 10,000; try again later"
-    UE_TASKS_FULL = 45, "{0} tasks of this UE are open, the limit is 256; wait for some to be assigned or cancel them"
+    UE_TASKS_FULL = (
+        45,
+        "{0} tasks of this device are open, the limit is 256; wait for some to be assigned or cancel them",
+    )
     SETTLEMENT_BEHIND = (
         46,
         "the oldest finished task has waited {0} ms for settlement; try again when the chain has caught up",
@@ -108,7 +111,10 @@ class Code(_ReceiptCode):
     EXIT_PENDING = 48, "this account's exit is pending until {0} s; use a lock, or finish the exit and deposit again"
     DEPOSIT_SHORT = 49, "the deposit is {0} gwei, {1} gwei are needed; deposit the difference"
     VOUCHER_MISSING = 50, "payment by voucher needs a voucher; add it, or set flag 2 and open a lock"
-    VOUCHER_SIGNATURE = 51, "the voucher is not signed by the offer's UE; sign cap and validUntil in the market domain"
+    VOUCHER_SIGNATURE = (
+        51,
+        "the voucher is not signed by the offer's device; sign cap and validUntil in the market domain",
+    )
     VOUCHER_SHORT = 52, "the voucher covers {0} gwei until {1} s, {2} gwei until {3} s are needed; sign a new one"
     VOUCHER_TOO_EARLY = 53, "the voucher ends at {0} s, the task may be payable until {1} s; sign a later validUntil"
     VOUCHER_TOO_LATE = 54, "the voucher ends at {0} s, after an exit could be over; sign a validUntil of at most {1} s"
@@ -134,7 +140,7 @@ class Code(_ReceiptCode):
     FILE_COUNT = 69, "the offer names {0} files, at most {1} are allowed; send them as one folder"
     FILES_SIZE = 70, "the files have {0} bytes, this runtime takes {1}; send less"
     OUTPUT_ABOVE = 71, "an output of {0} bytes is above this runtime's {1}; ask for less output"
-    MEMORY_ABOVE = 72, "{0} pages of memory are above this runtime's {1}; ask for less memory"
+    MEMORY_ABOVE = 72, "{0} x 64 KiB of memory are above this runtime's {1} x 64 KiB; ask for less memory"
     PRICE_FORM = 73, "price {0} is not the fine price rounded up; set it to {1}"
     VERIFY_FLAGS = 74, "a verified task must allow audits and be paid from a deposit; set flag 1 and clear flag 2"
     FINE_PRICE_TOO_LOW = (
@@ -152,7 +158,7 @@ class Code(_ReceiptCode):
     WRONG_DIGEST = 82, "the proposal names another instance than that of the open round; take it from RoundOpened"
     TOO_MANY_TRIES = 83, "this validator has used its {0} tries in this round; wait for the next one"
     ALREADY_ACCEPTED = 84, "this validator has an accepted proposal in this round; wait for the next one"
-    POLICY_NAME = 85, "the policy's name has {0} octets; use 1..64"
+    POLICY_NAME = 85, "the policy's name has {0} bytes; use 1..64"
     TASK_INDEX = 86, "task index {0} is out of range, the instance has {1} tasks"
     TASK_TWICE = 87, "task index {0} is there twice; place every task at most once"
     PAIRS_UNSORTED = 88, "the pairs are not ascending at task index {0}; sort them"
@@ -197,7 +203,7 @@ class Code(_ReceiptCode):
     BAD_PREIMAGE = 144, "the preimage does not open this server's audit tip; use the next one of its chain"
     UP_TO = 145, "up_to {0} is not below this block's height {1}; use the executed height"
 
-    NOT_YOUR_TASK = 152, "only the task's UE may cancel or dispute it"
+    NOT_YOUR_TASK = 152, "only the task's device may cancel or dispute it"
     NOT_OPEN = 153, "the task is no longer open, so it cannot be cancelled"
     NOT_DISPUTABLE = 154, "the task cannot be disputed now; that is possible only for a short time after its result"
 

@@ -209,7 +209,7 @@ def test_a_name_that_the_ledger_would_refuse_is_not_sent() -> None:
     named.name = "m" * 65
     answer = propose(a_round([5]), named, 1.0)
     assert isinstance(answer, Reason)
-    assert "over 64 octets" in answer.subject
+    assert "over 64 bytes" in answer.subject
 
 
 @pytest.mark.parametrize("field", ["speed", "slots", "uplink"])

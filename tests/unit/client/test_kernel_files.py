@@ -314,7 +314,7 @@ def test_modules_of_ones_own():
 def test_memory_follows_from_the_module():
     wasm = assemble('(module (memory (export "memory") 300) (func (export "_start")))')
     assert order_for_module(wasm, b"", {}, fuel_limit=5, output_octets=6).memory_pages == 556
-    with pytest.raises(Refused, match="starts with 300 pages of memory, 256 are offered") as refused:
+    with pytest.raises(Refused, match=r"starts with 19\.7 MB of memory; 16 MiB are offered") as refused:
         order_for_module(wasm, b"", {}, fuel_limit=5, output_octets=6, memory_pages=256)
     assert refused.value.field == "memory-pages"
 

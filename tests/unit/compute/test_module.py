@@ -51,7 +51,7 @@ def test_shipped_kernels_are_bare_modules(name):
         ('(module (memory 1) (func (export "_start")))', "export it"),
         ('(module (memory (export "memory") 1))', "exports alloc"),
         ('(module (memory (export "memory") 1) (func (export "_start") (param i32)))', "without parameters"),
-        ('(module (memory (export "memory") 1025) (func (export "_start")))', "1025 pages"),
+        ('(module (memory (export "memory") 1025) (func (export "_start")))', "67.2 MB of memory"),
         (BARE.replace("(result i64) (i64.const 0)", "(result i32) (i32.const 0)").replace("{more}", ""), "exports run"),
         ('(module (memory (export "memory") 1) (global (export "alloc") i32 (i32.const 0)))', "exports alloc"),
         ('(module (memory (export "memory") 1) (table 100001 funcref) (func (export "_start")))', "tables"),

@@ -375,7 +375,7 @@ def test_fresh_entropy_gives_a_fresh_key_and_ciphertext(keys):
 
 
 def test_a_short_entropy_source_is_refused(keys):
-    with pytest.raises(ValueError, match="32 octets"):
+    with pytest.raises(ValueError, match="32 bytes"):
         seal(SECRET, [keys[0].public], CONTEXT, lambda _: b"")
     with pytest.raises(ValueError, match="entropy"):
         seal(SECRET, [keys[0].public], CONTEXT, lambda n: bytes(32) if n == 32 else b"")

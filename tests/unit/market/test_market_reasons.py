@@ -125,7 +125,7 @@ def test_an_end_without_pay_says_why():
     deadline_s = w.market.lock(ue.address, offer_id).deadline_s
     assert (
         words(w, offer_id)
-        == f"cancelled by its UE; its lock waits for the refund, possible after {utc(1000 * deadline_s)}"
+        == f"cancelled by its device; its lock waits for the refund, possible after {utc(1000 * deadline_s)}"
     )
     w.advertise(1, 2, 3, ask=10**6)
     failed = w.assigned(w.funded_ue(), flags=0)

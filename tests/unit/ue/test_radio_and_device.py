@@ -86,6 +86,6 @@ async def test_a_device_runs_its_parts_one_by_one_at_its_clock() -> None:
 async def test_a_part_without_a_result_is_an_error_with_its_code() -> None:
     device = Device(Sandbox())
     short = TaskInput(load("sobel").manifest.pack({"width": 4, "height": 4, "channels": 1}), b"too few").pack()
-    with pytest.raises(Unavailable, match="the UE's own part ended TRAP"):
+    with pytest.raises(Unavailable, match="the device's own part ended TRAP"):
         await device.run("sobel", short, 10**9)
     await device.close()

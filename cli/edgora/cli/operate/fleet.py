@@ -1,4 +1,4 @@
-"""`edgora fleet`: simulated UEs that load a running platform."""
+"""`edgora fleet`: simulated devices that load a running platform."""
 
 import asyncio
 import contextlib
@@ -59,7 +59,7 @@ def fleet(
 
     def print_record(record: TaskRecord) -> None:
         if record.done:
-            task = f"task {record.number:3d}  UE {record.ue}  {record.kernel:<10} {record.state:<9}"
+            task = f"task {record.number:3d}  device {record.ue}  {record.kernel:<10} {record.state:<9}"
             progress.print(f"{task} {record.error or record.reason}", highlight=False)
 
     async def fetch_positions(client: AsyncClient) -> dict[int, tuple[float, float]]:

@@ -178,10 +178,8 @@ def server_earnings(home: _Home, folder: _Folder = None, rpc: RpcUrl = LOCAL_RPC
             "tasks": earned.tasks,
             "unbond_at_s": record.unbond_at_s or None,
         }
-        rows = [(name, format_ether(wei), wei) for name, wei in amounts]
-        return CommandResult(
-            document, build_table(f"server {number}", "what | amount | wei", rows), summary, service_status
-        )
+        rows = [(name, format_ether(wei)) for name, wei in amounts]
+        return CommandResult(document, build_table(f"server {number}", "what | amount", rows), summary, service_status)
 
 
 @server_app.command("withdraw")

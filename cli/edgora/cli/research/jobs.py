@@ -386,5 +386,5 @@ def _format_progress(update: Document | None) -> str:
 
 
 def _job_result(job: Document, *, good: bool = True) -> CommandResult:
-    files = [f"  {file['name']}  {file['octets']:,} octets" for file in job["files"]]
+    files = [f"  {file['name']}  {file['octets']:,} bytes" for file in job["files"]]
     return CommandResult(job, f"{job['id']}  {job['state']}: {job['why']}", *files, success=good)

@@ -13,7 +13,7 @@ from statistics import median_low
 
 from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
-from edgora.client.amounts import format_ms
+from edgora.client.amounts import format_bytes, format_money, format_ms
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask_several
 from edgora.client.network.steps import Flow, Http, UnixTime
@@ -26,7 +26,7 @@ from edgora.wire.market import times
 from edgora.wire.market.gas import MODEL_COST, gas_flags, max_settlement_fee, min_task_pay
 from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, FileRef, LongOffer, Offer, OfferFlag
-from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, fine_price, shown_price, whole_price
 
 __all__ = [
@@ -393,7 +393,7 @@ def settlement_fee(
     if max_pay < min_pay and not is_long:
         min_price = ceil_div(min_pay, 1000 * order.fuel_limit)
         raise RuleRefused(
-            f"the task pays {max_pay} wei at most, and settling it takes {min_pay} wei even in a full batch",
+            f"the task pays {format_money(max_pay)} at most, and settling it takes {format_money(min_pay)} even in a full batch",
             rule="TASK_TOO_SMALL",
             field="price",
             fix=f"offer at least {min_price} gwei/Mfuel, or put more work into one task",
@@ -420,15 +420,15 @@ def _check_limits(order: Order, limits: rest.Limits) -> None:
         larger = runtime_limits(order.runtime)
         module, output, pages = larger.module_bytes, larger.output_bytes, larger.memory_pages
     for field, template, size, limit in (
-        ("input", "the input has {} octets", len(order.plaintext), limits.input_octets),
-        ("module", "the module has {} octets", len(order.module), module),
-        ("output_octets", "the output may have {} octets", order.output_octets, output),
-        ("memory_pages", "{} pages of memory are asked for", order.memory_pages, pages),
+        ("input", "the input has {}", len(order.plaintext), limits.input_octets),
+        ("module", "the module has {}", len(order.module), module),
+        ("output_octets", "the output may have {}", order.output_octets, output),
+        ("memory_pages", "{} of memory are asked for", PAGE * order.memory_pages, PAGE * pages),
     ):
         if size > limit:
-            raise TooLarge(
-                f"{template.format(f'{size:,}')}; at most {limit:,} are allowed", field=field, fix="ask for less"
-            )
+            has, most = format_bytes(size), format_bytes(limit)
+            detail = f"{template.format(f'{size:,} bytes' if has == most else has)}; at most {most} are allowed"
+            raise TooLarge(detail, field=field, fix="ask for less")
 
 
 def _no_taker_error(offer: Offer, live: Sequence[Seller], refusals: Sequence[str]) -> Refused:

@@ -1,4 +1,4 @@
-"""A UE's two keys: one signs, and one decrypts results. Both stay on the device, in one file of mode 0600."""
+"""A user's two keys: one signs, and one decrypts results. Both stay on the device, in one file of mode 0600."""
 
 import os
 import shlex
@@ -69,7 +69,7 @@ class _KeyFile(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Wallet:
-    """A UE's signing key (secp256k1) and sealing key (RSA-3072), which decrypts its results."""
+    """A device's signing key (secp256k1) and sealing key (RSA-3072), which decrypts its results."""
 
     __slots__ = ("sealing", "signing")
 

@@ -7,7 +7,7 @@ from statistics import median_low
 from edgora.client.account.orders import LEDGER_MS, Order, Quote, compute_quote, draft_offer, exact_price, server_url
 from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
-from edgora.client.amounts import format_money, format_ms
+from edgora.client.amounts import format_bytes, format_money, format_ms
 from edgora.client.files import Uploaded, find_source
 from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
@@ -274,7 +274,11 @@ def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow
         ("a verified result", "verify", program.verify),
         (f"an input above {limits.input_octets:,} bytes", "input", program.input_bytes > limits.input_octets),
         (f"a module above {limits.module_octets:,} bytes", "module", len(program.module) > limits.module_octets),
-        (f"memory above {limits.memory_pages} pages", "memory", (program.memory_pages or 0) > limits.memory_pages),
+        (
+            f"memory above {format_bytes(PAGE * limits.memory_pages)}",
+            "memory",
+            (program.memory_pages or 0) > limits.memory_pages,
+        ),
     ):
         if is_used:
             raise upgrade_needed(platform.info, what, name)

@@ -148,7 +148,7 @@ class Program:
         if self.memory_pages is not None and self.memory_pages < self.info.memory_pages:
             needed = self.info.memory_pages
             raise Refused(
-                f"the module starts with {format_bytes(needed * PAGE)} of memory ({needed} pages), "
+                f"the module starts with {format_bytes(needed * PAGE)} of memory, "
                 f"{format_bytes(self.memory_pages * PAGE)} are offered",
                 field="memory",
                 fix="offer more, or leave the limit out",

@@ -55,7 +55,7 @@ _PROGRAM_LOG_MS = 10_000
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """A task's result. A quorum certified it, and it was sealed so that only this UE can open it."""
+    """A task's result. A quorum certified it, and it was sealed so that only this device can open it."""
 
     task: OfferId
     code: ResultCode

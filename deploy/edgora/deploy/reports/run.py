@@ -136,14 +136,14 @@ def latencies(events: Sequence[TimedEvent], records: Sequence[TaskRecord]) -> li
         return [float(timeline[last] - (timeline[first] if first else 0)) for timeline in timelines]
 
     rows = [
-        ("admit", seen_by_ue("stored"), "UE: arrival, sealing, upload over the radio, the source's Stored"),
-        ("order", seen_by_ue("ordered", "stored"), "UE: TASK signed, ordered and executed with code 0"),
+        ("admit", seen_by_ue("stored"), "device: arrival, sealing, upload over the radio, the source's Stored"),
+        ("order", seen_by_ue("ordered", "stored"), "device: TASK signed, ordered and executed with code 0"),
         ("allocate", between(opened, assigned), "ledger: TASK ordered to the close of the round that assigned it"),
         ("run", between(assigned, filed), "ledger: assigned to result held by f+1: transfer, WASM, sealing, holding"),
-        ("deliver", seen_by_ue("delivered"), "UE: arrival to opened and verified result"),
+        ("deliver", seen_by_ue("delivered"), "device: arrival to opened and verified result"),
         ("certify", between(filed, final), "ledger: result filed to final receipt, audits included"),
         ("settle", between(final, settled), "ledger: final receipt to payment seen on the chain by a quorum"),
-        ("total", seen_by_ue("ended"), "UE: arrival to SETTLED or REFUNDED"),
+        ("total", seen_by_ue("ended"), "device: arrival to SETTLED or REFUNDED"),
     ]
     return [
         Latency(
@@ -163,12 +163,12 @@ def find_problems(
 ) -> list[str]:
     """Return one sentence for each failed check. A record's `fate` is the ending that the scenario planned for it."""
     problems = [
-        f"slot {slot.number} of mining UE {slot.ue} did not solve its puzzle: {slot.error or 'a wrong output'}"
+        f"slot {slot.number} of mining device {slot.ue} did not solve its puzzle: {slot.error or 'a wrong output'}"
         for slot in mined
         if slot.puzzle_kb > 0 and not slot.verified
     ]
     for record in records:
-        name = f"task {record.number} ({record.kernel}, UE {record.ue})"
+        name = f"task {record.number} ({record.kernel}, device {record.ue})"
         if record.state not in {"SETTLED", "REFUNDED"}:
             problems.append(
                 f"{name} ended neither settled nor refunded: {record.state} {record.error or record.reason}"

@@ -169,7 +169,7 @@ class WalFiles:
             descriptor = self._descriptor
         written = os.pwrite(descriptor, write.data, write.offset)
         if written != len(write.data):
-            raise OSError(f"{written} of {len(write.data)} octets were written")
+            raise OSError(f"{written} of {len(write.data)} bytes were written")
 
     def _close_segment(self) -> None:
         if self._descriptor is not None:

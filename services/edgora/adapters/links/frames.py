@@ -59,7 +59,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
 def frame(kind: int, content: bytes) -> bytes:
     """Return `content` with a frame header. Raises WireError above 4 MiB, because the peer would cut the link."""
     if len(content) > MAX_FRAME:
-        raise WireError(f"a frame of {len(content)} octets; at most {MAX_FRAME} may be sent")
+        raise WireError(f"a frame of {len(content)} bytes; at most {MAX_FRAME} may be sent")
     return HEADER.pack(len(content), kind) + content
 
 
@@ -70,7 +70,7 @@ def parse_header(data: bytes, traffic: TrafficClass | None) -> tuple[int, int]:
     """
     length, kind = HEADER.unpack(data)
     if length > MAX_FRAME:
-        raise WireError(f"a frame of {length} octets was announced; at most {MAX_FRAME} are read")
+        raise WireError(f"a frame of {length} bytes was announced; at most {MAX_FRAME} are read")
     if traffic is None:
         allowed = kind in (Kind.HELLO, Kind.REFUSED)
     else:

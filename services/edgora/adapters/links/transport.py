@@ -131,7 +131,7 @@ class Links:
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
         remote = self._peers.get(peer)
         if len(request) > MAX_ANSWER:
-            raise TooLarge(f"a request of {len(request)} octets; at most {MAX_ANSWER} may be asked")
+            raise TooLarge(f"a request of {len(request)} bytes; at most {MAX_ANSWER} may be asked")
         if remote is None or TrafficClass.SYNC not in remote.connections:
             raise Unavailable(
                 f"server {peer} is not connected: {(remote and remote.failure_reason) or 'no link is up'}"
@@ -236,7 +236,7 @@ class Links:
         try:
             answer = await self._receiver.asked(peer.index, request)
             if len(answer) > MAX_ANSWER:
-                raise TooLarge(f"the answer has {len(answer)} octets")
+                raise TooLarge(f"the answer has {len(answer)} bytes")
             self._send_answer(peer, number, _STATUS_OK, answer)
         except EdgoraError as error:
             self._send_answer(peer, number, _STATUS_ERROR, error.detail.encode())

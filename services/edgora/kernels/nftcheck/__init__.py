@@ -51,7 +51,7 @@ def _parse_hex(name: str, text: str, octets: int) -> bytes:
     except ValueError:
         value = b""
     if len(value) != octets:
-        raise Refused(f"{name} must be {octets} octets in hex", field=name)
+        raise Refused(f"{name} must be {octets} bytes in hex", field=name)
     return value
 
 

@@ -314,7 +314,7 @@ def _check_form(replica: ReplicaState, proposal: Proposal, known: KnownBlock, pa
         (header.time_ms > parent.time_ms, "a time that does not increase"),
         (exec_height_ok, "an impossible execution height"),
         (len(txs) <= params.block_txs, "more transactions than a block may hold"),
-        (known.octets <= params.block_octets + _BLOCK_OVERHEAD, "more octets than a block may have"),
+        (known.octets <= params.block_octets + _BLOCK_OVERHEAD, "more bytes than a block may have"),
         (len(set(known.hashes)) == len(txs), "a transaction twice"),
     ):
         if not holds:

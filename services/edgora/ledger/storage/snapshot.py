@@ -36,6 +36,6 @@ def encode_snapshot(image: SnapshotImage) -> bytes:
 def decode_snapshot(data: bytes) -> SnapshotImage:
     """Decode a snapshot file. Raises Broken if it is damaged; the caller may then try an older snapshot."""
     if not data.startswith(_MAGIC) or keccak(data[:-_CHECKSUM_OCTETS]) != data[-_CHECKSUM_OCTETS:]:
-        raise Broken(f"snapshot of {len(data)} octets is damaged")
+        raise Broken(f"snapshot of {len(data)} bytes is damaged")
     content = decode(data[len(_MAGIC) : -_CHECKSUM_OCTETS], _SnapshotFile)
     return SnapshotImage(content.header, content.state_root, dict(content.pairs), content.installed)

@@ -166,11 +166,11 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
             parsed = _record_at(data, offset)
             if parsed is None:
                 if not is_last:
-                    raise Broken(f"log segment {first_index} is damaged at octet {offset} and later segments exist")
+                    raise Broken(f"log segment {first_index} is damaged at byte {offset} and later segments exist")
                 later_index = _find_later_record(data, offset, cursor.next_index)
                 if later_index is not None:
                     raise Broken(
-                        f"log segment {first_index} is damaged at octet {offset} and record {later_index} follows"
+                        f"log segment {first_index} is damaged at byte {offset} and record {later_index} follows"
                     )
                 torn_octets = content_end - offset
                 break

@@ -11,6 +11,7 @@ from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.node.view.resources import unhex
 from edgora.ports.chain import Chain
 from edgora.wire import rest
+from edgora.wire.chain.coins import format_ether
 from edgora.wire.errors import Conflict, Refused, RuleRefused
 
 __all__ = ["MIN_DEPOSIT_WEI", "ExitRelay"]
@@ -87,7 +88,7 @@ class ExitRelay:
         min_wei = max(1, self._min_wei)  # an empty deposit is refused even without a minimum
         if int(status.deposit) < min_wei:
             raise Refused(
-                f"the deposit of {status.deposit} wei is less than {min_wei}, the minimum for which a node pays the gas",
+                f"the deposit of {format_ether(status.deposit)} is less than {format_ether(min_wei)}, the minimum for which a node pays the gas",
                 field="address",
                 fix="send the transaction yourself: `edgora wallet exit`",
             )

@@ -172,7 +172,7 @@ class PeerAnswers:
     def _add_chunk(self, caller: int, request: peer.HoldResult) -> bytes | None:
         """Buffer one chunk. Return the whole sealed result after the last chunk, and None before it."""
         if request.total > MAX_SEALED_RESULT or len(request.data) > peer.CHUNK:
-            raise TooLarge(f"a result of {request.total} octets in chunks of {len(request.data)}")
+            raise TooLarge(f"a result of {request.total} bytes in chunks of {len(request.data)}")
         key = (request.offer_id, caller)
         if request.offset == 0:
             self._incoming_results.pop(key, None)
@@ -185,7 +185,7 @@ class PeerAnswers:
             return None
         del self._incoming_results[key]
         if len(partial) > request.total:
-            raise Refused(f"{len(partial)} octets of an announced {request.total}")
+            raise Refused(f"{len(partial)} bytes of an announced {request.total}")
         return bytes(partial)
 
     def _may_serve(self, offer_id: bytes) -> bool:

@@ -80,7 +80,7 @@ class Peers:
             data += part.data
             stalled = not part.data and len(data) < part.total
             if part.total > limit or len(data) > part.total or stalled:
-                raise Unavailable(f"a peer announced {part.total} octets and sent {len(data)}")
+                raise Unavailable(f"a peer announced {part.total} bytes and sent {len(data)}")
             if len(data) == part.total:
                 return first, bytes(data)
             part = await self._call(server, request_at(len(data)), kind)

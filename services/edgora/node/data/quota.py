@@ -93,7 +93,7 @@ class Quota:
         while owner_total > free:
             if not largest or -largest[0][0] < owner_total:  # nobody who stores as much as `owner` has more to evict
                 raise TooMany(
-                    f"{self.used_octets} of {self.limit} octets are taken here, {self._octets_by_owner[owner]} of them by you",
+                    f"{self.used_octets} of {self.limit} bytes are taken here, {self._octets_by_owner[owner]} of them by you",
                     retry_after_s=RETRY_AFTER_S,
                     fix="use another node, or wait until tasks have ended",
                 )

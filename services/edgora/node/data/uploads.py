@@ -94,7 +94,7 @@ def _must_run(member: Member, offer: Offer) -> bool:
 def _check_envelope(member: Member, offer: Offer, envelope: Envelope) -> None:
     if len(envelope.ciphertext) != offer.input_octets:
         raise Refused(
-            f"the ciphertext has {len(envelope.ciphertext)} octets, the offer says {offer.input_octets}",
+            f"the ciphertext has {len(envelope.ciphertext)} bytes, the offer says {offer.input_octets}",
             field="offer.input_octets",
             fix="set input_octets to the ciphertext's length",
         )
@@ -106,7 +106,7 @@ def _check_envelope(member: Member, offer: Offer, envelope: Envelope) -> None:
         )
     if envelope.aad != context_of(member.genesis, offer).aad():
         raise Refused(
-            "the envelope is sealed for another chain, consortium, UE, nonce or module",
+            "the envelope is sealed for another chain, consortium, device, nonce or module",
             field="envelope.aad",
             fix="seal with aad = abi.encode(chainId, genesisId, ue, nonce, moduleDigest) of this offer",
         )

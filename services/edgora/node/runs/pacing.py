@@ -108,6 +108,4 @@ class Pacing:
             return
         self._shares = message
         self._speeds = {share.ue: share.speed for share in message.shares if share.speed}
-        self.says = (
-            f"{len(self._speeds)} UEs share this server: {sum(self._speeds.values()):,} fuel/s until {message.until_ms}"
-        )
+        self.says = f"{len(self._speeds)} devices share this server: {sum(self._speeds.values()):,} fuel/s until {message.until_ms}"

@@ -108,7 +108,7 @@ class Gateway:
         if tx.kind not in Kind.__members__.values():
             raise Refused(f"kind {tx.kind} is unknown", field="kind", fix=f"use one of 1..{max(Kind)}, see ledger.md 3")
         if len(encode(signed)) > TX_OCTETS:
-            raise TooLarge(f"the transaction has more than {TX_OCTETS} octets", field="payload", fix="send less")
+            raise TooLarge(f"the transaction has more than {TX_OCTETS} bytes", field="payload", fix="send less")
         digest = self.hash_of(signed)
         if recover(digest, signed.signature) != tx.sender:
             raise BadSignature(
@@ -205,7 +205,7 @@ class Gateway:
             case "EXPIRED" | "TOO_FAR":
                 return self._out_of_window(signed)
             case "TOO_LARGE":
-                return TooLarge(f"the transaction has more than {TX_OCTETS} octets", field="payload", fix="send less")
+                return TooLarge(f"the transaction has more than {TX_OCTETS} bytes", field="payload", fix="send less")
             case "UNKNOWN_SENDER" | "TOO_MANY_LANES" as rule:  # of the receipt, only the code matters
                 return rule_refused(Receipt(tx_hash=bytes(32), height=0, index=0, code=LedgerCode[rule], output=b""))
             case reason:

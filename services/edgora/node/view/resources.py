@@ -61,7 +61,7 @@ def unhex(text: str, field: str) -> bytes:
     except ValueError:
         octets = b""
     if hex_of(octets) != text:  # also catches upper case and a missing prefix
-        raise Refused(f"{field} is not 0x-hex", field=field, fix="write octets as lower-case 0x-hex")
+        raise Refused(f"{field} is not 0x-hex", field=field, fix="write bytes as lower-case 0x-hex")
     return octets
 
 

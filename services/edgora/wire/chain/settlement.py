@@ -229,7 +229,7 @@ class BadPayload(WireError):
     """A payload on which the contract reverts with SettlementBadPayload(offset) or ConsortiumUnknownServer."""
 
     def __init__(self, offset: int, why: str) -> None:
-        super().__init__(f"payload octet {offset}: {why}")
+        super().__init__(f"payload byte {offset}: {why}")
         self.offset = offset
 
 
@@ -260,12 +260,12 @@ def encode_payload(payload: Payload) -> bytes:
     parts += [_pack(row, _SERVER) for row in servers]
     for signature, cap, valid_until, lines in sections:
         if len(signature) != _SIGNATURE_OCTETS:
-            raise ValueError(f"a signature has {_SIGNATURE_OCTETS} octets, this one {len(signature)}")
+            raise ValueError(f"a signature has {_SIGNATURE_OCTETS} bytes, this one {len(signature)}")
         parts += [signature, _pack((cap, valid_until, len(lines)), _VOUCHER)]
         parts += [_pack(line, _LINE) for line in lines]
     for key, line in locks:
         if len(key) != _KEY_OCTETS:
-            raise ValueError(f"a lock key has {_KEY_OCTETS} octets, this one {len(key)}")
+            raise ValueError(f"a lock key has {_KEY_OCTETS} bytes, this one {len(key)}")
         parts += [key, _pack(line, _LINE)]
     parts += [_pack(penalty, _PENALTY) for penalty in penalties]
     return b"".join(parts)
@@ -282,7 +282,7 @@ class _Reader:
         """Return the current offset. Raises BadPayload if fewer than `octets` bytes remain."""
         remaining = len(self.data) - self.offset
         if octets > remaining:
-            raise BadPayload(self.offset, f"cut off: {octets} octets are due, {remaining} are there")
+            raise BadPayload(self.offset, f"cut off: {octets} bytes are due, {remaining} are there")
         return self.offset
 
     def octets(self, count: int) -> bytes:
@@ -339,7 +339,7 @@ def decode_payload(data: bytes, server_count: int) -> Payload:
         tuple(reader.penalty(rows, server_count) for _ in range(penalty_count)),
     )
     if reader.offset != len(data):
-        raise BadPayload(reader.offset, f"{len(data) - reader.offset} trailing octets")
+        raise BadPayload(reader.offset, f"{len(data) - reader.offset} trailing bytes")
     for index, server in enumerate(payload.servers):
         if server.id >= server_count:
             raise BadPayload(table_start + index * sum(_SERVER), f"server {server.id} of {server_count} registered")

@@ -25,7 +25,7 @@ def _fixed_encoder(length: int, pad_left: bool) -> _WordEncoder:
 
     def encode(value: bytes) -> bytes:
         if len(value) != length:
-            raise ValueError(f"{len(value)} octets where {length} are fixed")
+            raise ValueError(f"{len(value)} bytes where {length} are fixed")
         return pad + value if pad_left else value + pad
 
     return encode

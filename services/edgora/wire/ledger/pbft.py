@@ -449,7 +449,7 @@ encode_message = encode
 def decode_message(data: bytes) -> Message:
     """Decode a message. Raises WireError unless `data` is the canonical encoding of a known message within limits."""
     if len(data) > MAX_FRAME:
-        raise WireError(f"message of {len(data)} octets; at most {MAX_FRAME} are read")
+        raise WireError(f"message of {len(data)} bytes; at most {MAX_FRAME} are read")
     return decode_with(_message_decoder, data, "message")
 
 

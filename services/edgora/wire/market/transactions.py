@@ -199,7 +199,7 @@ class ResultCode(IntEnum):
     SLOW = 10
     """The run was stopped, because it had used its processor time."""
     CANCELLED = 11
-    """The run was stopped, because its UE asked for that."""
+    """The run was stopped, because its device asked for that."""
 
 
 PAID_CODES = frozenset((ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUTPUT))

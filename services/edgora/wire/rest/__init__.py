@@ -80,7 +80,7 @@ work.py: the race for the right to publish a batch
 
 development.py: resources for development chains
 
-    GET    /v1/positions                  PositionList (simulated UEs, and what each paper's method did for them;
+    GET    /v1/positions                  PositionList (simulated devices, and what each paper's method did for them;
                                           empty on production chains)
     PUT    /v1/dev/positions              PositionReport -> PositionList (development chains only)
     POST   /v1/dev/faucet?id=             FaucetOrder -> FaucetReceipt (development chains only)

@@ -1,7 +1,7 @@
-"""The requests that a web page may send to a node: every read, and the writes that a UE needs.
+"""The requests that a web page may send to a node: every read, and the writes that a device needs.
 
-A UE uploads inputs, modules and files, submits, cancels and disputes tasks, withdraws or moves its deposit, and uses the
-faucet of a development chain. The ledger and the contract require the UE's signature.
+A device uploads inputs, modules and files, submits, cancels and disputes tasks, withdraws or moves its deposit, and uses the
+faucet of a development chain. The ledger and the contract require the device's signature.
 """
 
 import re
@@ -16,7 +16,7 @@ _WRITE_PATH = re.compile(
 
 
 def is_ue_write_path(path: str) -> bool:
-    """Return whether UEs write to `path`, which is relative to /v1."""
+    """Return whether devices write to `path`, which is relative to /v1."""
     return _WRITE_PATH.fullmatch(path) is not None
 
 

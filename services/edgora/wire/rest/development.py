@@ -1,6 +1,6 @@
-"""REST resources of development chains: UE positions, the papers in use, and the faucet. `wire.rest` lists the routes.
+"""REST resources of development chains: device positions, the papers in use, and the faucet. `wire.rest` lists the routes.
 
-A fleet of simulated UEs tells the nodes its positions and, as `parts`, the research papers whose methods it uses, so
+A fleet of simulated devices tells the nodes its positions and, as `parts`, the research papers whose methods it uses, so
 that a web page can show them. Neither the ledger nor the offers carry this data, because in production it is private.
 The faucet gives an address a deposit, so that a first task needs no funded wallet.
 """
@@ -50,7 +50,7 @@ class PaperPart:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PositionReport:
-    """Body of PUT /v1/dev/positions. It updates the UEs and papers that it lists, and leaves the others unchanged."""
+    """Body of PUT /v1/dev/positions. It updates the devices and papers that it lists, and leaves the others unchanged."""
 
     __pydantic_config__ = STRICT
     items: Annotated[list[Position], msgspec.Meta(max_length=_MAX_POSITIONS), Shape(max_length=_MAX_POSITIONS)]
@@ -61,7 +61,7 @@ class PositionReport:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PositionList:
-    """The positions reported to this node since it started. The least recently reported UEs are dropped first."""
+    """The positions reported to this node since it started. The least recently reported devices are dropped first."""
 
     items: list[Position]
     parts: list[PaperPart] = field(default_factory=list)

@@ -133,7 +133,7 @@ class Batch:
     paid: Wei | None
     """The amount paid according to the contract's event. Null until the batch is settled."""
     skipped_ues: list[Hex20]
-    """The UEs whose voucher tasks the contract did not pay."""
+    """The devices whose voucher tasks the contract did not pay."""
     skipped_locks: list[Hex32]
     """The keys of the locks that the contract did not pay from. A lock is money set aside for one task."""
     settlement_tx: Hex32 | None

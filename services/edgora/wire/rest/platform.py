@@ -307,7 +307,7 @@ class Advert:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reputation:
     desired_ms: int
-    """The total time that UEs desired for the server's ended tasks. `actual_ms` is the total that they took."""
+    """The total time that devices desired for the server's ended tasks. `actual_ms` is the total that they took."""
     actual_ms: int
     done: int
     """This and the next three count the server's tasks by outcome."""

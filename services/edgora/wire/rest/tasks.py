@@ -1,6 +1,6 @@
 """REST resources of a task's life cycle: /v1/inputs, /v1/tasks and /v1/modules. `wire.rest` lists the routes.
 
-A UE (a user's device) uploads the sealed input to a server, the task's source (InputUpload -> StoredInput). It then
+A user's device uploads the sealed input to a server, the task's source (InputUpload -> StoredInput). It then
 submits the signed offer to the ledger (TaskSubmission -> TaskAccepted). After that, anyone can read the task, the
 reasons for its state, its sealed result and its proofs. Request bodies are validated strictly. Signatures cover the
 canonical encoding of the fields, never the JSON.
@@ -69,7 +69,7 @@ class StoredInput:
     stored: Hex65
     keep_until_ms: int
     account: Account | None = None
-    """The server's current view of the UE's account, for building the next voucher and transaction.
+    """The server's current view of the device's account, for building the next voucher and transaction.
 
     Null if the node runs release 398c6e2.
     """
@@ -87,7 +87,7 @@ class TaskSubmission:
     seq: U64
     valid_until_height: U64
     signature: Hex65
-    """The UE's signature over Tx(2, ue, lane, seq, validUntil, payload) in the ledger domain."""
+    """The device's signature over Tx(2, ue, lane, seq, validUntil, payload) in the ledger domain."""
     result_key: Hex  # as in `InputUpload`
 
 
@@ -132,7 +132,7 @@ class Task:
     maximum: Wei
     """The amount reserved: fuel limit x price for each run, plus the largest settlement fee if users pay for gas."""
     amount: Wei
-    """The cost of the task: fuel charged x price, plus the pay of auditors that the UE's run or request needed.
+    """The cost of the task: fuel charged x price, plus the pay of auditors that the device's run or request needed.
 
     It is 0 until the task is FINAL, and for tasks that end without pay.
     """
@@ -152,7 +152,7 @@ class Task:
     cost: Wei | None = None
     """While the task is DONE, the least that it will cost. Afterwards `amount`. Null before there is a result."""
     cancelling: bool = False
-    """Whether the UE has cancelled the running task, and its executor has yet to file how far it got."""
+    """Whether the device has cancelled the running task, and its executor has yet to file how far it got."""
     confirmed_by: list[int] = field(default_factory=list)
     """The auditors that computed the same result."""
 
@@ -243,7 +243,7 @@ class TaskProofs:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskDelivery:
-    """Everything that a UE needs from a finished task, in one response."""
+    """Everything that a device needs from a finished task, in one response."""
 
     task: Task
     proofs: TaskProofs

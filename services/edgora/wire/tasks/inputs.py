@@ -58,7 +58,7 @@ class TaskInput(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
         return decode(plaintext, cls)
 
     def __repr__(self) -> str:
-        return f"TaskInput({len(self.args)} + {len(self.data)} octets, hidden)"
+        return f"TaskInput({len(self.args)} + {len(self.data)} bytes, hidden)"
 
 
 class Extent(WireStruct, frozen=True):
@@ -226,4 +226,4 @@ class RunLog(msgspec.Struct, frozen=True, array_like=True):
         return decode(plaintext, cls)
 
     def __repr__(self) -> str:
-        return f"RunLog({len(self.stderr)} octets, hidden)"
+        return f"RunLog({len(self.stderr)} bytes, hidden)"

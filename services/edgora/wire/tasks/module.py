@@ -17,8 +17,9 @@ from typing import Final
 
 from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import Refused
-from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE, RUNTIMES
 from edgora.wire.tasks.wasi import WASI_FUNCTIONS, WASI_NAMESPACE
+from edgora.wire.text import format_bytes
 from edgora.wire.units import ModuleDigest
 
 MAX_MODULE, MAX_PAGES = RUNTIMES[CLASSIC].module_bytes, RUNTIMES[CLASSIC].memory_pages
@@ -309,8 +310,8 @@ def inspect(wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
         raise BadModule('the module must have one memory and export it as "memory"')
     if declarations.memories[0] > limits.memory_pages:
         raise BadModule(
-            f"the module starts with {declarations.memories[0]} pages of memory; "
-            f"at most {limits.memory_pages} are allowed",
+            f"the module starts with {format_bytes(PAGE * declarations.memories[0])} of memory; "
+            f"at most {format_bytes(PAGE * limits.memory_pages)} are allowed",
             fix="give the linker a smaller stack or smaller static arrays",
         )
     if len(declarations.tables) > MAX_TABLES or any(size > MAX_TABLE_ELEMENTS for size in declarations.tables):

@@ -146,7 +146,7 @@ def test_damage_before_valid_records_is_refused_and_nothing_is_touched(tmp_path:
     data = bytearray(path.read_bytes())
     data[40] ^= 1
     path.write_bytes(data)
-    with pytest.raises(Broken, match="damaged at octet"):
+    with pytest.raises(Broken, match="damaged at byte"):
         opened(tmp_path)
     assert path.read_bytes() == bytes(data)
 

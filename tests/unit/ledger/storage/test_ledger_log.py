@@ -98,7 +98,7 @@ def test_a_damaged_record_with_valid_ones_after_it_is_refused(index, place, flip
     start = HEADER_OCTETS + sum(len(frame(i, records[i])) for i in range(index))
     place = start + place % len(frame(index, records[index]))
     damaged = data[:place] + bytes((data[place] ^ flip,)) + data[place + 1 :]
-    with pytest.raises(Broken, match="damaged at octet"):
+    with pytest.raises(Broken, match="damaged at byte"):
         scan([(first, damaged)], 2**20)
 
 

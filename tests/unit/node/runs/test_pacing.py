@@ -1,4 +1,4 @@
-"""What a task is paced to: its UE's share, never beyond a slot, never so slow that the task's own times break."""
+"""What a task is paced to: its device's share, never beyond a slot, never so slow that the task's own times break."""
 
 import asyncio
 from types import SimpleNamespace
@@ -42,10 +42,15 @@ def test_a_pace_is_a_slots_at_most_and_fast_enough_where_a_slot_is(
 @pytest.mark.parametrize(
     ("share", "left_ms", "speed", "words"),
     [
-        (30, 10**6, 30, "it is paced to 30 fuel/s, its UE's share of this server, which advertises 100 a slot"),
-        (150, 10**6, 100, "it is paced to the advertised 100 fuel/s: its UE's share, 150, is more than a slot gives"),
-        (1, 20_000, 50, "it is paced to 50 fuel/s: at its UE's share, 1, it would not be filed in time"),
-        (1, -5, 100, "it is paced to 100 fuel/s: at its UE's share, 1, it would not be filed in time"),
+        (30, 10**6, 30, "it is paced to 30 fuel/s, its device's share of this server, which advertises 100 a slot"),
+        (
+            150,
+            10**6,
+            100,
+            "it is paced to the advertised 100 fuel/s: its device's share, 150, is more than a slot gives",
+        ),
+        (1, 20_000, 50, "it is paced to 50 fuel/s: at its device's share, 1, it would not be filed in time"),
+        (1, -5, 100, "it is paced to 100 fuel/s: at its device's share, 1, it would not be filed in time"),
     ],
 )
 def test_why_it_is_paced_to_this_speed(share: int, left_ms: int, speed: int, words: str) -> None:
@@ -94,7 +99,7 @@ async def test_nothing_told_is_no_share() -> None:
 async def test_the_newest_shares_replace_all_others_until_they_run_out() -> None:
     pacing, clock = await heard(shares(3, 10, 5_000, ue=7, other=9), shares(3, 20, 2_000, ue=8))
     assert (pacing.share(UE), pacing.share(OTHER)) == (8, None)
-    assert pacing.says == "1 UEs share this server: 8 fuel/s until 2000"
+    assert pacing.says == "1 devices share this server: 8 fuel/s until 2000"
     clock.ms = 2_000
     assert pacing.share(UE) == 8
     clock.ms = 2_001

@@ -334,7 +334,7 @@ class Jobs:
             raise Conflict(f"{len(self._entries)} jobs are kept already", field="job", fix=fix)
         octets = sum(file.octets for entry in self._entries.values() for file in entry.folder.listing())
         if octets >= self.limits.kept_octets:
-            raise Conflict(f"the jobs' files have {octets} octets already", field="job", fix=fix)
+            raise Conflict(f"the jobs' files have {octets} bytes already", field="job", fix=fix)
 
     def _check_queue_limit(self) -> None:
         if len(self._queue) >= self.limits.waiting:

@@ -70,7 +70,7 @@ async def read_body(request: Request, max_octets: int, what: str) -> bytes:
     async for chunk in request.stream():
         body += chunk
         if len(body) > max_octets:
-            raise TooLarge(f"{what} has at most {max_octets} octets", field="body")
+            raise TooLarge(f"{what} has at most {max_octets} bytes", field="body")
     return bytes(body)
 
 

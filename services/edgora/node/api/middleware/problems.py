@@ -135,7 +135,7 @@ def _fix_of(field: str, kind: str, context: Mapping[str, Any]) -> str:
     if field == "query.cursor":
         return "send the cursor of the page before, or none for the first page"
     if kind == "string_pattern_mismatch" and "0x" in context["pattern"]:
-        return "write octets as lower-case 0x-hex of the right length"
+        return "write bytes as lower-case 0x-hex of the right length"
     return _FIX_BY_KIND.get(kind, "see /openapi.json for what the field may be")
 
 

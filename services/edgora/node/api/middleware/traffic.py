@@ -54,7 +54,7 @@ class _UploadLimits:
     """The limits on large uploads for one group of clients: strangers or known accounts."""
 
     def __init__(self, octets: int, rules: Sequence[BodyRule]) -> None:
-        self.in_flight = FairShare(octets, "octets of uploads in flight")
+        self.in_flight = FairShare(octets, "bytes of uploads in flight")
         self.load_slots = {rule.path: asyncio.Semaphore(rule.max_in_memory) for rule in rules if rule.max_in_memory}
         """By path pattern: limits how many complete bodies are loaded into memory at a time."""
 
@@ -71,10 +71,10 @@ class TrafficLimits:
         """
         self._rules, self._folder = rules, folder
         self._default_rule = BodyRule(re.compile(""), max_body_octets)  # its pattern is never used
-        self._small_requests = FairShare(total_octets // 8, "octets of uploads in flight")
+        self._small_requests = FairShare(total_octets // 8, "bytes of uploads in flight")
         self._account_uploads = _UploadLimits(total_octets // 2, rules)
         self._stranger_uploads = _UploadLimits(total_octets // 8, rules)
-        self._responses = FairShare(total_octets // 4, "octets of answers")
+        self._responses = FairShare(total_octets // 4, "bytes of answers")
 
     def charge_request(self, client: str) -> AbstractContextManager[None]:
         """Charge one pending request to `client` until the context exits. Raises TooMany."""
@@ -176,7 +176,7 @@ async def _body_chunks(receive: Receive) -> AsyncIterator[bytes]:
 
 def _too_large(rule: BodyRule) -> TooLarge:
     return TooLarge(
-        f"the body has more than {rule.octets} octets",
+        f"the body has more than {rule.octets} bytes",
         field="body",
-        fix=f"send at most {rule.octets} octets to this path",
+        fix=f"send at most {rule.octets} bytes to this path",
     )

@@ -152,7 +152,7 @@ def _check_runtime(member: Member, runtime: str, size: int) -> None:
     limit = RUNTIMES[runtime].module_bytes
     if size > limit:
         raise TooLarge(
-            f"the body has more than {limit} octets", field="body", fix=f"send at most {limit} octets to this path"
+            f"the body has more than {limit} bytes", field="body", fix=f"send at most {limit} bytes to this path"
         )
 
 

@@ -1,4 +1,4 @@
-"""Routes for health, readiness, metrics and UE positions, and the faucet of development chains."""
+"""Routes for health, readiness, metrics and device positions, and the faucet of development chains."""
 
 from collections.abc import Awaitable, Callable
 from typing import Annotated
@@ -51,14 +51,14 @@ def router(
     # A fleet is a set of simulated UEs. They "follow" a research paper if they use its method.
     @routes.get("/v1/positions")
     async def list_positions() -> rest.PositionList:
-        """The UEs' positions and the papers that they follow, as a fleet reported them. They are not on the ledger."""
+        """The devices' positions and the papers that they follow, as a fleet reported them. They are not on the ledger."""
         return positions.list()
 
     @routes.put("/v1/dev/positions", responses=errors(404, 413))
     async def tell_positions(report: rest.PositionReport) -> rest.PositionList:
-        """Report the UEs' positions and the papers that they follow, for the board. On development chains only."""
+        """Report the devices' positions and the papers that they follow, for the board. On development chains only."""
         if faucet is None:
-            raise NotFound("this is not a development chain", fix="nothing needs positions of UEs: leave them out")
+            raise NotFound("this is not a development chain", fix="nothing needs positions of devices: leave them out")
         return positions.update(report)
 
     @routes.post("/v1/dev/faucet", responses=errors(404, 413, 504), name="faucet")

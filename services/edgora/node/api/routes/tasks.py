@@ -1,4 +1,4 @@
-"""Routes with which a UE (a user's device) submits and follows its tasks and manages its account."""
+"""Routes with which a user's device submits and follows its tasks and manages its account."""
 
 from typing import Annotated
 
@@ -135,7 +135,7 @@ def router(
     async def dispute_task(
         id: Hash, order: rest.CancelOrder, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS
     ) -> rest.Task:
-        """Request an audit of a result that the UE doubts or cannot decrypt. The losing side pays the auditors."""
+        """Request an audit of a result that the device doubts or cannot decrypt. The losing side pays the auditors."""
         tx_limit.take(client_address(request.scope))
         return await submissions.dispute(id, order, timeout_ms)
 

@@ -93,9 +93,7 @@ async def read_frame(reader: asyncio.StreamReader) -> Message:
     """
     length = int.from_bytes(await reader.readexactly(4), "big")
     if length > _MAX_FRAME_OCTETS:
-        raise WireError(
-            f"a frame of {length} octets between the halves of a node; at most {_MAX_FRAME_OCTETS} are read"
-        )
+        raise WireError(f"a frame of {length} bytes between the halves of a node; at most {_MAX_FRAME_OCTETS} are read")
     try:
         return _decoder.decode(await reader.readexactly(length))
     except (msgspec.DecodeError, msgspec.ValidationError) as error:
