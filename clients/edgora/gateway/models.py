@@ -11,7 +11,6 @@ from pydantic import BaseModel, ConfigDict
 
 from edgora.client import AsyncClient
 from edgora.client.models import require_libraries
-from edgora.client.models.cards import ready_folder
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import Jobs, Output, Work
 from edgora.gateway.options import Limits, RunOptions
@@ -112,6 +111,8 @@ class Models:
             assert entry.path is not None
             return entry.path
         if entry.name not in self._folders:
+            from edgora.client.models.sources import ready_folder
+
             async with self._opening:
                 source = entry.path or entry.kind
                 self._folders[entry.name] = await asyncio.to_thread(ready_folder, source, progress=False)
