@@ -15,6 +15,7 @@ const LIBRARIES = {
   "js/vendor": {
     "@noble/secp256k1": ["index.js", "index.d.ts", "LICENSE"],
     "@noble/hashes": ["sha3.js", "sha3.d.ts", "utils.js", "utils.d.ts", "_u64.js", "_u64.d.ts", "LICENSE"],
+    "@huggingface/tokenizers": ["dist/tokenizers.min.mjs", "LICENSE"],
   },
   "board/static/vendor": { uplot: ["dist/uPlot.esm.js", "dist/uPlot.min.css", "LICENSE"] },
 };

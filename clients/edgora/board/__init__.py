@@ -4,6 +4,7 @@ app       the web server: the page, its static files and /board.json
 settings  the startup settings
 nodes     discovery of the nodes' public URLs
 kernels   the bundled kernels, as /board.json lists them
+models    the ready models that Try it offers
 faults    optional routes that inject faults into nodes
 relay     an optional proxy through which phones reach the nodes
 problems  error responses

@@ -1,4 +1,4 @@
-"""The web server of the board, a platform's live page: static files, /board.json and, if enabled, fault injection.
+"""The web server of the board, a platform's live page: static files, /board.json, models and, if enabled, fault injection.
 
 /board.json configures the page and lists the nodes, from which all data on the page comes. The Content-Security-Policy
 allows scripts, styles and images only from the board, and connections only to the board and the nodes. Requests with a
@@ -35,6 +35,7 @@ from edgora.adapters.net.http_connections import HttpConnection
 from edgora.adapters.net.http_relay import HttpRelay
 from edgora.board.faults import fault_routes
 from edgora.board.kernels import shipped_kernels
+from edgora.board.models import ModelShelf, model_routes
 from edgora.board.nodes import BoardNode, BoardNodes
 from edgora.board.problems import answer_problem
 from edgora.board.relay import relay_route
@@ -54,7 +55,7 @@ _SECURITY_HEADERS = {
     "X-Frame-Options": "DENY",
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
-    "Permissions-Policy": "camera=(), geolocation=(), microphone=()",
+    "Permissions-Policy": "camera=(self), geolocation=(), microphone=()",
 }
 _REVALIDATE = "no-cache"
 """Browsers may cache files but must revalidate them, so a board update shows at the next page load."""
@@ -105,6 +106,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
     """Build the board's application. `faults` holds the fault panel's routes, if the scenario allows faults."""
     static = StaticFiles(directory=STATIC)
     kernels = shipped_kernels()
+    shelf = ModelShelf(settings.models)
     relay = HttpRelay() if settings.certificate else None  # with TLS, the page reaches the nodes through the board
     phone_link = None
     if settings.phones_url:
@@ -129,6 +131,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             "faults": bool(faults),
             "development": nodes.development,
             "kernels": kernels,
+            "models": shelf.listing(),
             "phones": phone_link,
         }
         return Response(
@@ -166,6 +169,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             Route("/board.json", board_json),
             Route("/healthz", healthz),
             Route("/v1/{resource:path}", not_a_node),
+            *model_routes(shelf),
             *faults,
             *([relay_route(nodes, relay)] if relay else ()),
             Mount("/static/edgora", StaticFiles(directory=JS_CLIENT_FOLDER)),
@@ -214,6 +218,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--scenario", default="", help="name shown on the page")
     parser.add_argument("--inside", action="store_true", help="the node URLs are internal to the deployment")
     parser.add_argument("--faults", default="", help="base URL of the fault sidecar; enables the fault panel")
+    parser.add_argument("--model", action="append", default=[], help="classify, detect, embed, or a model's folder")
     parser.add_argument("--phones", default="", help="URL at which phones open the page; shown as a QR code")
     parser.add_argument(
         "--certificate", type=Path, help="PEM file with key and certificate; enables TLS and a node proxy for phones"
@@ -230,6 +235,7 @@ def main(arguments: list[str] | None = None) -> int:
             faults=options.faults,
             phones_url=options.phones,
             certificate=options.certificate,
+            models=tuple(options.model),
         )
         run_board(settings)
     except EdgoraError as error:

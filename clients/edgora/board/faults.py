@@ -25,7 +25,7 @@ from edgora.board.problems import answer_problem
 from edgora.ports.faults import FaultList, FaultOrder, Faults
 from edgora.wire.errors import EdgoraError, Forbidden, Refused, TooLarge
 
-__all__ = ["HEADER", "fault_routes", "fault_service"]
+__all__ = ["HEADER", "fault_routes", "fault_service", "require_same_origin"]
 
 HEADER = "X-Edgora-Board"
 """The header that every POST must set to 1. The board's page sets it, and scripts must set it too."""
@@ -40,7 +40,7 @@ def fault_routes(faults: Faults) -> list[Route]:
         return _json_response(FaultList(nodes=tuple(await faults.nodes())))
 
     async def apply_fault(request: Request) -> Response:
-        _require_same_origin(request)
+        require_same_origin(request)
         return _json_response(await faults.act(await _read_order(request)))
 
     return [Route("/faults", list_faults, methods=["GET"]), Route("/faults", apply_fault, methods=["POST"])]
@@ -63,7 +63,7 @@ def _json_response(document: object) -> Response:
     return Response(msgspec.json.encode(document), media_type="application/json", headers={"Cache-Control": "no-store"})
 
 
-def _require_same_origin(request: Request) -> None:
+def require_same_origin(request: Request) -> None:
     """Raise Forbidden if the request lacks `HEADER` or comes from a page of another origin."""
     if request.headers.get(HEADER) != "1":
         raise Forbidden(f"{HEADER} is missing", field=HEADER, fix=f"send the header {HEADER}: 1")
@@ -72,7 +72,7 @@ def _require_same_origin(request: Request) -> None:
         return  # not a browser: browsers send Origin with every POST
     origin_url = urlsplit(origin)
     if (origin_url.scheme, origin_url.netloc) != (request.url.scheme, request.headers.get("host")):
-        raise Forbidden(f"a page of {origin} may not break our nodes", field="Origin", fix="use the board's own page")
+        raise Forbidden(f"a page of {origin} may not give orders here", field="Origin", fix="use the board's own page")
 
 
 async def _read_order(request: Request) -> FaultOrder:

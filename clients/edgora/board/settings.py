@@ -55,6 +55,8 @@ class BoardSettings:
     """The URL at which phones open the page, shown as a QR code. If empty, no code is shown."""
     certificate: Path | None = None
     """A PEM file with key and certificate. If set, the board uses TLS and is the phones' proxy to the nodes."""
+    models: tuple[str, ...] = ()
+    """What Try it offers first: classify, detect or embed for their default models, or folders of ready models."""
 
     def __post_init__(self) -> None:
         if not self.nodes:

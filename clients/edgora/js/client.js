@@ -19,7 +19,7 @@ import { isImageRequest, isProgram, decodeOutput, readRequest, prepareOrders } f
 /** @import { TicketEntry } from "./tasks/journal.js" */
 /** @import { Preferences } from "./account/orders.js" */
 /** @import { Report } from "./account/session.js" */
-/** @import { Options, Settings, InputFile, UE as Interface } from "./types/index.d.ts" */
+/** @import { Model, Options, Runnable, Settings, InputFile, UE as Interface } from "./types/index.d.ts" */
 /** @import { Work } from "./ticket.js" */
 
 const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
@@ -58,12 +58,27 @@ class UE {
     return this.session.wallet.keyFile;
   }
 
-  /** @param {string | Octets} kernel @param {InputFile} [file] @param {Options} [options] */
+  /** @param {string | URL} url */
+  async model(url) {
+    return (await import("./models/index.js")).openModel(url);
+  }
+
+  /** @param {Runnable} kernel @param {InputFile | undefined} file @param {Options} options */
+  async #readProgram(kernel, file, options) {
+    if (!isModel(kernel)) return (await import("./programs/index.js")).readProgram(/** @type {Octets} */ (kernel), file, options);
+    const { checkOptions, modelProgram, openModel } = await import("./models/index.js");
+    checkOptions(options);
+    const model = await openModel(kernel.url);
+    const tensors = await model.tensorsOf(file, this.readPicture);
+    return this.session.retryUnavailable(() => modelProgram(this.session, model, tensors, options), QUOTE_WAIT_MS, this.report);
+  }
+
+  /** @param {Runnable} kernel @param {InputFile} [file] @param {Options} [options] */
   async quote(kernel, file, options = {}) {
     const preferences = preferencesOf(options);
-    if (isProgram(kernel, options)) {
-      const { makePlan, readProgram } = await import("./programs/index.js");
-      const program = await readProgram(/** @type {Octets} */ (kernel), file, options);
+    if (isModel(kernel) || isProgram(kernel, options)) {
+      const { makePlan } = await import("./programs/index.js");
+      const program = await this.#readProgram(kernel, file, options);
       const plan = () => makePlan(this.session, this.journal.storage, program, options, preferences, this.report);
       return (await this.session.retryUnavailable(plan, QUOTE_WAIT_MS, this.report)).quote;
     }
@@ -87,33 +102,36 @@ class UE {
     };
   }
 
-  /** @param {string | Octets} kernel @param {InputFile} [file] @param {Options} [options] */
+  /** @param {Runnable} kernel @param {InputFile} [file] @param {Options} [options] */
   submit(kernel, file, options = {}) {
     /** @type {TicketEntry} */
     const entry = {
       id: hex0x(crypto.getRandomValues(new Uint8Array(8))).slice(2), ue: this.address, genesisId: this.genesisId,
-      kernel: typeof kernel === "string" ? kernel : "", remark: options.remark ?? "", beganMs: Date.now(), count: 1, strips: null,
+      kernel: isModel(kernel) ? kernel.card.task : typeof kernel === "string" ? kernel : "", remark: options.remark ?? "", beganMs: Date.now(), count: 1, strips: null,
       wishes: {}, stage: "open", why: "",
     };
+    const journal = options.resumable === false ? this.journal.forgetful() : this.journal;
     const read = async () => {
-      Object.assign(entry, { wishes: preferencesOf(options), isProgram: isProgram(kernel, options) });
-      if (entry.isProgram) {
+      entry.wishes = preferencesOf(options);
+      if (isModel(kernel)) entry.model = { url: kernel.url, top: options.top, threshold: options.threshold };
+      if (isModel(kernel) || isProgram(kernel, options)) {
+        entry.isProgram = true;
         const { maxCost } = entry.wishes;
         if (options.agreed && (maxCost === undefined || options.agreed.maximum < maxCost)) entry.wishes.maxCost = options.agreed.maximum;
-        const { readProgram } = await import("./programs/index.js");
-        return { program: await readProgram(/** @type {Octets} */ (kernel), file, options), options };
+        return { program: await this.#readProgram(kernel, file, options), options };
       }
       const request = await readRequest(kernel, file, options, this.readPicture);
-      this.journal.saveInput(entry.id, request);
+      journal.saveInput(entry.id, request);
       return request;
     };
-    return this.#openTicket(entry, read().then(async (work) => {
-      await this.journal.saveEntry(entry);
+    const saved = read().then(async (work) => {
+      await journal.saveEntry(entry);
       return work;
-    }));
+    });
+    return journal === this.journal ? this.#openTicket(entry, saved) : new Ticket(this.session, journal, entry, saved, this.onEvent);
   }
 
-  /** @param {string | Octets} kernel @param {InputFile} [file] @param {Options} [options] */
+  /** @param {Runnable} kernel @param {InputFile} [file] @param {Options} [options] */
   compute(kernel, file, options) {
     return this.submit(kernel, file, options).result();
   }
@@ -200,6 +218,9 @@ class UE {
     return withdraw(this.session, MAX_WAIT_MS, this.report);
   }
 }
+
+/** @param {Runnable} kernel @returns {kernel is Model} */
+const isModel = (kernel) => typeof kernel === "object" && "card" in kernel;
 
 /** @param {any} account */
 const balanceOf = ({ free, reserved, spent }) => ({ free: BigInt(free), reserved: BigInt(reserved), spent: BigInt(spent) });

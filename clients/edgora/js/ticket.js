@@ -325,8 +325,10 @@ export class Ticket {
     this.#plan = null;
     const failed = parts.find(({ certified }) => certified.code); // code 0 is OK
     const { certified, log, output } = failed ?? parts[0];
-    const results = failed || this.kernel === "" ? await import("./programs/results.js") : null; // a kernel that ended well needs none of it
-    const own = results && this.kernel === "" ? results.written(parts[0]) : null;
+    const { model } = this.entry;
+    const isOwn = this.kernel === "" || model;
+    const results = failed || isOwn ? await import("./programs/results.js") : null; // a kernel that ended well needs none of it
+    const own = results && isOwn ? results.written(parts[0]) : null;
     const { strips } = this.entry;
     const fullOutput = failed || !strips ? output : mergeStrips(strips, parts.map((part) => part.output));
     const proofs = parts.map((part, number) => {
@@ -336,8 +338,10 @@ export class Ticket {
     return {
       code: certified.codeName,
       output: fullOutput,
-      ...(failed ? {} : decodeOutput(this.kernel, fullOutput)),
+      ...(failed || model ? {} : decodeOutput(this.kernel, fullOutput)),
       ...own,
+      ...(model && own && !failed ? (await this.#retry(async () => (await import("./models/index.js")).openModel(model.url))).read(own.output, model) : {}),
+      runtime: parts[0].offer.long?.runtime ?? "",
       reason: results?.reasonOf(failed ?? parts[0], own?.exitStatus) ?? "",
       fix,
       log: log && { reason: log.reason, exitStatus: log.exitStatus, stderr: log.stderr },

@@ -17,7 +17,7 @@ import { meter } from "./meter.js";
 /** @import { Storage } from "../types/index.d.ts" */
 /** @import { Octets } from "../wire/bytes.js" */
 
-/** @typedef {{blob: Blob, label: string, isPublic: boolean}} LocalFile */
+/** @typedef {{blob: Blob, label: string, isPublic: boolean, manifest?: Octets}} LocalFile a public file with a `manifest` need not be read first */
 /** @typedef {{id: Octets, key: Octets, manifest: Octets, server?: number}} KnownFile `server` got it last; a public file's key is empty */
 
 const CHUNKS_AT_ONCE = 4; // a browser has six connections to a host, and events and polls need some
@@ -125,6 +125,10 @@ async function readChunk({ blob, label }, index) {
 /** Hash a file's content, and seal it under a new key. @param {LocalFile} file @param {Report} report @param {AbortSignal} [signal] */
 async function scan(file, report, signal) {
   const key = crypto.getRandomValues(new Uint8Array(file.isPublic ? 0 : 32));
+  if (file.manifest) {
+    const id = await sha256(file.manifest);
+    return { content: id, fresh: { id, key, manifest: file.manifest } };
+  }
   const cipher = file.isPublic ? null : await fileCipher(key);
   const advance = meter(report, "reading", file.label, file.blob.size);
   /** @type {[Octets[], Octets[]]} */

@@ -42,7 +42,7 @@ async function readOctets(file) {
   if (file instanceof Blob) return new Uint8Array(await file.arrayBuffer());
   if (file instanceof ArrayBuffer) return new Uint8Array(file);
   if (file instanceof Uint8Array) return concat(file);
-  throw refused("this kernel takes a file, not a picture", { field: "FILE" });
+  throw refused(`this kernel takes a file, not ${Array.isArray(file) ? "a list" : "a picture"}`, { field: "FILE" });
 }
 
 /**

@@ -18,6 +18,7 @@ import { moduleDigest } from "../wire/hashing.js";
 import { FINE_PER_WHOLE, fineCost } from "../wire/prices.js";
 import { budgetMs, MAX_RUN_MS } from "../wire/times.js";
 import { firstRung, fuelSteps, LONG } from "./ladder.js";
+import { WASI } from "./program.js";
 
 /** @import { Order, Preferences } from "../account/orders.js" */
 /** @import { Seller } from "../account/sellers.js" */
@@ -30,6 +31,7 @@ import { firstRung, fuelSteps, LONG } from "./ladder.js";
 /** @typedef {{job: string, needs: Needs, ended: boolean}} KnownRun `ended`: the program came to its own end */
 /**
  * @typedef {object} Plan all that the attempts need but the files' contents. The journal stores it
+ * @property {string} [runtime] wasi if it is missing
  * @property {Octets} module
  * @property {Octets} plaintext
  * @property {{id: Octets, size: number}[]} files
@@ -45,7 +47,6 @@ import { firstRung, fuelSteps, LONG } from "./ladder.js";
  * @property {bigint} total the most that all attempts together may cost
  */
 
-const WASI = "wasi";
 const FASTEST_CODE = 4; // tight loops use fuel up to this many times faster than a server advertises
 const SPARED_ROOM = 8; // an attempt leaves one part in so many of a server's room to short tasks
 const FORWARDED_BYTES = 2 ** 20; // a smaller input goes to the nearest server, even if that has to forward it
@@ -54,9 +55,9 @@ const OUTPUT_FRAME_BYTES = 16; // what a ProgramOutput adds to stdout; a user's 
 /** @param {Octets} module */
 export const needsKey = (module) => `needs/${hex0x(moduleDigest(module))}`;
 
-/** @param {Pick<Plan, "module" | "plaintext" | "files" | "ladder" | "runMs"> & {source?: number}} plan @param {Rung} rung @returns {Order} */
-export const orderOf = ({ module, plaintext, files, source, ladder, runMs }, { fuel, memoryPages, outputBytes }) => ({
-  label: "", module, plaintext, files, source, runtime: WASI, fuelLimit: fuel, memoryPages, outputOctets: outputBytes, runMs: budgetMs(fuel, runMs, ladder.speed),
+/** @param {Pick<Plan, "runtime" | "module" | "plaintext" | "files" | "ladder" | "runMs"> & {source?: number}} plan @param {Rung} rung @returns {Order} */
+export const orderOf = ({ runtime = WASI, module, plaintext, files, source, ladder, runMs }, { fuel, memoryPages, outputBytes }) => ({
+  label: "", module, plaintext, files, source, runtime, fuelLimit: fuel, memoryPages, outputOctets: outputBytes, runMs: budgetMs(fuel, runMs, ladder.speed),
 });
 
 /** @typedef {Pick<Plan, "price" | "runs" | "settling">} Pricing */
@@ -87,15 +88,15 @@ export async function makePlan(session, storage, program, options, preferences, 
     throw option ? upgradeNeeded(info, `the option ${option}`, option, "leave it out and give fuelLimit")
       : upgradeNeeded(info, "a module without fuelLimit", "fuel-limit", "give what `edgora kernel check MODULE --input FILE` finds");
   }
-  const sellers = liveSellers(servers).filter((seller) => seller.has(WASI));
-  if (!sellers.length) throw unavailable(`no live server has the runtime ${WASI}`, { field: "runtime", fix: "ask again in a few seconds" });
+  const { runtime, module } = program;
+  const sellers = liveSellers(servers).filter((seller) => seller.has(runtime));
+  if (!sellers.length) throw unavailable(`no live server has the runtime ${runtime}`, { field: "runtime", fix: "ask again in a few seconds" });
   const runs = maxFaulty(session.trust.validators.length) + 1;
   const { ladder, runMs } = ladderOf(program, sellers, runs);
-  const { module } = program;
   const quoteFor = async (/** @type {Order} */ order) => (await quoteOrders(session, [order], { ...preferences, maxCost: undefined }, CACHE_TTL_MS))[0];
   if (program.uploads.length) { // refuse what is too large before it is read
     const files = program.uploads.map(({ blob }) => ({ id: new Uint8Array(32), size: blob.size }));
-    await quoteFor(orderOf({ module, plaintext: program.plaintext([]), files, ladder, runMs }, firstRung(ladder)));
+    await quoteFor(orderOf({ runtime, module, plaintext: program.plaintext([]), files, ladder, runMs }, firstRung(ladder)));
   }
   const uploads = [];
   for (const file of program.uploads) uploads.push(await Upload.of(session, storage, file, report, signal));
@@ -103,9 +104,9 @@ export async function makePlan(session, storage, program, options, preferences, 
   const plaintext = program.plaintext(uploads.map(({ known }) => known.key));
   const holder = uploads.filter(({ known }) => known.server !== undefined).sort((a, b) => b.file.blob.size - a.file.blob.size)[0]?.known.server;
   const job = hex0x(await sha256(concat(plaintext, ...files.map(({ id }) => id))));
-  const known = /** @type {KnownRun | undefined} */ (await storage.get(needsKey(module)));
+  const known = /** @type {KnownRun | undefined} */ (module.length ? await storage.get(needsKey(module)) : undefined);
   const first = () => firstRung(ladder, known?.needs, known?.job === job && known.ended);
-  const quoteFrom = (/** @type {number | undefined} */ source) => quoteFor(orderOf({ module, plaintext, files, source, ladder, runMs }, first()));
+  const quoteFrom = (/** @type {number | undefined} */ source) => quoteFor(orderOf({ runtime, module, plaintext, files, source, ladder, runMs }, first()));
   let quote = await quoteFrom(holder);
   if (holder === undefined && program.inputBytes > FORWARDED_BYTES) { // large files travel once if their source runs the task
     const [cheapest] = [...sellers].sort((a, b) => a.terms.fineAsk - b.terms.fineAsk);
@@ -120,15 +121,17 @@ export async function makePlan(session, storage, program, options, preferences, 
   const { maxCost } = preferences;
   if (maxCost !== undefined) ladder.top.fuel = Math.min(ladder.top.fuel, affordableFuel(pricing, maxCost));
   if (!ladder.top.fuel) throw tooDear(maxCost ?? 0n, reserve(pricing, 1));
+  // A model's fuel is known, so a run with less would be paid for nothing.
+  if (!module.length && ladder.top.fuel < (ladder.fixed.fuel ?? 0)) throw tooDear(maxCost ?? 0n, reserve(pricing, ladder.fixed.fuel ?? 0));
   const reserves = fuelSteps(ladder, first()).map((fuel) => reserve(pricing, fuel));
   // One attempt more, for a program that needs more memory or output. A given fuel limit is paid at most once.
   const most = reserves.reduce((sum, wei) => sum + wei, ladder.fixed.fuel ? 0n : (reserves.at(-2) ?? reserves[0]));
   const total = maxCost !== undefined && maxCost < most ? maxCost : most;
   const knownMs = known?.ended ? Math.max(known.needs.runMs, takers[0].terms.cores ? 0 : (1000 * known.needs.fuel) / ladder.speed) : null;
   return {
-    plan: { module, plaintext, files, source, job, ladder, first: first(), runMs, isTimed: program.limits.runMs !== undefined, ...pricing, total },
+    plan: { runtime, module, plaintext, files, source, job, ladder, first: first(), runMs, isTimed: program.limits.runMs !== undefined, ...pricing, total },
     quote: {
-      price, maxPrice, maximum: total, settling, fuelLimit: ladder.top.fuel, tasks: 1, servers: quote.servers, source, sourceUrl, refusals,
+      runtime, inputBytes: plaintext.length, price, maxPrice, maximum: total, settling, fuelLimit: ladder.top.fuel, tasks: 1, servers: quote.servers, source, sourceUrl, refusals,
       expectedMs: knownMs === null ? quote.expectedMs : Math.ceil((preferences.verify ? 2 : 1) * (LEDGER_MS + knownMs)),
       limits: { seconds: budgetMs(ladder.top.fuel, runMs, ladder.speed) / 1000, memory: PAGE_BYTES * ladder.top.memoryPages, output: program.limits.outputBytes ?? ladder.top.outputBytes },
     },
@@ -140,7 +143,7 @@ export async function makePlan(session, storage, program, options, preferences, 
  * Return the ladder that ends at the user's limits, or else at what `count` of the servers allow, and its processor time.
  * @param {Program} program @param {Seller[]} sellers @param {number} count
  */
-function ladderOf({ limits, initialPages, inputBytes }, sellers, count) {
+function ladderOf({ runtime, limits, initialPages, inputBytes }, sellers, count) {
   const allowed = (/** @type {(seller: Seller) => number} */ limitOf) => sellers.map(limitOf).sort((a, b) => b - a).slice(0, count).at(-1) ?? 0;
   const speed = median(sellers.map(({ advert }) => advert.speed));
   const maxRunMs = Math.min(allowed(({ terms }) => terms.limits.runMs), MAX_RUN_MS);
@@ -153,7 +156,7 @@ function ladderOf({ limits, initialPages, inputBytes }, sellers, count) {
   const maxOutput = allowed(({ terms }) => terms.limits.outputBytes);
   const outputBytes = limits.outputBytes === undefined ? undefined : Math.max(limits.outputBytes, Math.min(limits.outputBytes + OUTPUT_FRAME_BYTES, maxOutput));
   const fuel = allowed(({ room, terms }) => Math.min(room - Math.floor(room / SPARED_ROOM), Math.ceil(((terms.cores ? FASTEST_CODE : 1) * speed * runMs) / 1000)));
-  const pagesBeside = (/** @type {number} */ mib) => Math.floor((mib * 2 ** 20 - overheadBytes(outputBytes ?? Math.min(maxOutput, LONG.output), WASI)) / PAGE_BYTES);
+  const pagesBeside = (/** @type {number} */ mib) => Math.floor((mib * 2 ** 20 - overheadBytes(outputBytes ?? Math.min(maxOutput, LONG.output), runtime)) / PAGE_BYTES);
   const pages = allowed(({ terms }) => Math.min(terms.limits.memoryPages, terms.memoryMib ? pagesBeside(terms.memoryMib) : Infinity));
   const fixed = { fuel: limits.fuel, memoryPages: limits.memoryPages, outputBytes };
   // A module that starts above the servers' limit is refused by the quote.

@@ -14,6 +14,7 @@ import { isPlainPath } from "./results.js";
 /** @typedef {Awaited<ReturnType<typeof readProgram>>} Program */
 /** @typedef {{path: string, blob: Blob}} NamedBlob */
 
+export const WASI = /** @type {string} */ ("wasi");
 const MAX_INLINE_STDIN = 256 * 1024; // a larger stdin travels as a file: then it is uploaded once, and not with every attempt
 const MAX_UPLOADS = 31; // of private and of public files; with stdin they fit the 64 of an offer
 // The limits of edgora.wire.tasks.inputs. A server would refuse the input only after the task was signed.
@@ -62,7 +63,7 @@ export async function readProgram(wasm, stdin, { args = [], env = {}, files, pub
   const stdinField = isInline ? new Uint8Array(await input.arrayBuffer()) : [uploads.length, 0, input.size];
   if (!isInline) uploads.push({ blob: input, label: "the input", isPublic: false });
   return {
-    module, initialPages, uploads, inputBytes,
+    runtime: WASI, module, initialPages, uploads, inputBytes,
     /** The user's limits; each may be undefined. */
     limits: { fuel: fuelLimit, memoryPages, outputBytes: outputOctets, runMs: seconds && Math.round(1000 * seconds) },
     /** The ProgramInput of edgora.wire.tasks.inputs, given the key of each upload. */

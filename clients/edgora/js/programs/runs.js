@@ -66,7 +66,7 @@ export async function climb(session, storage, plan, first, isSigned, attempt, re
     const mayBeSlow = last.wasSlow || spent > 2 * fuelUsed; // whatever speed its server had
     const mostFuel = Math.min(offer.fuelLimit, Math.max(fuelUsed, spent));
     left -= (mayBeSlow ? maxCost({ ...offer, fuelLimit: mostFuel }) : last.cost) + plan.settling;
-    if (codeName !== "CANCELLED") {
+    if (codeName !== "CANCELLED" && plan.module.length) { // a model has no module, and its needs are known
       await Promise.resolve(storage.set(needsKey(plan.module), { job: plan.job, needs, ended: ["OK", "TRAP"].includes(codeName) })).catch(() => {}); // it only saves attempts
     }
     if (!met) return { attempts, fix: "" };

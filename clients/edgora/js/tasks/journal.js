@@ -27,6 +27,7 @@
  * @property {Strips | null} strips the split of a picture that takes several tasks
  * @property {number} [mostFuel] the fuel limit of one strip
  * @property {boolean} [isProgram] whether the tasks are attempts, each after the one before
+ * @property {{url: string, top?: number, threshold?: number}} [model] where to learn what the output means
  * @property {boolean} [cancelled]
  * @property {Preferences} wishes the user's price and deadline
  * @property {string} stage "open", or how the ticket ended
@@ -39,9 +40,15 @@ export class Journal {
   /** @type {Map<string, Promise<unknown>>} input writes in progress, by ticket id */
   #inputWrites = new Map();
 
-  /** @param {Storage} storage */
-  constructor(storage) {
+  /** @param {Storage} storage @param {Storage} [tickets] for tickets and their inputs */
+  constructor(storage, tickets = storage) {
     this.storage = storage;
+    this.tickets = tickets;
+  }
+
+  /** Return a journal with the same lock, whose tickets are never stored. */
+  forgetful() {
+    return Object.assign(new Journal(this.storage, new Map()), { exclusively: this.exclusively.bind(this) });
   }
 
   /**
@@ -58,12 +65,12 @@ export class Journal {
 
   /** @param {TicketEntry} entry */
   async saveEntry(entry) {
-    await this.storage.set(`ticket/${entry.id}`, entry);
+    await this.tickets.set(`ticket/${entry.id}`, entry);
   }
 
   /** @param {string} id @param {number} number @param {TaskRecord} record */
   async saveRecord(id, number, record) {
-    await this.storage.set(`ticket/${id}/${number}`, record);
+    await this.tickets.set(`ticket/${id}/${number}`, record);
   }
 
   /**
@@ -77,7 +84,7 @@ export class Journal {
 
   /** @param {string} id @param {number} number @returns {Promise<TaskRecord | undefined>} */
   async record(id, number) {
-    return /** @type {Promise<TaskRecord | undefined>} */ (this.storage.get(`ticket/${id}/${number}`));
+    return /** @type {Promise<TaskRecord | undefined>} */ (this.tickets.get(`ticket/${id}/${number}`));
   }
 
   /**
@@ -86,26 +93,26 @@ export class Journal {
    * @param {Request | Plan} request
    */
   saveInput(id, request) {
-    const write = Promise.resolve(this.storage.set(`input/${id}`, request)).catch(() => {});
+    const write = Promise.resolve(this.tickets.set(`input/${id}`, request)).catch(() => {});
     this.#inputWrites.set(id, write);
   }
 
   /** @param {string} id @returns {Promise<Request | Plan | undefined>} */
   async input(id) {
-    return /** @type {Promise<Request | Plan | undefined>} */ (this.storage.get(`input/${id}`));
+    return /** @type {Promise<Request | Plan | undefined>} */ (this.tickets.get(`input/${id}`));
   }
 
   /** @param {string} id */
   async dropInput(id) {
     await this.#inputWrites.get(id);
     this.#inputWrites.delete(id);
-    await this.storage.delete(`input/${id}`);
+    await this.tickets.delete(`input/${id}`);
   }
 
   /** Return all tickets of the address `ue`, newest first. @param {string} ue @returns {Promise<TicketEntry[]>} */
   async entries(ue) {
-    const keys = [...(await this.storage.keys())].filter((key) => /^ticket\/[^/]+$/.test(key));
-    const entries = /** @type {TicketEntry[]} */ (await Promise.all(keys.map((key) => this.storage.get(key))));
+    const keys = [...(await this.tickets.keys())].filter((key) => /^ticket\/[^/]+$/.test(key));
+    const entries = /** @type {TicketEntry[]} */ (await Promise.all(keys.map((key) => this.tickets.get(key))));
     return entries.filter((entry) => entry?.ue === ue).sort((a, b) => b.beganMs - a.beganMs);
   }
 }

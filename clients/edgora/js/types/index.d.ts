@@ -17,7 +17,41 @@ export interface Pixels {
   data: Uint8Array | Uint8ClampedArray;
 }
 
-export type InputFile = Pixels | Blob | Uint8Array | ArrayBuffer | string;
+export type InputFile = Pixels | Blob | Uint8Array | ArrayBuffer | string | string[];
+
+/** What a ready model does, and how its input is prepared: the `card.json` of its folder. */
+export interface Card {
+  task: "classify" | "detect" | "embed";
+  title: string;
+  licence?: string;
+  source?: string;
+  picture?: { shorter: number; longer?: number | null; crop?: number | null; resample?: "bilinear" | "bicubic" };
+  labels?: string[];
+  max_tokens?: number;
+}
+
+/** A ready model, from `UE.model`. It takes a picture; for `embed`, a text or a list of texts. */
+export interface Model {
+  readonly url: string;
+  readonly card: Card;
+}
+
+/** The name of a shipped kernel, the bytes of your own WebAssembly module, or a model. */
+export type Runnable = string | Octets | Model;
+
+export interface Label {
+  label: string;
+  /** From 0 to 1. */
+  score: number;
+}
+
+/** Its sides are fractions of the picture's width and height. */
+export interface Box extends Label {
+  left: number;
+  top: number;
+  right: number;
+  bottom: number;
+}
 
 type Content = Blob | Uint8Array | ArrayBuffer | string;
 
@@ -102,6 +136,14 @@ export interface Options {
   deadlineMs?: number;
   /** Free text of your own. It is stored with the ticket, and returned by `resume` and `tasks`. */
   remark?: string;
+  /** With false, the ticket is not stored: `resume` and `tasks` do not know it. For a camera's frames, which soon lose their worth. */
+  resumable?: boolean;
+  /** How many labels `classify` returns. The default is 5. */
+  top?: number;
+  /** The least score of a box that `detect` returns. The default is 0.7. */
+  threshold?: number;
+  /** Where a model runs. The default is native if enough servers have installed it. */
+  runtime?: "native" | "sandbox";
   /**
    * The most fuel to pay for. By default it is raised as needed. With it, and without env, files, seconds and memory,
    * your own module is one task on the classic runtime: the only way where the rules are older than version 3.
@@ -112,6 +154,10 @@ export interface Options {
 }
 
 export interface Quote {
+  /** Of a program or a model; see `Result.runtime`. */
+  runtime?: string;
+  /** Of a program or a model: the bytes that are sealed and sent, without files. */
+  inputBytes?: number;
   /** gwei per Mfuel, with up to three decimals */
   price: number;
   /** No higher price is offered, whatever the servers ask. */
@@ -153,6 +199,14 @@ export interface Result {
   picture?: Picture;
   /** The decoded output of the other shipped kernels. */
   value?: Record<string, unknown>;
+  /** Of `classify`, the best first. */
+  labels?: Label[];
+  /** Of `detect`, the best first. */
+  boxes?: Box[];
+  /** Of `embed`, one for each text. */
+  vectors?: Float32Array[];
+  /** "" for a kernel and "wasi" for a program. For a model, "onnx" is the sandbox, and "native/…" its class. */
+  runtime: string;
   /** The executor's log of the run, which is not certified. Fetched only for your own module or a failed run. */
   log: { reason: string; exitStatus: number | null; stderr: string } | null;
   /** The cost of all tasks in wei, without gas. If a run was slow for its fuel, the most that it can be. */
@@ -174,7 +228,7 @@ export interface Result {
 export interface Ticket {
   /** The id stays the same across reloads. */
   readonly id: string;
-  /** The kernel's name; "" for your own module. */
+  /** The kernel's name, or a model's task; "" for your own module. */
   readonly kernel: string;
   readonly remark: string;
   /** The ledger ids of the ticket's tasks. The list grows as tasks are signed. */
@@ -234,9 +288,11 @@ export interface UE {
   readonly development: boolean;
   /** The key file's text: whoever has it can spend the deposit. */
   readonly key: string;
-  quote(kernel: string | Octets, file?: InputFile, options?: Options): Promise<Quote>;
-  submit(kernel: string | Octets, file?: InputFile, options?: Options): Ticket;
-  compute(kernel: string | Octets, file?: InputFile, options?: Options): Promise<Result>;
+  /** Open a ready model that a board serves, such as http://127.0.0.1:8080/models/classify. Only its card is fetched. */
+  model(url: string | URL): Promise<Model>;
+  quote(kernel: Runnable, file?: InputFile, options?: Options): Promise<Quote>;
+  submit(kernel: Runnable, file?: InputFile, options?: Options): Ticket;
+  compute(kernel: Runnable, file?: InputFile, options?: Options): Promise<Result>;
   /** Run a shipped kernel on this device, with the same output as on a server. It blocks the calling thread. */
   computeHere(kernel: string, file?: InputFile, options?: Options): Promise<Pick<Result, "output" | "picture" | "value">>;
   /**

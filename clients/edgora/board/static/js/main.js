@@ -25,6 +25,8 @@ const VIEWS = {
   faults: { title: "Faults", load: () => import("./views/faults.js"), isEnabled: (config) => config.faults },
 };
 
+const PRELOAD_AFTER_MS = 20_000;
+
 const isEnabled = (view, config) => !view.isEnabled || view.isEnabled(config);
 
 // The default view. A narrow screen suggests a phone, which starts on "Try it" because it has a camera.
@@ -145,7 +147,9 @@ async function start() {
   mountBanner(platform, document.getElementById("link-state"), document.getElementById("banner"));
   mountFooter(platform, document.getElementById("foot"));
   await new Router(platform, root, nav).show({ moveFocus: false });
-  // Preload the other views, so that they open at once and still work if the board's server goes away.
+  // Preload the other views, so that they open at once and still work if the board's server goes away. That waits, to
+  // leave a phone's link and processor to the first view.
+  await sleep(PRELOAD_AFTER_MS);
   for (const view of Object.values(VIEWS)) if (isEnabled(view, config)) view.load().catch(() => {});
 }
 

@@ -1,7 +1,11 @@
 // The page's handle on the client, which runs in worker.js. It forwards calls to the worker and keeps the
 // worker's submissions, the records of what the user has sent. One proxy exists for the lifetime of the page.
 
+import { capitalize } from "../dom.js";
+import { sleep } from "../platform.js";
 import { connectRpc } from "./rpc.js";
+
+const DOWNLOAD_POLL_MS = 500;
 
 let client = null;
 
@@ -27,6 +31,24 @@ class ClientProxy {
     // key, and `checks` describes each check of a result.
     this.ready = this.call("start", platform.nodes);
     this.loadSubmissions();
+  }
+
+  // Return the card of a task's model. The board downloads it at first use; `onProgress` gets sentences about that.
+  async openModel(task, onProgress) {
+    await this.ready;
+    const known = await this.call("card", task).catch(() => null);
+    if (known) return known;
+    const response = await fetch(`models/${task}`, { method: "POST", headers: { "X-Edgora-Board": "1" } });
+    if (!response.ok) throw Object.assign(new Error(), await response.json().then(({ detail, fix }) => ({ message: detail, fix })));
+    for (;;) {
+      try {
+        return await this.call("card", task);
+      } catch (error) {
+        if (!error.passing) throw error;
+        onProgress(capitalize(error.message));
+        await sleep(DOWNLOAD_POLL_MS);
+      }
+    }
   }
 
   // Ask the worker for all this key's submissions, including those made in other tabs.

@@ -6,6 +6,7 @@
 //   story         what has happened, as [{atMs, sentence}]
 //   parts, back   the number of tasks into which it was split, and how many of them have a verified result
 //   tasks         the ids of those tasks
+//   result.found  what a model found, for models/findings.js
 //   local         true if it is computed on this device
 //   ended         how it ended, such as "settled" or "refused"; unset while it is under way
 
@@ -26,10 +27,12 @@ export class SubmissionCard {
     this.steps = STEPS.map((step) => h("li", {}, step));
     this.stepList = h("ol", { class: "slip-steps", "aria-label": "How far it is" }, this.steps);
     this.status = h("p", { class: "slip-why" });
+    this.findings = h("div");
+    this.where = h("span");
     this.outcome = h("div");
     this.historyList = h("ol", { class: "slip-story" });
     this.element = h("article", { class: "slip", "data-slip": submission.id, "aria-label": submission.name || submission.kernel || "own module", tabindex: "-1" },
-      this.picture, this.stepList, this.status, this.outcome, this.historyPanel = h("details", { hidden: true }, h("summary", {}, "What happened"), this.historyList));
+      this.picture, this.findings, this.stepList, this.status, this.outcome, this.historyPanel = h("details", { hidden: true }, h("summary", {}, "What happened"), this.historyList));
     this.show(submission);
   }
 
@@ -52,7 +55,16 @@ export class SubmissionCard {
     this.#shownKey = key;
     this.#showPictures(submission);
     setChildren(this.outcome, error ? this.#errorContent(submission) : result ? this.#resultContent(submission) : ended ? this.#endedContent(submission) : null);
+    if (result?.found && !error) this.#showFindings(result.found);
     if (!firstDraw) announce(error ? `${submission.name}: ${error.detail}` : ended === "settled" ? `${submission.name} is paid` : `${submission.name} is back`);
+  }
+
+  async #showFindings(found) {
+    const { boxElements, findings, whereItRan } = await import("../models/findings.js");
+    setChildren(this.findings, findings(found));
+    setText(this.where, `, ${whereItRan(found.runtime)},`);
+    const photo = this.picture.querySelector("img");
+    if (photo) setChildren(this.picture, h("div", { class: "boxed" }, photo, boxElements(found.boxes)));
   }
 
   #objectUrl(file) {
@@ -82,7 +94,7 @@ export class SubmissionCard {
 
   #resultContent({ ended, kernel, local, result, tasks }) {
     const saveButton = h("button", { type: "button", class: "primary", onclick: () => download(result.fileName, result.file, result.file.type) }, "Save");
-    const preview = result.text ? h("pre", { class: "slip-text" }, result.text) : null;
+    const preview = result.text && !result.found ? h("pre", { class: "slip-text" }, result.text) : null;
     if (local) return [preview, h("p", {}, `Computed on this device in ${formatDuration(result.tookMs)}. Nothing was sent or paid.`),
       h("div", { class: "slip-actions" }, saveButton)];
     const { checks, code, cost, executors, fix, log, proof, reason = log?.reason, written = [] } = result;
@@ -90,7 +102,7 @@ export class SubmissionCard {
     return [
       code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${reason ? `: ${reason}` : ""}${fix ? `; ${fix}` : ""}`),
       preview, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
-      h("p", {}, `Computed by server ${servers} for `, money(cost),
+      h("p", {}, `Computed by server ${servers}`, this.where, " for ", money(cost),
         ended === "settled" ? ", paid. " : ". ", link(`#/task/${kernel ? tasks[0] : tasks.at(-1)}`, "On the ledger")),
       h("div", { class: "slip-actions" },
         saveButton,

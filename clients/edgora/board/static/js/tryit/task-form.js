@@ -1,10 +1,16 @@
 // The form on which a visitor chooses a file, a kernel and its options, sees the price, and submits the task.
 
 import { copyableCommand, formatMoney, h, setChildren, setText } from "../dom.js";
-import { optionError, resultName, submitCommand } from "./command.js";
+import { modelCommand, optionError, resultName, submitCommand } from "./command.js";
 import { errorText } from "./rpc.js";
 
 const OWN_MODULE = "own"; // the kernel option for the visitor's own WASM module
+// The ready models, by task. A model is offered like a kernel, and takes a picture or "texts".
+const MODELS = {
+  classify: { title: "What is this?", file: "picture" },
+  detect: { title: "What is where?", file: "picture" },
+  embed: { title: "Which texts are alike?", file: "texts" },
+};
 const QUICK_SIDE = 1_280; // longer side, in pixels, of a "quick" picture: one task of a few seconds
 const DEBOUNCE_MS = 250; // debounce delay between the last change and the quote
 const RETRY_MS = 2_000; // retry delay after a transient failure
@@ -14,12 +20,16 @@ export class TaskForm {
   #revision = 0; // counts changes of the form, so that an outdated quote is dropped
   #quoteTimer = 0;
   #missingWei = 0n;
+  #camera = null;
 
   // `client` calls worker.js, `account` is the AccountPanel, and `onSent` is called with the id of each submission.
   constructor(platform, client, account, onSent) {
     Object.assign(this, { platform, client, account, onSent });
     const priority = (name) => ["blur", "sobel"].indexOf(name); // sobel comes first, then blur, then the rest
     this.kernels = [...platform.config.kernels].sort((a, b) => priority(b.name) - priority(a.name));
+    const models = (platform.config.models ?? []).map(({ task, title, licence, featured }) =>
+      ({ ...MODELS[task], name: task, model: task, summary: licence ? `${title}, licence ${licence}` : title, options: [], featured }));
+    this.kernels = [...models.filter(({ featured }) => featured), ...this.kernels, ...models.filter(({ featured }) => !featured)];
     this.kernelSelect = h("select", { id: "try-kernel", onchange: () => this.#onKernelChange() },
       this.kernels.map(({ name, title }) => h("option", { value: name }, title)), h("option", { value: OWN_MODULE }, "Your own WASM module"));
     const onPick = (event) => this.setFile(event.target.files[0]);
@@ -28,14 +38,17 @@ export class TaskForm {
     this.inputLabel = h("label", { for: "try-file", class: "button" });
     this.pickers = h("div", { class: "drop" },
       this.cameraButton = h("span", { class: "pick pick-camera" }, this.cameraInput, h("label", { for: "try-camera", class: "button primary" }, "Take a picture")),
-      h("span", { class: "pick" }, this.fileInput, this.inputLabel), h("p", { class: "muted pick-drop" }, "or drop it here"));
+      h("span", { class: "pick" }, this.fileInput, this.inputLabel),
+      this.liveButton = h("button", { type: "button", class: "pick-live", onclick: () => this.#openCamera() }, "Hold the camera open"), h("p", { class: "muted pick-drop" }, "or drop it here"));
+    this.cameraPlace = h("div", { class: "try-live" });
     this.preview = h("img", { alt: "the picture that you chose" });
     this.chosenFigure = h("figure", { class: "chosen", hidden: true }, this.preview,
       h("figcaption", {}, this.caption = h("span"), " ", h("button", { type: "button", class: "quiet", onclick: () => this.setFile(null) }, "another one")));
     this.sizeSelect = h("select", { id: "try-size", onchange: () => this.#onChange() });
     this.placeSelect = h("select", { id: "try-place", onchange: () => this.#onChange() },
       h("option", { value: "server" }, "A server, paid and proven"),
-      h("option", { value: "here" }, "This device"), h("option", { value: "advised" }, "Whichever hides more of me"));
+      h("option", { value: "here" }, "This device"), h("option", { value: "advised" }, "Whichever is quicker"),
+      h("option", { value: "private" }, "Whichever hides more of me"));
     this.optionFields = h("div", { class: "try-options" });
     this.priceLine = h("p", { class: "try-price", role: "status" });
     this.submitButton = h("button", { class: "primary", disabled: true }, "Compute it");
@@ -44,8 +57,8 @@ export class TaskForm {
     this.advanced = h("details", { class: "try-more", hidden: true }, h("summary", {}, "More"),
       h("div", { class: "try-fields" }, this.sizeField = field("Size", this.sizeSelect), this.placeField = field("Computed by", this.placeSelect)), this.terminal);
     this.element = h("form", { class: "try-form", onsubmit: (event) => this.#send(event) },
-      this.pickers, this.chosenFigure,
-      h("div", { class: "try-fields" }, field("What to do", this.kernelSelect), this.optionFields),
+      this.cameraPlace, this.pickers, this.chosenFigure,
+      h("div", { class: "try-fields" }, field("What to do", this.kernelSelect, this.modelNote = h("span")), this.optionFields),
       this.submitRow = h("div", { class: "try-go", hidden: true }, this.priceLine, this.depositButton, this.submitButton), this.advanced);
     this.#onKernelChange();
   }
@@ -56,9 +69,14 @@ export class TaskForm {
   }
 
   #onKernelChange() {
-    const { file, options, summary } = this.#selectedKernel;
+    const { file, options, summary, model } = this.#selectedKernel;
+    this.#camera?.close();
+    setChildren(this.cameraPlace);
     const takesPicture = file === "picture";
     this.cameraButton.hidden = !takesPicture;
+    this.liveButton.hidden = !(model && takesPicture && navigator.mediaDevices);
+    this.placeField.hidden = Boolean(model);
+    setText(this.modelNote, model ? summary : "");
     this.fileInput.accept = takesPicture ? "image/*" : file === "json" ? ".json,application/json" : "";
     setText(this.inputLabel, takesPicture ? "Choose a picture" : file === "any" ? "Choose its input" : "Choose a file");
     const textInput = (name, attrs) => h("input", { type: "text", id: `try-${name}`, name, oninput: () => this.#onChange(), ...attrs });
@@ -68,21 +86,36 @@ export class TaskForm {
         field("Arguments", textInput("words", { autocomplete: "off" })),
         field("Most fuel to pay for", textInput("fuel", { inputmode: "numeric", placeholder: "as it needs" })),
       ],
+      file !== "texts" ? null : field("Texts, one on each line", h("textarea", { id: "try-texts", name: "texts", rows: 5, oninput: () => this.#onChange() }), "Each is compared with the first."),
       options.map(({ name, meaning, default: defaultValue }) => field(name, textInput(name, { inputmode: "numeric", placeholder: defaultValue ?? "as it fits" }), meaning)));
     this.kernelSelect.title = summary ?? "";
     if (takesPicture && this.#file && !this.#file.type.startsWith("image/")) this.#file = null;
     this.setFile(this.#file);
   }
 
+  async #openCamera() {
+    this.pickers.hidden = true;
+    const { model } = this.#selectedKernel;
+    const { CameraPanel } = await import("../models/camera.js");
+    if (!this.element.isConnected || model !== this.#selectedKernel.model) return;
+    this.#camera = new CameraPanel(this.client, model, this.platform.config.development, () => {
+      this.pickers.hidden = false;
+      this.account.refresh();
+    });
+    setChildren(this.cameraPlace, this.#camera.element);
+  }
+
   // Use a picked or dropped file as the input. null clears the input.
   async setFile(file) {
+    this.#camera?.close();
     this.#file = file ?? null;
     this.cameraInput.value = this.fileInput.value = "";
     URL.revokeObjectURL(this.preview.src);
     this.preview.removeAttribute("src");
     const { file: kind } = this.#selectedKernel;
-    this.pickers.hidden = Boolean(file) || kind === "nothing";
-    this.chosenFigure.hidden = !file || kind === "nothing";
+    const takesNoFile = kind === "nothing" || kind === "texts";
+    this.pickers.hidden = Boolean(file) || takesNoFile;
+    this.chosenFigure.hidden = !file || takesNoFile;
     this.sizeField.hidden = true;
     setText(this.caption, file?.name ?? "");
     this.preview.hidden = kind !== "picture";
@@ -99,16 +132,20 @@ export class TaskForm {
     const scale = QUICK_SIDE / Math.max(width, height);
     setChildren(this.sizeSelect, scale < 1 ? h("option", { value: QUICK_SIDE }, `${Math.round(width * scale)} x ${Math.round(height * scale)}, quick`) : null,
       h("option", { value: "" }, `${width} x ${height}, as it is`));
-    this.sizeField.hidden = scale >= 1;
+    this.sizeField.hidden = scale >= 1 || Boolean(this.#selectedKernel.model); // a model scales it further
   }
 
   // Return the form's content as a job for the worker, or null if a file is still missing. Throw on an invalid option.
   #readJob() {
-    const { file: kind, name, options } = this.#selectedKernel;
-    const file = kind === "nothing" ? null : this.#file;
+    const { file: kind, name, options, model } = this.#selectedKernel;
+    const file = kind === "nothing" || kind === "texts" ? null : this.#file;
     const value = (field) => this.optionFields.querySelector(`[name="${field}"]`).value.trim();
     const job = { kernel: name, file, name: file?.name ?? "", picture: kind === "picture",
       side: Number(this.sizeSelect.value), place: kind === "any" ? "server" : this.placeSelect.value };
+    if (model) {
+      const texts = kind === "texts" ? value("texts").split("\n").map((line) => line.trim()).filter(Boolean) : undefined;
+      return file || texts?.length ? { ...job, model, texts, name: file?.name ?? "texts", place: "advised" } : null;
+    }
     if (kind === "any") {
       const [module] = this.optionFields.querySelector("[name=module]").files;
       const problem = optionError({ name: "fuel", least: 1, most: null }, value("fuel"));
@@ -143,6 +180,7 @@ export class TaskForm {
       if (!job.module) setChildren(this.commandBox, copyableCommand(this.#commandLine(job)));
       setText(this.priceLine, "Asking for the price");
       await this.client.ready;
+      if (job.model) await this.client.openModel(job.model, (sentence) => revision === this.#revision && setText(this.priceLine, sentence));
       // `here`: this device computes. `why` explains an advised place. `missing` is the wei that the deposit lacks.
       const { here, why, maximum, settling, expectedMs, limits, missing = 0n } = await this.client.call("quote", job);
       if (revision !== this.#revision) return;
@@ -154,7 +192,8 @@ export class TaskForm {
       if (here) return setText(this.priceLine, why || "Free, and nothing is sent.");
       const moneyNote = this.platform.config.development ? " of play money" : "";
       const gasNote = settling ? `, ${formatMoney(settling)} of that for gas` : "";
-      setText(this.priceLine, `At most ${formatMoney(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(limits?.seconds ?? expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
+      const timeNote = job.model ? "" : `, and ${Math.ceil(limits?.seconds ?? expectedMs / 1000)} s of computing, usually far less`;
+      setText(this.priceLine, `At most ${formatMoney(maximum)}${moneyNote}${gasNote}${timeNote}. Nothing is sent yet. ${why}`);
     } catch (error) {
       if (revision !== this.#revision) return;
       this.submitRow.hidden = false;
@@ -172,8 +211,9 @@ export class TaskForm {
     this.depositButton.disabled = false;
   }
 
-  #commandLine({ kernel, name, args }) {
+  #commandLine({ kernel, name, args, model, texts }) {
     const nodes = this.platform.nodes.map(({ url }) => url);
+    if (model) return modelCommand({ task: model, path: texts ? "texts.txt" : name, nodes });
     return submitCommand({ kernel: this.#selectedKernel, path: name, options: args, nodes, out: resultName(kernel, name) });
   }
 
@@ -186,6 +226,7 @@ export class TaskForm {
   }
 
   dispose() {
+    this.#camera?.close();
     clearTimeout(this.#quoteTimer);
     URL.revokeObjectURL(this.preview.src);
   }

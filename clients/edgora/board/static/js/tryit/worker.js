@@ -6,21 +6,25 @@
 
 import { CHECKS, connect, pageStorage, readPicture, toPng } from "../../edgora/page.js";
 import { connectRpc } from "./rpc.js";
-import { adviseOffloading } from "./privacy.js";
 
 const MAX_STORED_SUBMISSIONS = 20; // number of recent submissions that stay stored with their pictures
 const RETRY_MS = 1_000;
 // The number of completed steps (STEPS in submission-card.js) for each stage of a task.
 const STEPS_DONE = { stored: 1, ordered: 2, open: 2, assigned: 2, running: 2, done: 3, verified: 4 };
 const ALL_STEPS = 5;
+const FRAME_LABELS = 3;
 const PREVIEW_OCTETS = 4_000;
 
 const submissionStore = pageStorage("edgora-album");
 const submissions = new Map();
+const frames = new Map(); // the tickets of the camera's frames that are under way
 let ue = null; // the connected client
 let connectWith = null; // connects to the page's nodes
 let lastQuoted = null; // the last quoted job, which `send` submits
 let quoteCount = 0;
+let frameTerms = null; // the model and the quote that the camera's frames keep to
+
+const modelOf = (task) => ue.model(new URL(`../../../models/${task}`, import.meta.url));
 
 const callPage = connectRpc(self, {
   // Connect with the browser's stored key, or with a new key. `nodes` comes from /board.json.
@@ -47,27 +51,47 @@ const callPage = connectRpc(self, {
   exitStatus: () => ue.standing(),
   requestExit: () => ue.leave(),
   withdraw: () => ue.withdraw(),
-  // Read the file and return a price quote. `job.place` says who computes: "server", "here", or "advised" to let privacy.js choose.
+  card: async (task) => (await modelOf(task)).card,
+  // Read the file and return a price quote. `job.place` says who computes: "server", "here", "advised" for whichever is
+  // quicker, or "private" for whichever hides more. A job with `pixels` stands for all frames of the camera.
   async quote(job) {
     quoteCount += 1;
     const quoteNumber = quoteCount; // quotes may overlap, and only the newest may set `lastQuoted`
-    const input = await readInput(job);
+    const input = job.pixels ?? job.texts ?? await readInput(job);
     const options = { args: job.args, fuelLimit: job.fuelLimit };
-    const advice = job.place === "advised" ? adviseOffloading(input?.data?.length ?? input?.size ?? 0, navigator.connection?.downlink) : { send: job.place !== "here", why: "" };
-    if (!advice.send) {
+    const inputBytes = input?.data?.length ?? input?.size ?? 0;
+    const mbits = navigator.connection?.downlink;
+    const stayHere = (why) => {
       if (quoteNumber === quoteCount) lastQuoted = { job, input, options, here: true };
-      return { here: true, why: advice.why };
-    }
-    const kernel = job.module ? new Uint8Array(await job.module.arrayBuffer()) : job.kernel;
+      return { here: true, why };
+    };
+    let advice = { send: job.place !== "here", why: "" };
+    if (job.place === "private") advice = (await import("./privacy.js")).adviseOffloading(inputBytes, mbits);
+    if (!advice.send) return stayHere(advice.why);
+    const kernel = job.model ? await modelOf(job.model) : job.module ? new Uint8Array(await job.module.arrayBuffer()) : job.kernel;
     const agreed = await ue.quote(kernel, input, options);
+    if (job.place === "advised") {
+      const { adviseByTime, measureSlowness } = await import("./advice.js");
+      advice = adviseByTime({ inputBytes, ...agreed }, await measureSlowness(ue), mbits);
+      if (!advice.send) return stayHere(advice.why);
+    }
     const { free } = await ue.balance();
-    if (quoteNumber === quoteCount) lastQuoted = { job, kernel, input, options: { ...options, agreed } };
+    if (job.pixels) frameTerms = { kernel, agreed };
+    else if (quoteNumber === quoteCount) lastQuoted = { job, kernel, input, options: { ...options, agreed } };
     // `missing` is the wei that the deposit lacks. In development, a faucet supplies it.
     return { ...agreed, why: advice.why, missing: ue.development || free >= agreed.maximum ? 0n : agreed.maximum - free };
   },
+  // A frame is checked like any task, but leaves no submission.
+  async sendFrame(id, pixels) {
+    frames.set(id, ue.submit(frameTerms.kernel, pixels, { agreed: frameTerms.agreed, top: FRAME_LABELS, resumable: false }));
+    const { code, reason, labels, boxes, cost } = await frames.get(id).result().finally(() => frames.delete(id));
+    if (!["OK", "CANCELLED"].includes(code)) throw new Error(`The run ended with ${code}: ${reason}`);
+    return { labels, boxes, cost };
+  },
+  cancelFrame: (id) => frames.get(id)?.cancel(),
   async send() {
     const { job, kernel, input, options, here } = lastQuoted;
-    const submission = { kernel: job.kernel, name: job.name, beganMs: Date.now(), before: job.picture ? job.file : null };
+    const submission = { kernel: job.kernel, name: job.name, beganMs: Date.now(), before: job.picture ? job.file : null, texts: job.texts };
     if (here) {
       computeLocally(Object.assign(submission, { id: crypto.randomUUID(), local: true }), input, options);
     } else {
@@ -169,10 +193,19 @@ async function recordEvents(ticket, submission) {
 
 // Convert a client result to the form in which a submission holds it.
 const submissionResult = async (result, submission) => {
-  const { log, code, reason, fix, files = [], cost, executors, tasks, checks, proof } = result;
+  const { log, code, reason, fix, files = [], cost, executors, tasks, checks, proof, runtime, labels, boxes, vectors } = result;
   const written = [...files].map(([path, content]) => ({ path, file: new Blob([content]) }));
-  return { ...await outputFile(result, submission), code, reason, fix, written, log, cost, executors, tasks, proof, checks: Object.keys(checks) };
+  const found = (labels || boxes || vectors) && { labels, boxes, likeness: vectors && likeness(submission.texts ?? [], vectors), runtime };
+  const value = result.value ?? labels ?? boxes ?? vectors?.map((vector) => [...vector]);
+  return { ...await outputFile({ ...result, value }, submission), found, code, reason, fix, written, log, cost, executors, tasks, proof, checks: Object.keys(checks) };
 };
+
+// Compare each further text with the first, by the cosine of their vectors.
+function likeness([first, ...others], vectors) {
+  const dot = (one, other) => one.reduce((sum, value, at) => sum + value * other[at], 0);
+  const cosine = (vector) => dot(vectors[0], vector) / Math.sqrt(dot(vectors[0], vectors[0]) * dot(vector, vector)) || 0;
+  return { first, rows: others.map((label, index) => ({ label, score: cosine(vectors[index + 1]) })).sort((a, b) => b.score - a.score) };
+}
 
 // Wrap an output as a file to save, with a text preview if the output is JSON or text.
 async function outputFile({ output, picture, value }, { name, kernel }) {

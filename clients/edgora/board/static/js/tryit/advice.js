@@ -1,0 +1,40 @@
+// Whether a server or this device answers sooner, by the figures of docs/benchmarks.md.
+//
+// Work is measured in the milliseconds that WebAssembly takes for it on the benchmarks' machine. A short run of a kernel
+// tells how much slower this device is.
+
+import { formatDuration } from "../dom.js";
+
+const SANDBOX = { factor: 5.25, fixedMs: 150 }; // a server takes `factor` times the native time, and `fixedMs` more
+const INSTALLED = { factor: 1.2, fixedMs: 120 };
+const FUEL_PER_NATIVE_MS = { installed: 5.5e6, sandbox: 80e6 }; // of a model
+const PROBE = { side: 512, fuel: PROBEFUEL, ms: PROBEMS }; // sobel on a gray square: its fuel limit, and its time on that machine
+const SEALED_BITS_PER_BYTE = 8 * (4 / 3); // it travels as base64
+const USUAL_MBITS = 20;
+const MAX_TOLD_MBITS = 10; // browsers tell no more than this, and some tell nothing
+
+let probeMs = null;
+
+// Return how many times longer this device computes than the benchmarks' machine. `ue` is the client.
+export async function measureSlowness(ue) {
+  const pixels = { width: PROBE.side, height: PROBE.side, data: new Uint8Array(PROBE.side ** 2).map((_, at) => at * at) };
+  for (let runs = probeMs === null ? 4 : 0; runs; runs -= 1) { // the first ones compile
+    const beganMs = performance.now();
+    await ue.computeHere("sobel", pixels);
+    probeMs = Math.min(probeMs ?? Infinity, performance.now() - beganMs);
+  }
+  return probeMs / PROBE.ms;
+}
+
+// Return {send, why}. `quote` is the client's, with `inputBytes`. `mbits` is the link's speed as the browser tells it.
+export function adviseByTime({ runtime, fuelLimit, inputBytes }, slowness, mbits) {
+  const isInstalled = runtime?.startsWith("native/");
+  const nativeMs = runtime ? fuelLimit / FUEL_PER_NATIVE_MS[isInstalled ? "installed" : "sandbox"] : (PROBE.ms * fuelLimit) / PROBE.fuel / SANDBOX.factor;
+  const { factor, fixedMs } = isInstalled ? INSTALLED : SANDBOX;
+  const linkMs = (SEALED_BITS_PER_BYTE * inputBytes) / (1000 * (mbits > 0 && mbits < MAX_TOLD_MBITS ? mbits : USUAL_MBITS));
+  const [serverMs, hereMs] = [factor * nativeMs + fixedMs + linkMs, slowness * SANDBOX.factor * nativeMs];
+  const [server, here] = [serverMs, hereMs].map((ms) => formatDuration(Number(ms.toPrecision(2))));
+  if (serverMs < hereMs) return { send: true, why: `A server: it answers in about ${server}, and this browser would need ${here}.` };
+  if (runtime) return { send: true, why: `A server answers in about ${server}. This browser would need ${here}, but it does not have the model.` };
+  return { send: false, why: `This device: it needs about ${here}, and a server ${server}.` };
+}

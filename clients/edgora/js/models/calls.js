@@ -1,0 +1,55 @@
+// A call of a model as a program of one attempt: natively if enough servers have installed it, or else in the sandbox.
+
+import { liveSellers } from "../account/sellers.js";
+import { CACHE_TTL_MS } from "../account/session.js";
+import { maxFaulty } from "../keys/certificates.js";
+import { PAGE_BYTES } from "../wire/amounts.js";
+import { refused } from "../wire/errors.js";
+import { pack } from "../wire/msgpack.js";
+import { packTensors } from "./tensors.js";
+
+/** @import { Session } from "../account/session.js" */
+/** @import { Program } from "../programs/program.js" */
+/** @import { Options } from "../types/index.d.ts" */
+/** @import { Model } from "./model.js" */
+/** @import { Tensors } from "./tensors.js" */
+
+const ONNX = "onnx";
+const PATH = "model.onnx";
+const SPARE_OUTPUT_BYTES = 4_096; // names, shapes and frames; an estimate counts only the elements
+
+/** Throw unless the options suit a model. @param {Options} options */
+export function checkOptions({ top = 1, threshold = 0, runtime }) {
+  if (!(Number.isInteger(top) && top >= 1)) throw refused(`top is ${top}`, { field: "top", fix: "give a whole number from 1" });
+  if (!(threshold >= 0 && threshold <= 1)) throw refused(`threshold is ${threshold}`, { field: "threshold", fix: "give a number from 0 to 1" });
+  if (![undefined, "native", "sandbox"].includes(runtime)) throw refused(`runtime is ${runtime}`, { field: "runtime", fix: 'give "native" or "sandbox", or leave it out' });
+}
+
+/** @param {Session} session @param {Model} model @param {Tensors} tensors @param {Options} options @returns {Promise<Program>} */
+export async function modelProgram(session, model, tensors, options) {
+  const { info, servers } = await session.getListing(session.isCacheFresh ? CACHE_TTL_MS : 0);
+  const sellers = liveSellers(servers);
+  const count = (/** @type {string} */ runtime) => sellers.filter((seller) => seller.has(runtime)).length;
+  // `info` is one node's word. But a class's name holds the model's digest, and the servers' terms are certified.
+  const [native] = /** @type {any[]} */ (options.runtime === "sandbox" ? [] : info.runtimes ?? [])
+    .filter(({ name, model: tariff }) => tariff && name.startsWith(`native/${model.digest.slice(2)}/`) && count(name) > maxFaulty(session.trust.validators.length))
+    .sort((a, b) => count(b.name) - count(a.name));
+  if (!native && (options.runtime === "native" || !count(ONNX))) {
+    throw refused(`too few servers have installed ${model.card.title}${options.runtime === "native" ? "" : `, and none has the runtime ${ONNX}`}`, {
+      field: "runtime", fix: `start them with --scenario vision, or have their operators run \`edgora model install ${model.card.task}\``,
+    });
+  }
+  const shapes = Object.keys(tensors).sort().map((name) => tensors[name].shape);
+  const sum = (/** @type {{factor: number, axes: number[][]}[]} */ terms) =>
+    terms.reduce((total, { factor, axes }) => total + axes.reduce((product, [input, axis]) => product * shapes[input][axis], factor), 0);
+  const needs = native
+    ? { fuel: sum(native.model.fuel), memory_bytes: sum(native.model.memory_bytes), output_bytes: sum(native.model.output_bytes) }
+    : await model.sandboxNeeds(shapes[0]);
+  const stdin = packTensors(tensors);
+  const uploads = native ? [] : [model.file];
+  return {
+    runtime: native?.name ?? ONNX, module: new Uint8Array(), initialPages: 0, uploads, inputBytes: stdin.length + (native ? 0 : model.file.blob.size),
+    limits: { fuel: needs.fuel, memoryPages: Math.ceil(needs.memory_bytes / PAGE_BYTES), outputBytes: 2 * needs.output_bytes + SPARE_OUTPUT_BYTES, runMs: undefined },
+    plaintext: (keys) => pack([[ONNX, PATH], [], stdin, uploads.map(({ blob }) => [PATH, [0, 0, blob.size]]), keys]),
+  };
+}

@@ -1,0 +1,39 @@
+// Turns texts into a model's tokens. The tokenizer is Hugging Face's.
+
+import { refused } from "../wire/errors.js";
+
+/** @import { Tensors } from "./tensors.js" */
+
+const LIBRARY = new URL("../vendor/huggingface-tokenizers/tokenizers.min.mjs", import.meta.url).href;
+const MAX_TEXTS = 256; // they are one batch, whose memory grows with each
+const CHARACTERS_PER_TOKEN = 100; // more than any token has; the rest of a text would be cut anyway
+
+/**
+ * Return a function that gives the tensors of a batch of texts.
+ * @param {object} description the content of tokenizer.json
+ * @param {number} maxTokens longer texts are cut
+ * @returns {Promise<(texts: unknown) => Tensors>}
+ */
+export async function textReader(description, maxTokens) {
+  const tokenizer = new (await import(LIBRARY)).Tokenizer(description, {});
+  /** @type {(text: string, special?: boolean) => number[]} */
+  const encode = (text, special = true) => tokenizer.encode(text, { add_special_tokens: special }).ids;
+  const [framed, bare] = [encode("a"), encode("a", false)];
+  const closing = framed.length - 1 - framed.lastIndexOf(bare[bare.length - 1]); // such as [SEP], which a cut text keeps
+  return (given) => {
+    const texts = typeof given === "string" ? [given] : given;
+    if (!Array.isArray(texts) || !texts.length || texts.some((text) => typeof text !== "string")) {
+      throw refused("this model takes texts", { field: "FILE", fix: "give a string, or a list of strings" });
+    }
+    if (texts.length > MAX_TEXTS) throw refused(`there are ${texts.length} texts; one task takes ${MAX_TEXTS}`, { field: "FILE", fix: "send them in parts" });
+    const rows = texts.map((text) => encode(text.slice(0, CHARACTERS_PER_TOKEN * maxTokens)));
+    for (const row of rows) if (row.length > maxTokens) row.splice(maxTokens - closing, row.length - maxTokens);
+    const shape = [rows.length, Math.max(1, ...rows.map(({ length }) => length))];
+    const [ids, mask] = [0, 1].map(() => new BigInt64Array(shape[0] * shape[1]));
+    rows.forEach((row, index) => {
+      ids.set(row.map(BigInt), index * shape[1]);
+      mask.fill(1n, index * shape[1], index * shape[1] + row.length);
+    });
+    return { input_ids: { shape, data: ids }, attention_mask: { shape, data: mask } };
+  };
+}
