@@ -8,22 +8,29 @@ import { formatDuration } from "../dom.js";
 const SANDBOX = { factor: 5.25, fixedMs: 150 }; // a server takes `factor` times the native time, and `fixedMs` more
 const INSTALLED = { factor: 1.2, fixedMs: 120 };
 const FUEL_PER_NATIVE_MS = { installed: 5.5e6, sandbox: 80e6 }; // of a model
-const PROBE = { side: 512, fuel: PROBEFUEL, ms: PROBEMS }; // sobel on a gray square: its fuel limit, and its time on that machine
+const PROBE = { side: 256, fuel: 6.8e6, ms: 2.6 }; // sobel on a gray square: its fuel limit, and its time on that machine
 const SEALED_BITS_PER_BYTE = 8 * (4 / 3); // it travels as base64
 const USUAL_MBITS = 20;
 const MAX_TOLD_MBITS = 10; // browsers tell no more than this, and some tell nothing
+const PROBING_MS = 150; // long enough for the engine to optimise the kernel
 
 let probeMs = null;
 
 // Return how many times longer this device computes than the benchmarks' machine. `ue` is the client.
 export async function measureSlowness(ue) {
+  probeMs ??= probe(ue);
+  return await probeMs / PROBE.ms;
+}
+
+async function probe(ue) {
   const pixels = { width: PROBE.side, height: PROBE.side, data: new Uint8Array(PROBE.side ** 2).map((_, at) => at * at) };
-  for (let runs = probeMs === null ? 4 : 0; runs; runs -= 1) { // the first ones compile
+  const times = [];
+  while (times.length < 3 || times.reduce((sum, ms) => sum + ms) < PROBING_MS) {
     const beganMs = performance.now();
     await ue.computeHere("sobel", pixels);
-    probeMs = Math.min(probeMs ?? Infinity, performance.now() - beganMs);
+    times.push(Math.max(1, performance.now() - beganMs)); // some browsers count whole milliseconds
   }
-  return probeMs / PROBE.ms;
+  return Math.min(...times);
 }
 
 // Return {send, why}. `quote` is the client's, with `inputBytes`. `mbits` is the link's speed as the browser tells it.
