@@ -50,6 +50,7 @@ x-node: &node
   environment:
     <<: [*trace, *direct]
     EDGORA_LIMITS__HISTORY_BYTES: ${EDGORA_LIMITS__HISTORY_BYTES:-2GiB}
+    EDGORA_OWN_MODELS_DIR: /models/own # empty without the profile `vision`
     EDGORA_CONTAINERS_PER_MACHINE: 4 # each sells a quarter of the host's cores, and of its memory up to mem_limit
     # The board's page, as a browser on this host names it, may read /v1.
     EDGORA_CORS_ORIGINS: '["http://127.0.0.1:${EDGORA_BOARD_PORT:-8080}", "http://localhost:${EDGORA_BOARD_PORT:-8080}"]'
@@ -131,22 +132,22 @@ services:
   node0: # also the development faucet, so the one node that holds the deployer's key
     <<: *node
     command: ["--index=${EDGORA_NODE0_INDEX:-0}", "--faucet-key=/deployer/deployer.key"]
-    volumes: ["genesis:/genesis:ro", "node0:/node", "deployer:/deployer:ro"]
+    volumes: ["genesis:/genesis:ro", "models:/models:ro", "node0:/node", "deployer:/deployer:ro"]
     ports: ["127.0.0.1:${EDGORA_NODE0_PORT:-8100}:8000"]
   node1:
     <<: *node
     command: ["--index=${EDGORA_NODE1_INDEX:-1}"]
-    volumes: ["genesis:/genesis:ro", "node1:/node"]
+    volumes: ["genesis:/genesis:ro", "models:/models:ro", "node1:/node"]
     ports: ["127.0.0.1:${EDGORA_NODE1_PORT:-8110}:8000"]
   node2:
     <<: *node
     command: ["--index=${EDGORA_NODE2_INDEX:-2}"]
-    volumes: ["genesis:/genesis:ro", "node2:/node"]
+    volumes: ["genesis:/genesis:ro", "models:/models:ro", "node2:/node"]
     ports: ["127.0.0.1:${EDGORA_NODE2_PORT:-8120}:8000"]
   node3:
     <<: *node
     command: ["--index=${EDGORA_NODE3_INDEX:-3}"]
-    volumes: ["genesis:/genesis:ro", "node3:/node"]
+    volumes: ["genesis:/genesis:ro", "models:/models:ro", "node3:/node"]
     ports: ["127.0.0.1:${EDGORA_NODE3_PORT:-8130}:8000"]
 
   allocator: # the only image with solvers; one worker process and policy a node
@@ -171,9 +172,10 @@ services:
   board: # the live page; it holds no key, and all it shows comes from the nodes' public REST
     <<: *hardened
     image: edgora-node
-    command: [board, --inside, --listen=0.0.0.0:8080, "--scenario=${EDGORA_SCENARIO:-compose}", "--faults=${EDGORA_FAULTS_URL:-}", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
+    command: [board, --inside, --model=classify, --listen=0.0.0.0:8080, "--scenario=${EDGORA_SCENARIO:-compose}", "--faults=${EDGORA_FAULTS_URL:-}", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
     ports: ["127.0.0.1:${EDGORA_BOARD_PORT:-8080}:8080"]
-    environment: *direct
+    environment: { <<: *direct, EDGORA_MODEL_CACHE: /models/converted }
+    volumes: ["models:/models:ro"]
     networks: [default, faults]
     depends_on:
       genesis: { condition: service_completed_successfully } # so that the image is there; nodes may come later
@@ -202,6 +204,17 @@ services:
       interval: 10s
       timeout: 10s
       retries: 12
+
+  models: # profile `vision` (deploy/vision.env), one shot: downloads the scenario's models, which running nodes then take
+    <<: *hardened
+    image: edgora-node
+    profiles: [vision]
+    command: [model, install, --scenario=/scenario.toml, --folder=/models/own]
+    environment: { HF_HOME: /models/hub, HF_ENDPOINT: "${HF_ENDPOINT:-https://huggingface.co}", EDGORA_MODEL_CACHE: /models/converted }
+    volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro", "models:/models"]
+    depends_on:
+      genesis: { condition: service_completed_successfully } # so that the image is there
+    mem_limit: 3g
 
   faults: # profile `faults` (deploy/faults.env): the one container that reaches the engine, and only the board reaches it
     <<: *hardened
@@ -257,6 +270,7 @@ services:
 volumes:
   genesis:
   jobs:
+  models:
   deployer:
   chain:
   node0:

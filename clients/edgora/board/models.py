@@ -1,14 +1,15 @@
 """The ready models that the page offers: one for each of classify, detect and embed.
 
-    GET  /models/TASK                  its card, digest, size and manifest; 404 before a download, and 503 during one
+    GET  /models/TASK                  its card, digest, manifest and limits; 404 before a download, 503 during one
     POST /models/TASK                  download it
     GET  /models/TASK/tokenizer.json
-    GET  /models/TASK/needs?shape=…    what one run in the sandbox may take
     GET  /models/TASK/chunk?at=…       a part of the ONNX file, which the page hands to a server that lacks it
 
 The board holds no key, so it uploads nothing itself.
 """
 
+import os
+import re
 import threading
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -21,17 +22,19 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 from starlette.routing import Route
 
-from edgora.board.faults import require_same_origin
+from edgora.board.faults import HEADER, require_same_origin
 from edgora.client.amounts import format_bytes
 from edgora.client.models import require_libraries
-from edgora.client.models.cards import CARD, DEFAULTS, GRAPH, TOKENIZER, cached_folder, read_card, ready_folder
+from edgora.client.models.cards import CARD, DEFAULTS, GRAPH, TOKENIZER, cache_folder, cached_folder, read_card
+from edgora.client.models.limits import first_offer
+from edgora.client.models.sources import ready_folder
 from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest
 
 __all__ = ["BoardModel", "ModelShelf", "model_routes", "ready_models"]
 
-_MAX_RANK: Final = 4
-_MAX_LENGTH_DIGITS: Final = 5
+_INPUT_BYTES: Final = 2**21
+"""Enough for one photo as a detector takes it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,7 +90,7 @@ class ModelShelf:
             return folder
         if (obstacle := self._obstacles.get(task)) is not None:
             raise obstacle.with_traceback(None)
-        fix = f"choose it once in Try it, or run `edgora model check {task}` on the board's machine"
+        fix = f"choose it once in Try it, or POST to /models/{task} with {HEADER}: 1"
         raise NotFound(f"the board has not downloaded {DEFAULTS[task].title} yet", field="model", fix=fix)
 
     def description(self, task: str) -> bytes:
@@ -103,6 +106,11 @@ class ModelShelf:
         with self._lock:
             if self._find(task) is not None or task in self._downloading:
                 return
+            if not os.access(next(filter(os.path.exists, (cache_folder(), *cache_folder().parents))), os.W_OK):
+                fix = (
+                    "in compose, start with --env-file deploy/vision.env, and wait until the service `models` has ended"
+                )
+                raise Refused(f"the board cannot store {DEFAULTS[task].title}", field="model", fix=fix)
             require_libraries()
             self._downloading.add(task)
             self._note_progress(task, 0, 0)
@@ -137,15 +145,14 @@ def _describe(folder: Path) -> bytes:
     except OSError as error:
         raise Refused(f"the model's {GRAPH} cannot be read: {error.strerror}", field="model") from None
     manifest = Manifest.of(size, b"".join(hashes), sealed=False).packed
-    document = {"card": read_card(folder), "digest": f"0x{whole.hexdigest()}", "size": size}
-    return msgspec.json.encode(document | {"manifest": f"0x{manifest.hex()}"})
-
-
-def _numbers(request: Request, name: str, most: int, digits: int) -> list[int]:
-    words = request.query_params.get(name, "").split(",")
-    if len(words) > most or not all(word.isascii() and word.isdigit() and len(word) <= digits for word in words):
-        raise Refused(f"{name} is not 1 to {most} whole numbers of up to {digits} digits", field=name)
-    return [int(word) for word in words]
+    document = {
+        "card": read_card(folder),
+        "digest": f"0x{whole.hexdigest()}",
+        "size": size,
+        "manifest": f"0x{manifest.hex()}",
+        "sandbox": first_offer(size, _INPUT_BYTES)._asdict(),
+    }
+    return msgspec.json.encode(document)
 
 
 def model_routes(shelf: ModelShelf) -> list[Route]:
@@ -164,16 +171,12 @@ def model_routes(shelf: ModelShelf) -> list[Route]:
             raise NotFound(f"this model has no {TOKENIZER}", field="model")
         return FileResponse(path, media_type="application/json")
 
-    def needs(request: Request) -> Response:
-        folder = shelf.folder(request.path_params["task"])
-        shape = _numbers(request, "shape", _MAX_RANK, _MAX_LENGTH_DIGITS)
-        require_libraries()
-        NEEDS
-
     def chunk(request: Request) -> Response:
-        [at] = _numbers(request, "at", 1, 12)
+        at = request.query_params.get("at", "")
+        if not re.fullmatch("[0-9]{1,12}", at):
+            raise Refused(f"{at[:20]!r} is not a place in a file", field="at", fix="give a number of bytes")
         with (shelf.folder(request.path_params["task"]) / GRAPH).open("rb") as graph:
-            graph.seek(at)
+            graph.seek(int(at))
             # Weights do not compress, and a stated encoding keeps the middleware from trying.
             return Response(graph.read(CHUNK_BYTES), media_type=MEDIA_TYPE, headers={"Content-Encoding": "identity"})
 
@@ -181,6 +184,5 @@ def model_routes(shelf: ModelShelf) -> list[Route]:
         Route("/models/{task}", describe),
         Route("/models/{task}", download, methods=["POST"]),
         Route(f"/models/{{task}}/{TOKENIZER}", tokenizer),
-        Route("/models/{task}/needs", needs),
         Route("/models/{task}/chunk", chunk),
     ]

@@ -209,6 +209,7 @@ export class Ticket {
     const { signal } = this.#cancelled;
     const { plan, uploads } = await this.#retry(() => makePlan(session, journal.storage, program, options, entry.wishes, this.#report, signal));
     this.#uploads = uploads;
+    this.outcome.then(({ code, fuelUsed }) => code === "OK" && program.remember?.(fuelUsed), () => {});
     this.#bringFiles = fileBringer(uploads, this.#report, signal);
     await this.#retry(() => chooseHolder(session, plan, this.#bringFiles, this.#report));
     entry.wishes = { ...entry.wishes, price: plan.price, maxCost: undefined }; // the plan keeps to the total

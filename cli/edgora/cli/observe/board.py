@@ -31,6 +31,12 @@ def board(
             "--faults", help="URL of the `edgora faults` service, which enables the panel for breaking nodes."
         ),
     ] = "",
+    model: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--model", help="What Try it offers first: classify, detect, embed, or the folder of a ready model."
+        ),
+    ] = None,
     as_json: Json = False,
 ) -> None:
     """Serve a web page that shows a running platform, until Ctrl-C.
@@ -42,7 +48,9 @@ def board(
 
     host, port = parse_listen_address(listen)
     nodes = tuple(node or LOCAL_NODES[:1])
-    settings = BoardSettings(nodes=nodes, inside=inside, host=host, port=port, scenario=scenario, faults=faults)
+    settings = BoardSettings(
+        nodes=nodes, inside=inside, host=host, port=port, scenario=scenario, faults=faults, models=tuple(model or ())
+    )
     [page, *_] = board_origins(host, port)
     announce_server(f"board: {page}; Ctrl-C ends it", {"board": page}, as_json=as_json)
     run_board(settings)

@@ -16,7 +16,8 @@ import { packTensors } from "./tensors.js";
 
 const ONNX = "onnx";
 const PATH = "model.onnx";
-const SPARE_OUTPUT_BYTES = 4_096; // names, shapes and frames; an estimate counts only the elements
+const SPARE_FUEL = 1.25; // in the sandbox, fuel depends a little on the values
+const SANDBOX_OUTPUT_BYTES = 2 ** 22; // enough for the vectors of a batch of the shortest texts
 
 /** Throw unless the options suit a model. @param {Options} options */
 export function checkOptions({ top = 1, threshold = 0, runtime }) {
@@ -42,14 +43,16 @@ export async function modelProgram(session, model, tensors, options) {
   const shapes = Object.keys(tensors).sort().map((name) => tensors[name].shape);
   const sum = (/** @type {{factor: number, axes: number[][]}[]} */ terms) =>
     terms.reduce((total, { factor, axes }) => total + axes.reduce((product, [input, axis]) => product * shapes[input][axis], factor), 0);
-  const needs = native
-    ? { fuel: sum(native.model.fuel), memory_bytes: sum(native.model.memory_bytes), output_bytes: sum(native.model.output_bytes) }
-    : await model.sandboxNeeds(shapes[0]);
+  const expectedFuel = native ? sum(native.model.fuel) : model.sandboxFuel.get(String(shapes));
+  const [fuel, memory, output] = native
+    ? [expectedFuel, sum(native.model.memory_bytes), 2 * sum(native.model.output_bytes)]
+    : [expectedFuel ? Math.ceil(SPARE_FUEL * expectedFuel) : model.firstOffer.fuel, model.firstOffer.memory_bytes, SANDBOX_OUTPUT_BYTES];
   const stdin = packTensors(tensors);
   const uploads = native ? [] : [model.file];
   return {
     runtime: native?.name ?? ONNX, module: new Uint8Array(), initialPages: 0, uploads, inputBytes: stdin.length + (native ? 0 : model.file.blob.size),
-    limits: { fuel: needs.fuel, memoryPages: Math.ceil(needs.memory_bytes / PAGE_BYTES), outputBytes: 2 * needs.output_bytes + SPARE_OUTPUT_BYTES, runMs: undefined },
+    limits: { fuel, memoryPages: Math.ceil(memory / PAGE_BYTES), outputBytes: output, runMs: undefined },
+    expectedFuel, remember: (used) => native || model.sandboxFuel.set(String(shapes), used),
     plaintext: (keys) => pack([[ONNX, PATH], [], stdin, uploads.map(({ blob }) => [PATH, [0, 0, blob.size]]), keys]),
   };
 }

@@ -41,15 +41,16 @@ export function openModel(address) {
 export class Model {
   /** @type {Promise<(texts: unknown) => Tensors> | undefined} */
   #textReader;
-  /** @type {Map<string, {fuel: number, memory_bytes: number, output_bytes: number}>} */
-  #needs = new Map();
+  /** @type {Map<string, number>} the fuel of the last run in the sandbox, by the shape of its input */
+  sandboxFuel = new Map();
 
-  /** @param {string} url @param {{card?: Card, digest: string, size: number, manifest: string}} served */
-  constructor(url, { card, digest, size, manifest }) {
+  /** @param {string} url @param {{card?: Card, digest: string, size: number, manifest: string, sandbox: {fuel: number, memory_bytes: number}}} served */
+  constructor(url, { card, digest, size, manifest, sandbox }) {
     if (!card) throw refused(`${url} is not a model`, { field: "model", fix: "give a board's /models/classify, /models/detect or /models/embed" });
     this.url = url;
     this.card = card;
     this.digest = digest;
+    this.firstOffer = sandbox;
     /** The ONNX file, as far as an upload needs a Blob. */
     this.file = {
       label: card.title, isPublic: true, manifest: unhex(manifest),
@@ -72,28 +73,21 @@ export class Model {
     return { pixels: pictureTensor(picture, await readPicture(input instanceof Blob ? input : new Blob([/** @type {BlobPart} */ (input)]))) };
   }
 
-  /** What a run in the sandbox may take. All inputs of a ready model have one shape. @param {number[]} shape */
-  async sandboxNeeds(shape) {
-    const url = `${this.url}/needs?shape=${shape}`;
-    const needs = this.#needs.get(url) ?? await (await get(url)).json();
-    this.#needs.set(url, needs);
-    return /** @type {{fuel: number, memory_bytes: number, output_bytes: number}} */ (needs);
-  }
-
   /** @param {Octets} output @param {Pick<Options, "top" | "threshold">} options @returns {Pick<Result, "labels" | "boxes" | "vectors">} */
   read(output, { top = DEFAULT_TOP, threshold = DEFAULT_THRESHOLD }) {
     const { scores, labels, boxes, vectors } = unpackTensors(output);
     const { task, labels: names = [] } = this.card;
+    const name = (/** @type {number} */ number) => names[number] ?? String(number);
     if (task === "embed") {
       const [count, size] = vectors.shape;
       return { vectors: Array.from({ length: count }, (_, row) => /** @type {Float32Array} */ (vectors.data.slice(row * size, (row + 1) * size))) };
     }
     const ranked = Array.from(/** @type {Float32Array} */ (scores.data), (score, index) => ({ score, index })).sort((a, b) => b.score - a.score);
-    if (task === "classify") return { labels: ranked.slice(0, top).map(({ score, index }) => ({ label: names[index], score })) };
+    if (task === "classify") return { labels: ranked.slice(0, top).map(({ score, index }) => ({ label: name(index), score })) };
     return {
       boxes: ranked.filter(({ score }) => score >= threshold).map(({ score, index }) => {
         const [left, upper, right, bottom] = [0, 1, 2, 3].map((side) => Math.min(1, Math.max(0, Number(boxes.data[4 * index + side]))));
-        return { label: names[Number(labels.data[index])], score, left, top: upper, right, bottom };
+        return { label: name(Number(labels.data[index])), score, left, top: upper, right, bottom };
       }),
     };
   }

@@ -5,7 +5,7 @@ import { refused } from "../wire/errors.js";
 /** @import { Tensors } from "./tensors.js" */
 
 const LIBRARY = new URL("../vendor/huggingface-tokenizers/tokenizers.min.mjs", import.meta.url).href;
-const MAX_TEXTS = 256; // they are one batch, whose memory grows with each
+const MAX_BATCH_TOKENS = 2_048; // with padding. A first offer in the sandbox has fuel for so many
 const CHARACTERS_PER_TOKEN = 100; // more than any token has; the rest of a text would be cut anyway
 
 /**
@@ -25,10 +25,14 @@ export async function textReader(description, maxTokens) {
     if (!Array.isArray(texts) || !texts.length || texts.some((text) => typeof text !== "string")) {
       throw refused("this model takes texts", { field: "FILE", fix: "give a string, or a list of strings" });
     }
-    if (texts.length > MAX_TEXTS) throw refused(`there are ${texts.length} texts; one task takes ${MAX_TEXTS}`, { field: "FILE", fix: "send them in parts" });
+    const tooMany = () => refused(`${texts.length} texts are too many: one task takes ${MAX_BATCH_TOKENS} tokens, and each text counts as the longest`, {
+      field: "FILE", fix: "send them in parts",
+    });
+    if (texts.length > MAX_BATCH_TOKENS) throw tooMany();
     const rows = texts.map((text) => encode(text.slice(0, CHARACTERS_PER_TOKEN * maxTokens)));
     for (const row of rows) if (row.length > maxTokens) row.splice(maxTokens - closing, row.length - maxTokens);
     const shape = [rows.length, Math.max(1, ...rows.map(({ length }) => length))];
+    if (shape[0] > 1 && shape[0] * shape[1] > MAX_BATCH_TOKENS) throw tooMany();
     const [ids, mask] = [0, 1].map(() => new BigInt64Array(shape[0] * shape[1]));
     rows.forEach((row, index) => {
       ids.set(row.map(BigInt), index * shape[1]);

@@ -11,7 +11,10 @@ import { isPlainPath } from "./results.js";
 /** @import { Files, InputFile, Options } from "../types/index.d.ts" */
 /** @import { Octets } from "../wire/bytes.js" */
 
-/** @typedef {Awaited<ReturnType<typeof readProgram>>} Program */
+/**
+ * @typedef {Awaited<ReturnType<typeof readProgram>> & {expectedFuel?: number, remember?: (fuel: number) => unknown}} Program
+ *   a model may know its fuel, and wants to be told what a run used
+ */
 /** @typedef {{path: string, blob: Blob}} NamedBlob */
 
 export const WASI = /** @type {string} */ ("wasi");

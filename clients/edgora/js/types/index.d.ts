@@ -158,6 +158,8 @@ export interface Quote {
   runtime?: string;
   /** Of a program or a model: the bytes that are sealed and sent, without files. */
   inputBytes?: number;
+  /** Of a model. In the sandbox it is known after one run with an input of the same size. */
+  expectedFuel?: number;
   /** gwei per Mfuel, with up to three decimals */
   price: number;
   /** No higher price is offered, whatever the servers ask. */

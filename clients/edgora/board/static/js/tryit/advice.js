@@ -34,9 +34,10 @@ async function probe(ue) {
 }
 
 // Return {send, why}. `quote` is the client's, with `inputBytes`. `mbits` is the link's speed as the browser tells it.
-export function adviseByTime({ runtime, fuelLimit, inputBytes }, slowness, mbits) {
+export function adviseByTime({ runtime, fuelLimit, expectedFuel, inputBytes }, slowness, mbits) {
+  if (runtime && !expectedFuel) return { send: true, why: "The first run takes longer: a server has to get the model." };
   const isInstalled = runtime?.startsWith("native/");
-  const nativeMs = runtime ? fuelLimit / FUEL_PER_NATIVE_MS[isInstalled ? "installed" : "sandbox"] : (PROBE.ms * fuelLimit) / PROBE.fuel / SANDBOX.factor;
+  const nativeMs = runtime ? expectedFuel / FUEL_PER_NATIVE_MS[isInstalled ? "installed" : "sandbox"] : (PROBE.ms * fuelLimit) / PROBE.fuel / SANDBOX.factor;
   const { factor, fixedMs } = isInstalled ? INSTALLED : SANDBOX;
   const linkMs = (SEALED_BITS_PER_BYTE * inputBytes) / (1000 * (mbits > 0 && mbits < MAX_TOLD_MBITS ? mbits : USUAL_MBITS));
   const [serverMs, hereMs] = [factor * nativeMs + fixedMs + linkMs, slowness * SANDBOX.factor * nativeMs];
