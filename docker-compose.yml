@@ -210,7 +210,7 @@ services:
     image: edgora-node
     profiles: [vision]
     command: [model, install, --scenario=/scenario.toml, --folder=/models/own]
-    environment: { HF_HOME: /models/hub, HF_ENDPOINT: "${HF_ENDPOINT:-https://huggingface.co}", EDGORA_MODEL_CACHE: /models/converted }
+    environment: { HF_HOME: /models/hub, EDGORA_MODEL_CACHE: /models/converted }
     volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro", "models:/models"]
     depends_on:
       genesis: { condition: service_completed_successfully } # so that the image is there

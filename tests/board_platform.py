@@ -2,6 +2,7 @@
 
 import json
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ from edgora.adapters.net.loopback import free_port
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals
 from edgora.ue.records import FleetRun
+from edgora.wire.tasks.classes import is_class
 from embedded import Embedded
 
 SHOTS = Path(__file__).parents[1] / "run" / "browser"
@@ -30,6 +32,17 @@ SCENARIO = (
     "market.prefer=exact",  # so every round takes proposals
     "work.pace_ms=500",
 )
+
+
+def wait_for_classes(nodes: Sequence[str], count: int) -> None:
+    """Wait until every server has tested so many installed models and offers them. No event tells that."""
+
+    def offered(server: Any) -> int:
+        return sum(map(is_class, server["advert"]["terms"]["runtimes"]))
+
+    for url in nodes:
+        while min(map(offered, httpx2.get(f"{url}/v1/servers", timeout=60).json()["items"])) < count:
+            time.sleep(0.3)
 
 
 class BoardPlatform(Embedded):

@@ -13,6 +13,8 @@ _ARGUMENTS = (
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
+    "--use-fake-device-for-media-stream",  # a camera that sees a green picture
+    "--use-fake-ui-for-media-stream",
 )
 
 

@@ -3,6 +3,7 @@
     platform   a running platform with its board, four nodes and a small fleet whose tasks have ended; one for all
                files. Look, do not disturb.
     own_platform   another one, to be disturbed: nodes may be stopped, paused and cut off, if they are healed again.
+    selling_platform   one whose servers sell their processors, and have installed three small models that know colours.
     page       a fresh page (dark or light as the system says, 1280 x 800). It fails its test on any console error, uncaught
                exception, breach of the Content-Security-Policy or request to a host that is neither board nor node.
     shot       `shot("name")` keeps run/browser/name.png
@@ -11,6 +12,7 @@ Everything is awaited by an event or by playwright's own waiting; nothing sleeps
 the tests here are plain functions.
 """
 
+import json
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -20,12 +22,30 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
-from board_platform import SHOTS, BoardPlatform
+import small_models
+from board_platform import SHOTS, BoardPlatform, wait_for_classes
 from browser import chromium
 
 ENDLESS_MS = 120_000
 """Ends a wait that would be endless; nothing is judged by how long it takes."""
 expect.set_options(timeout=ENDLESS_MS)
+_PLATFORMS = ("platform", "own_platform", "selling_platform")
+
+
+def _platform_of(test: pytest.Function | pytest.FixtureRequest) -> str:
+    return next((name for name in reversed(_PLATFORMS) if name in test.fixturenames), "platform")
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """An idle platform takes a twelfth of a core. So files that start their own come first, then each shared one's tests."""
+
+    def turn(item: pytest.Item) -> int:
+        if not isinstance(item, pytest.Function) or item.path.parent != Path(__file__).parent:
+            return 0
+        name = _platform_of(item)
+        return 0 if hasattr(item.module, name) else 1 + _PLATFORMS.index(name)
+
+    items.sort(key=turn)
 
 
 @pytest.fixture(scope="session")
@@ -38,6 +58,14 @@ def platform() -> Iterator[BoardPlatform]:
 @pytest.fixture(scope="session")
 def own_platform() -> Iterator[BoardPlatform]:
     with BoardPlatform("faults.allowed=true") as running:
+        yield running
+
+
+@pytest.fixture(scope="session")
+def selling_platform(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BoardPlatform]:
+    models = [str(small_models.ready(task, tmp_path_factory.mktemp(task))) for task in ("classify", "detect", "embed")]
+    with BoardPlatform(f"models={json.dumps(models)}", paced=False) as running:
+        wait_for_classes(running.urls, len(models))
         yield running
 
 
@@ -103,8 +131,7 @@ def page(context: BrowserContext, request: pytest.FixtureRequest) -> Iterator[Pa
 @pytest.fixture(autouse=True)
 def watched(page: Page, request: pytest.FixtureRequest) -> Iterator[Watched]:
     """Fails the test at its end for whatever the page complained of and the test did not expect."""
-    used = "own_platform" if "own_platform" in request.fixturenames else "platform"
-    running: BoardPlatform = request.getfixturevalue(used)
+    running: BoardPlatform = request.getfixturevalue(_platform_of(request))
     hosts = {urlsplit(url).netloc for url in (running.url, *running.urls)}
     watching = Watched(page, lambda url: urlsplit(url).netloc in hosts)
     yield watching

@@ -210,6 +210,33 @@ def test_a_new_task_is_followed_to_its_payment(
     )
 
 
+def test_a_moving_device_is_drawn_on_its_way_and_changes_its_server(platform: BoardPlatform, page: Page) -> None:
+    device = "0x" + "ab" * 20
+    one, other = platform.json("/v1/servers")["items"][:2]
+    told = {"ue": device, "x_m": -200, "y_m": 0, "server": one["id"]}
+    cors = {"Access-Control-Allow-Origin": "*"}
+    page.route("**/v1/positions", lambda route: route.fulfill(json={"items": [told], "parts": []}, headers=cors))
+    _open(platform, page)
+    marker = page.locator(f'.ue[data-id="{device}"]')
+    expect(marker).to_be_visible()
+    start = marker.get_attribute("transform") or ""
+    told |= {"y_m": 300, "server": other["id"]}
+    expect(marker).not_to_have_attribute("transform", start)
+    page.wait_for_function(
+        """(selectors) => {
+            const ends = selectors.flatMap((one) => document.querySelector(one).getAttribute('transform').match(/[-\\d.]+/g));
+            return [...document.querySelectorAll('line.access')].some((line) => ['x1', 'y1', 'x2', 'y2'].every((end, at) => line.getAttribute(end) === ends[at]));
+        }""",
+        arg=[f'.ue[data-id="{device}"]', f'.server[data-id="{other["id"]}"]'],
+    )
+    places = page.evaluate("""async () => {
+        const movement = new (await import('/static/js/city/movement.js')).Movement();
+        for (const [ms, x] of [[1000, 0], [2000, 0], [3000, 10], [4000, 30]]) movement.record(new Map([['a', [x, 5]]]), ms);
+        return [500, 2000, 2500, 3250, 9000].map((t) => movement.at(t).get('a')[0]);
+    }""")
+    assert places == [0, 0, 5, 15, 30]
+
+
 def test_a_node_that_is_gone_is_said_and_left(own_platform: BoardPlatform, page: Page, watched: Any) -> None:
     watched.expect("ERR_CONNECTION_REFUSED|ERR_EMPTY_RESPONSE|ERR_CONNECTION_RESET|ERR_INCOMPLETE_CHUNKED")
     left = _open(own_platform, page)

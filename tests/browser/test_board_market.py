@@ -109,6 +109,35 @@ def test_rounds_show_the_winner_against_greedy_and_the_bound(
     shot("market")
 
 
+def test_policies_are_compared_with_greedy_on_the_same_rounds(platform: BoardPlatform, page: Page) -> None:
+    def proposal(policy: str, value: int, refusal: str = "") -> dict[str, Any]:
+        reason = {"code": refusal, "sentence": refusal} if refusal else None
+        return {"validator": 0, "policy": policy, "accepted": not refusal, "value": str(value), "reason": reason}
+
+    real = next(r for r in everything(platform, "/v1/allocations") if r["closed_ms"] is not None)
+    plans = [
+        (100, [proposal("exact", 130), proposal("exact", 120), proposal("random", 40, "BELOW_FLOOR")]),
+        (
+            300,
+            [proposal("exact", 310), proposal("random", 310, "DUPLICATE_PLAN"), proposal("liar", 999, "VALUE_WRONG")],
+        ),
+        (500, []),
+    ]
+    rounds = [
+        real
+        | {"round": n, "closed_ms": real["closed_ms"] + n, "greedy_value": str(greedy), "proposals": proposals}
+        | {"winner": "exact" if proposals else "greedy", "winner_validator": 0 if proposals else None}
+        for n, (greedy, proposals) in enumerate(plans)
+    ]
+    answer = {"json": {"items": rounds[::-1], "cursor": None}, "headers": {"Access-Control-Allow-Origin": "*"}}
+    page.route("**/v1/allocations?*", lambda route: route.fulfill(**answer))
+    page.goto(f"{platform.url}/#/market")
+    exact, random = ["exact", "2", "2", "2", "0", "440 wei", "+10.00 %"], ["random", "2", "0", "1", "1", "350 wei"]
+    expect(page.locator(".policies td")).to_have_text([*exact, *random, "-12.50 %"])
+    gains = [row["gain_so_far_wei"] for row in data_of(page, plot(page, "Gain over greedy"))]
+    assert gains == ["30", "40", "-60", "-50"]
+
+
 def test_work_rounds_show_who_was_granted_what_and_won(platform: BoardPlatform, page: Page) -> None:
     page.goto(f"{platform.url}/#/market")
     expect(page.locator(".miners tbody tr")).to_have_count(4)

@@ -1,7 +1,7 @@
 """Servers that sell their processors: fine prices, cores and runtimes, a task's progress, and a verified result."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,36 +15,34 @@ from embedded import hexed, spin
 pytestmark = pytest.mark.browser
 
 
-@pytest.fixture(scope="module")
-def platform() -> Iterator[BoardPlatform]:
-    with BoardPlatform(paced=False) as running:
-        yield running
-
-
-def test_servers_show_their_terms(platform: BoardPlatform, page: Page, shot: Callable[[str], Path]) -> None:
-    page.goto(f"{platform.url}/#/servers")
-    for server, ask in zip(platform.json("/v1/servers")["items"], ("0.024", "0.016", "0.02", "0.012"), strict=True):
+def test_servers_show_their_terms(selling_platform: BoardPlatform, page: Page, shot: Callable[[str], Path]) -> None:
+    page.goto(f"{selling_platform.url}/#/servers")
+    for server, ask in zip(
+        selling_platform.json("/v1/servers")["items"], ("0.024", "0.016", "0.02", "0.012"), strict=True
+    ):
         row = page.locator(f'.servers tr[data-server="{server["id"]}"]')
         expect(row.locator('[data-label="Ask, gwei/Mfuel"]')).to_have_text(ask)
         expect(row.locator("[data-label=Speed]")).to_have_text(re.compile(r"^[\d.]{1,4} [MG]fuel/s$"))
         machine = page.locator(f'.machines tr[data-server="{server["id"]}"]')
         expect(machine.locator("[data-label=Cores]")).to_have_text(f"{server['advert']['terms']['cores'] / 1000:g}")
-        expect(machine.locator("[data-label=Runtimes]")).to_have_text("classic, wasi")
+        expect(machine.locator("[data-label=Runtimes]")).to_have_text(
+            re.compile(r"^classic(, native/\w{6}/\w{6}){3}, wasi$")
+        )
         expect(machine.locator('[data-label="Processor time"]')).to_have_text("10 min 0 s")
     shot("servers-selling")
 
 
 def test_a_verified_task_shows_its_progress_its_money_and_its_confirmations(
-    platform: BoardPlatform, page: Page, shot: Callable[[str], Path]
+    selling_platform: BoardPlatform, page: Page, shot: Callable[[str], Path]
 ) -> None:
-    with platform.client(platform.funded()) as ue:
-        with platform.runs_held():
+    with selling_platform.client(selling_platform.funded()) as ue:
+        with selling_platform.runs_held():
             ticket = ue.submit(replace(spin(), verify=True, price="0.031"))
-            page.goto(f"{platform.url}/#/task/{hexed(ticket)}")
+            page.goto(f"{selling_platform.url}/#/task/{hexed(ticket)}")
             expect(page.locator("#task-progress")).to_contain_text(re.compile(r"[Ss]erver \d"))
             shot("task-running")
         expect(page.locator("#task-state")).to_have_text("SETTLED")
-    task = platform.json(f"/v1/tasks/{hexed(ticket)}")
+    task = selling_platform.json(f"/v1/tasks/{hexed(ticket)}")
     expect(page.locator("#task-progress")).to_be_hidden()
     expect(page.locator("#task-summary")).to_contain_text(f"the same on server {task['confirmed_by'][0]}")
     money = page.locator("#money")
@@ -58,8 +56,8 @@ def test_a_verified_task_shows_its_progress_its_money_and_its_confirmations(
     page.screenshot(path=shot("task-verified"), full_page=True)
     with page.expect_download() as saved:
         page.get_by_role("button", name="Download the proof").click()
-    checks = check_document(read_document(saved.value.path().read_bytes()), platform.genesis.id)
+    checks = check_document(read_document(saved.value.path().read_bytes()), selling_platform.genesis.id)
     assert all(check.ok for check in checks), checks
     assert "verified" in {check.name for check in checks}
-    page.goto(f"{platform.url}/#/round/{task['round']}")
+    page.goto(f"{selling_platform.url}/#/round/{task['round']}")
     expect(page.locator('td[data-label="Price, gwei/Mfuel"]')).to_have_text("0.031")

@@ -172,8 +172,10 @@ def test_this_device_computes_the_same_and_the_page_says_why_it_should(
     source = picture(tmp_path)
     page.locator("#try-file").set_input_files(source)
     page.locator(".try-more summary").click()
+    page.get_by_label("Computed by").select_option("private")
+    expect(page.locator(".try-price")).to_contain_text("This device: what you send")
     page.get_by_label("Computed by").select_option("advised")
-    expect(page.locator(".try-price")).to_contain_text("This device: ")
+    expect(page.locator(".try-price")).to_contain_text("This device: it needs about")
     known = {task["id"] for task in platform.json("/v1/tasks")["items"]}
     page.get_by_role("button", name="Compute it").click()
     card = page.get_by_role("article", name=source.name)

@@ -13,7 +13,7 @@ import { unpackTensors } from "./tensors.js";
 /** @import { Tensors } from "./tensors.js" */
 
 const DEFAULT_TOP = 5;
-const DEFAULT_THRESHOLD = 0.7;
+const DEFAULT_THRESHOLD = 0.8;
 
 /** @type {Map<string, Promise<Model>>} */
 const opened = new Map();

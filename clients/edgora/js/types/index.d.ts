@@ -140,7 +140,7 @@ export interface Options {
   resumable?: boolean;
   /** How many labels `classify` returns. The default is 5. */
   top?: number;
-  /** The least score of a box that `detect` returns. The default is 0.7. */
+  /** The least score of a box that `detect` returns. The default is 0.8. */
   threshold?: number;
   /** Where a model runs. The default is native if enough servers have installed it. */
   runtime?: "native" | "sandbox";

@@ -32,8 +32,9 @@ export function submitCommand({ kernel, path, options, nodes, out }) {
   return words.map(shellQuote).join(" ");
 }
 
-// Return the command line for a ready model. `task` is classify, detect or embed.
-export const modelCommand = ({ task, path, nodes }) => ["edgora", task, asPath(path), ...nodes.flatMap((url) => ["--node", url])].map(shellQuote).join(" ");
+// Return the command line for a ready model. It takes the photo at `path`, or else `texts`.
+export const modelCommand = ({ task, path, texts, nodes }) =>
+  ["edgora", task, ...nodes.flatMap((url) => ["--node", url]), ...(texts ? ["--", ...texts.map((text) => text.replace(/\s/g, " "))] : [asPath(path)])].map(shellQuote).join(" ");
 
 // Return an error message unless `text` is empty or a whole number within the option's bounds. Otherwise return null.
 export function optionError({ name, least, most }, text) {
