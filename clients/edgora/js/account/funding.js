@@ -1,5 +1,6 @@
 // Funding a UE: a deposit in the contract, and the voucher that lets the platform draw on the deposit.
 
+import { formatMoney } from "../wire/amounts.js";
 import { bigEndian, concat, fromBigEndian, hex0x, utf8 } from "../wire/bytes.js";
 import { refused, unavailable, outcomeUnknown } from "../wire/errors.js";
 import { keccak } from "../wire/hashing.js";
@@ -54,7 +55,7 @@ async function depositFromFaucet(session, wei, maxWaitMs, report) {
       field: "balance", fix: `deposit with depositFor(${session.address}) on ${hex0x(session.trust.contract)}`,
     });
   }
-  report("deposit", `asking the development faucet for ${wei} wei`);
+  report("deposit", `asking the development faucet for ${formatMoney(wei)}`);
   const body = JSON.stringify({ address: session.address, wei: String(wei) });
   const path = `/v1/dev/faucet?id=${hex0x(crypto.getRandomValues(new Uint8Array(16)))}`; // a repeated request is not paid again
   await session.retryUnavailable(() => session.ask("POST", path, { body, node, timeoutMs: 30_000 }), maxWaitMs, report);
@@ -91,7 +92,7 @@ async function depositFromWallet(session, wei, wallet, report) {
     // The ABI pads the address to 32 bytes.
     const data = hex0x(concat(DEPOSIT_FOR_SELECTOR, new Uint8Array(12), session.wallet.address));
     const value = `0x${wei.toString(16)}`;
-    report("deposit", `asking your wallet for ${wei} wei`);
+    report("deposit", `asking your wallet for ${formatMoney(wei)}`);
     isSending = true;
     await wallet.request({ method: "eth_sendTransaction", params: [{ from, to: hex0x(contract), value, data }] });
   } catch (error) {

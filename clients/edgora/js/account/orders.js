@@ -4,7 +4,7 @@
 // in gwei per Mfuel. Here they are computed as fine prices, whole thousandths of that.
 
 import { maxFaulty } from "../keys/certificates.js";
-import { formatCount } from "../wire/amounts.js";
+import { formatBytes, formatCount, formatMoney, PAGE_BYTES } from "../wire/amounts.js";
 import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
 import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
@@ -147,7 +147,7 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
 
 /** @param {bigint} allowed @param {bigint} needed */
 export const tooDear = (allowed, needed) =>
-  refused(`${formatCount(allowed)} wei are allowed, and the task can cost ${formatCount(needed)} wei`, { field: "maxCost", fix: "allow more" });
+  refused(`${formatMoney(allowed)} are allowed, and the task can cost ${formatMoney(needed)}`, { field: "maxCost", fix: "allow more" });
 
 /** As much processor time as the fuel allows on any server. More would only prolong an audit. @param {Order} order @param {Seller[]} live */
 const defaultRunMs = ({ fuelLimit }, live) =>
@@ -215,7 +215,7 @@ function checkLeastPay(trust, fuelLimit, price) {
   const minPay = minTaskPay(trust);
   if (maxPay >= minPay) return;
   const minPrice = (minPay + 1000n * BigInt(fuelLimit) - 1n) / (1000n * BigInt(fuelLimit)); // rounded up
-  throw new EdgoraError("rule_refused", `the task pays ${maxPay} wei at most, and settling it takes ${minPay} wei even in a full batch`, {
+  throw new EdgoraError("rule_refused", `the task pays ${formatMoney(maxPay)} at most, and settling it takes ${formatMoney(minPay)} even in a full batch`, {
     rule: "TASK_TOO_SMALL", field: "price", fix: `offer at least ${minPrice} gwei/Mfuel, or put more work into one task`,
   });
 }
@@ -229,14 +229,16 @@ function checkLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages, 
   }
   /** @type {[string, (count: string) => string, number, number][]} */
   const maximums = [
-    ["input", (count) => `the input has ${count} octets`, plaintext.length, limits.input_octets],
-    ["module", (count) => `the module has ${count} octets`, module.length, limits.module_octets],
-    ["output_octets", (count) => `the output may have ${count} octets`, outputOctets, limits.output_octets],
-    ["memory_pages", (count) => `${count} pages of memory are asked for`, memoryPages, limits.memory_pages],
+    ["input", (count) => `the input has ${count}`, plaintext.length, limits.input_octets],
+    ["module", (count) => `the module has ${count}`, module.length, limits.module_octets],
+    ["output_octets", (count) => `the output may have ${count}`, outputOctets, limits.output_octets],
+    ["memory_pages", (count) => `${count} of memory are asked for`, PAGE_BYTES * memoryPages, PAGE_BYTES * limits.memory_pages],
   ];
   // A program's other limits are in the servers' terms.
   for (const [field, describe, value, max] of maximums.slice(0, runtime ? 1 : undefined)) {
-    if (value > max) throw tooLarge(`${describe(formatCount(value))}; at most ${formatCount(max)} are allowed`, { field, fix: "ask for less" });
+    if (value <= max) continue;
+    const [has, most] = [value, max].map(formatBytes);
+    throw tooLarge(`${describe(has === most ? `${formatCount(value)} bytes` : has)}; at most ${most} are allowed`, { field, fix: "ask for less" });
   }
 }
 

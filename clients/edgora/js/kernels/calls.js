@@ -21,7 +21,7 @@ export const toBigInts = (options) =>
       if (value === "" || typeof value === "boolean") throw new SyntaxError();
       return [name, BigInt(/** @type {any} */ (value))];
     } catch {
-      throw refused(`${name} is '${value}'; a whole number is needed`, { field: name });
+      throw refused(`${name} is '${value}'; a whole number is needed`, { field: name, fix: "write only its digits" });
     }
   }));
 
@@ -90,7 +90,7 @@ function parseHex(name, text, octets) {
   } catch {
     // reported below
   }
-  throw refused(`${name} must be ${octets} octets in hex`, { field: name });
+  throw refused(`${name} must be ${octets} bytes in hex`, { field: name });
 }
 
 /** @param {Octets} file @param {Options} options @returns {Call} */
@@ -150,6 +150,6 @@ export function decodeValue(kernel, output) {
     return { value: view.getBigUint64(0, true) };
   } catch (error) {
     if (error instanceof EdgoraError) throw error;
-    throw badEncoding(`${output.length} octets are not a result of ${kernel}`);
+    throw badEncoding(`${output.length} bytes are not a result of ${kernel}`);
   }
 }

@@ -27,7 +27,7 @@ export function toPicture({ width, height, data }) {
   const pixelCount = width * height;
   const channels = data.length / pixelCount;
   if (![1, 3, 4].includes(channels)) {
-    throw refused(`${data.length} octets are not a picture of ${width} x ${height}`, { field: "FILE", fix: "give 1, 3 or 4 octets a pixel" });
+    throw refused(`${data.length} bytes are not a picture of ${width} x ${height}`, { field: "FILE", fix: "give 1, 3 or 4 bytes a pixel" });
   }
   if (pixelCount * Math.min(channels, 3) > MAX_TILED_SAMPLES) {
     throw tooLarge(`the picture is ${width} x ${height}: ${pixelCount * Math.min(channels, 3)} samples; at most ${MAX_TILED_SAMPLES} fit`, {
@@ -61,7 +61,7 @@ export function readRaster(octets) {
   const view = new DataView(octets.buffer, octets.byteOffset);
   const [width, height, channels] = [view.getUint32(0, true), view.getUint32(4, true), view.getUint32(8, true)];
   if ((channels !== 1 && channels !== 3) || !width || !height || width * height * channels + HEADER_OCTETS !== octets.length) {
-    throw badEncoding(`${octets.length} octets are not a raster of ${width} x ${height} x ${channels}`);
+    throw badEncoding(`${octets.length} bytes are not a raster of ${width} x ${height} x ${channels}`);
   }
   return { width, height, channels, data: octets.subarray(HEADER_OCTETS) };
 }

@@ -41,7 +41,7 @@ export function getManifest(name) {
 function packArgument({ name, type, least = 0, most }, value) {
   const width = TYPE_OCTETS[type];
   if (value instanceof Uint8Array) {
-    if (value.length !== width) throw refused(`${name} must be ${width} octets`, { field: name });
+    if (value.length !== width) throw refused(`${name} must be ${width} bytes`, { field: name });
     return value;
   }
   const max = most === undefined ? (1n << BigInt(8 * width)) - 1n : BigInt(most);

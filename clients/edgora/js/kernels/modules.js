@@ -1,5 +1,6 @@
 // Reads the memory size that a task's offer needs from a WebAssembly module. The receiving server validates the rest.
 
+import { formatBytes, PAGE_BYTES } from "../wire/amounts.js";
 import { concat } from "../wire/bytes.js";
 import { EdgoraError, refused } from "../wire/errors.js";
 
@@ -69,8 +70,8 @@ export function readModule(wasm) {
 export function prepareModule(wasm, memoryPages) {
   const { module, initialPages } = readModule(wasm);
   if (memoryPages !== undefined && memoryPages < initialPages) {
-    throw refused(`the module starts with ${initialPages} pages of memory, ${memoryPages} are offered`, {
-      field: "memory-pages", fix: `offer ${initialPages} or more, or leave it out`,
+    throw refused(`the module starts with ${formatBytes(PAGE_BYTES * initialPages)} of memory; ${formatBytes(PAGE_BYTES * memoryPages)} are offered`, {
+      field: "memory-pages", fix: `give memoryPages: ${initialPages} or more, or leave it out`,
     });
   }
   return { module, memoryPages: memoryPages ?? Math.min(initialPages + EXTRA_PAGES, MAX_PAGES) };

@@ -61,7 +61,7 @@ export async function readRequest(kernel, file, { args = {}, fuelLimit, outputOc
     if (!file) throw refused(`${kernel} needs a picture`, { field: "FILE" });
     if (!readPicture) {
       throw refused("pictures are not decoded here", {
-        field: "FILE", fix: "give pixels: {width, height, data}, with 1, 3 or 4 octets each",
+        field: "FILE", fix: "give pixels: {width, height, data}, with 1, 3 or 4 bytes each",
       });
     }
     file = await readPicture(file instanceof Blob ? file : new Blob([await readOctets(file)]));

@@ -70,7 +70,7 @@ export const reseal = async (jwe, key, recipient) => ({ ...jwe, recipients: awai
  * @param {(octets: Octets) => Octets} [random] fills a buffer with random bytes
  */
 export async function seal(plaintext, recipient, aad, random = (octets) => crypto.getRandomValues(octets)) {
-  if (plaintext.length > MAX_PLAINTEXT_OCTETS) throw tooLarge(`${plaintext.length} octets to seal; at most ${MAX_PLAINTEXT_OCTETS} are allowed`);
+  if (plaintext.length > MAX_PLAINTEXT_OCTETS) throw tooLarge(`${plaintext.length} bytes to seal; at most ${MAX_PLAINTEXT_OCTETS} are allowed`);
   const key = random(new Uint8Array(32));
   const iv = random(new Uint8Array(12));
   const aesKey = await subtleCrypto().importKey("raw", key, "AES-GCM", false, ["encrypt"]);
@@ -107,7 +107,7 @@ export function decodeEnvelope(jwe) {
     throw badEncoding('the protected header must be {"enc":"A256GCM"} and nothing else', { field: "protected" });
   }
   if (jwe.ciphertext.length > Math.ceil((MAX_PLAINTEXT_OCTETS * 4) / 3)) {
-    throw tooLarge(`sealed content is over ${MAX_PLAINTEXT_OCTETS} octets`, { field: "ciphertext" });
+    throw tooLarge(`sealed content is over ${MAX_PLAINTEXT_OCTETS} bytes`, { field: "ciphertext" });
   }
   const [aad, iv, ciphertext, tag] = [
     fromBase64url(jwe.aad, "aad"), fromBase64url(jwe.iv, "iv"), fromBase64url(jwe.ciphertext, "ciphertext"), fromBase64url(jwe.tag, "tag"),
@@ -175,7 +175,7 @@ export async function openSealed(jwe, wallet, context) {
  * @param {Octets} context
  */
 async function openWithKey({ aad, iv, sealed }, rawKey, context) {
-  if (!bytesEqual(aad, context)) throw badSeal("the envelope was sealed for another task, UE, module, chain or consortium");
+  if (!bytesEqual(aad, context)) throw badSeal("the envelope was sealed for another task, device, module, chain or consortium");
   try {
     const key = await subtleCrypto().importKey("raw", rawKey, "AES-GCM", false, ["decrypt"]);
     return new Uint8Array(await subtleCrypto().decrypt({ name: "AES-GCM", iv, additionalData: jweAad(aad) }, key, sealed));

@@ -5,7 +5,7 @@
 
 import { quoteOrders } from "../account/orders.js";
 import { CACHE_TTL_MS } from "../account/session.js";
-import { formatBytes, formatCount, formatMs, PAGE_BYTES } from "../wire/amounts.js";
+import { formatBytes, formatMoney, formatMs, PAGE_BYTES } from "../wire/amounts.js";
 import { EdgoraError, isRefusal } from "../wire/errors.js";
 import { maxCost } from "../wire/prices.js";
 import { rungAbove } from "./ladder.js";
@@ -81,7 +81,7 @@ export async function climb(session, storage, plan, first, isSigned, attempt, re
       rung.fuel = Math.min(rung.fuel, affordableFuel(plan, free));
       if (rung.fuel < above.fuel && rung.fuel <= (met === "fuel" ? tried.fuel : fuelUsed)) { // it would get no further
         const fix = free < left ? "your deposit does not cover a larger attempt: add to it"
-          : `the total of ${formatCount(plan.total)} wei does not cover a larger attempt: run it again, which starts higher, with a larger maxCost if you gave one`;
+          : `the total of ${formatMoney(plan.total)} does not cover a larger attempt: run it again, which starts higher, with a larger maxCost if you gave one`;
         return { attempts, fix };
       }
       report("raised", `${reasonOf(last)}; starting again with ${describe(plan, rung, met)}`);
@@ -104,7 +104,7 @@ function describe({ ladder, runMs }, { fuel, memoryPages, outputBytes }, met) {
 /** Say whose limit ended the run, and how to raise it. @param {Plan} plan @param {keyof Rung} met */
 function limitFix(plan, met) {
   const { top, fixed } = plan.ladder;
-  if (met === "fuel" && affordableFuel(plan, plan.total) <= top.fuel) return `that is what ${formatCount(plan.total)} wei cover: allow more with maxCost`;
+  if (met === "fuel" && affordableFuel(plan, plan.total) <= top.fuel) return `that is what ${formatMoney(plan.total)} cover: allow more with maxCost`;
   if (fixed[met] !== undefined) return `allow more with ${{ fuel: "fuelLimit", memoryPages: "memory", outputBytes: "outputOctets" }[met]}, or leave it out`;
   if (met !== "fuel") return `the servers allow ${describe(plan, top, met)}: give the program less to do at once`;
   return plan.isTimed ? "allow more with seconds" : "the servers allow no more: split the work into several tasks";

@@ -1,5 +1,6 @@
 // Turns an order into an offer and uploads its input to a server, the task's source. No offer or voucher is signed here.
 
+import { formatBytes } from "../wire/amounts.js";
 import { fromBigEndian, hex0x, unhex } from "../wire/bytes.js";
 import { deposit } from "../account/funding.js";
 import { EdgoraError } from "../wire/errors.js";
@@ -64,7 +65,7 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
   }, { node: quote.sourceUrl, ...uploadOptions(offer.inputOctets) });
   uploading.source = "";
   cacheInput(session, { offer, envelope, contentKey, bringFiles: order.bringFiles });
-  report("stored", `server ${offer.source} keeps the sealed input, ${offer.inputOctets} octets`);
+  report("stored", `server ${offer.source} keeps the sealed input, ${formatBytes(offer.inputOctets)}`);
   // The source's answer may include the account. Take the newer of that and `fundedAccount`; null if neither is known.
   const account = reply.account && reply.account.height >= (fundedAccount?.height ?? 0) ? reply.account : fundedAccount;
   return { quote, offer, secrets, sourceSignature, account };

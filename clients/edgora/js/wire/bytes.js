@@ -56,7 +56,7 @@ export function bigEndian(value, length) {
     octets[index] = Number(remaining & 0xffn);
     remaining >>= 8n;
   }
-  if (remaining) throw new RangeError(`${value} does not fit ${length} octets`);
+  if (remaining) throw new RangeError(`${value} does not fit ${length} bytes`);
   return octets;
 }
 

@@ -62,7 +62,7 @@ class Reader {
 
   /** @param {number} count */
   take(count) {
-    if (count > this.octets.length - this.offset) throw badEncoding("octets are missing");
+    if (count > this.octets.length - this.offset) throw badEncoding("bytes are missing");
     this.offset += count;
     return this.octets.slice(this.offset - count, this.offset);
   }
@@ -86,7 +86,7 @@ class Reader {
 
   /** @param {number} count @returns {Packed[]} */
   array(count) {
-    if (count > this.octets.length - this.offset) throw badEncoding("an array is longer than its octets");
+    if (count > this.octets.length - this.offset) throw badEncoding("an array is longer than its bytes");
     return Array.from({ length: count }, () => this.value());
   }
 
@@ -120,6 +120,6 @@ class Reader {
 export function unpack(octets) {
   const reader = new Reader(octets);
   const value = reader.value();
-  if (reader.offset !== octets.length) throw badEncoding("octets are left over");
+  if (reader.offset !== octets.length) throw badEncoding("bytes are left over");
   return value;
 }

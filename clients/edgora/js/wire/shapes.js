@@ -49,8 +49,8 @@ export const bigUint = (bits) => ({
 /** @param {number} [length] @returns {Shape<Octets>} A byte string, of exactly `length` bytes if given. */
 export const octets = (length) => ({
   read: (value) => {
-    if (!(value instanceof Uint8Array)) throw badEncoding("octets are needed");
-    if (length !== undefined && value.length !== length) throw badEncoding(`${value.length} octets, expected ${length}`);
+    if (!(value instanceof Uint8Array)) throw badEncoding("bytes are needed");
+    if (length !== undefined && value.length !== length) throw badEncoding(`${value.length} bytes, expected ${length}`);
     return /** @type {Octets} */ (value);
   },
   write: (value) => value,

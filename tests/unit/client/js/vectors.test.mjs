@@ -43,7 +43,8 @@ async function outcomeOf(make) {
   }
 }
 
-const expected = ({ made, refused }) => (refused ? { refused } : { made });
+const inJavaScript = (fix) => fix && fix.replace("memory_pages=", "memoryPages: ");
+const expected = ({ made, refused }) => (refused ? { refused: { ...refused, fix: inJavaScript(refused.fix) } } : { made });
 
 for (const [what, [document, id, contract]] of Object.entries(vectors.longer)) {
   test(`a genesis document ${what} is read, too`, () => assert.equal(hex0x(new Trust(document, id).contract), contract));

@@ -6,6 +6,8 @@
 //   applied through the CSSOM.
 // Rule 3: money is exact. Amounts in wei are decimal strings or BigInt, never Number.
 
+import * as amounts from "../edgora/wire/amounts.js";
+
 const SVG_NAMESPACE = "http://www.w3.org/2000/svg";
 
 // ---- elements
@@ -169,28 +171,17 @@ export function shortHex(hex, head = 6, tail = 4) {
 // Format an amount in wei exactly, for tooltips and formulas.
 export const formatWei = (amount) => `${formatInteger(amount)} wei`;
 
-// Return `value` divided by 10 to the power of `places`, with as many decimals as it needs.
-function shifted(value, places) {
-  const unit = 10n ** BigInt(places);
-  const decimals = String(value % unit).padStart(places, "0").replace(/0+$/, "");
-  return `${formatInteger(value / unit)}${decimals ? `.${decimals}` : ""}`;
-}
-
-// Format an amount of wei as the command line does: in the unit that keeps it short, and rounded up to four digits.
+// Format an amount of wei as the clients do, to four digits.
 export function formatMoney(amount) {
   if (amount === null || amount === undefined) return "none";
-  const exact = BigInt(amount);
-  if (exact < 0n) return `-${formatMoney(-exact)}`;
-  const step = 10n ** BigInt(Math.max(0, String(exact).length - 4));
-  const wei = ((exact + step - 1n) / step) * step;
-  return wei >= 10n ** 14n ? `${shifted(wei, 18)} ether` : wei >= 10n ** 6n ? `${shifted(wei, 9)} gwei` : formatWei(wei);
+  return BigInt(amount) < 0n ? `-${amounts.formatMoney(-BigInt(amount))}` : amounts.formatMoney(BigInt(amount));
 }
 
 // Show an amount of wei, with the exact one as tooltip.
 export const money = (amount, tag = "span") => h(tag, { title: formatWei(amount), "data-wei": String(amount) }, formatMoney(amount));
 
 // Format a fine price, which is in wei per fuel, as a number of gwei per Mfuel: 24 is "0.024".
-export const formatFinePrice = (fine) => shifted(BigInt(fine), 3);
+export const formatFinePrice = (fine) => amounts.formatDecimal(BigInt(fine), 3);
 
 // Format fuel to three digits: "3.12 Gfuel".
 export function formatRoundFuel(fuel) {
@@ -217,13 +208,7 @@ export function formatFuel(amount) {
   return amount === null || amount === undefined ? "none" : `${formatInteger(amount)} fuel`;
 }
 
-// Format a size as the command line does. Limits are mostly whole binary units, and are shown as such.
-export function formatBytes(count) {
-  if (count === null || count === undefined) return "none";
-  for (const [unit, size] of [["GiB", 2 ** 30], ["MiB", 2 ** 20]]) if (count && !(count % size)) return `${formatInteger(count / size)} ${unit}`;
-  const power = [3, 2, 1].find((each) => count >= 1000 ** each);
-  return power ? `${Number((count / 1000 ** power).toPrecision(3))} ${" kMG"[power]}B` : `${count} bytes`;
-}
+export const formatBytes = (count) => (count === null || count === undefined ? "none" : amounts.formatBytes(count));
 
 const timeFormat = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3, hourCycle: "h23" });
 const dateFormat = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
