@@ -273,12 +273,16 @@ def propose_grants(instance: GrantsInstance, policy: LivePolicy, budget_s: float
     """Return the policy's proposal of hash power grants for a work round.
 
     A work round is a race by proof of work among the servers. A server's reputation, `trust`, limits its hash power.
+    Servers of equal reputation share evenly what the policy gives them together.
     Raises Refused if the policy does not produce grants, or if the ledger would refuse them.
     """
     requested = policy.propose(instance, budget_s).plan
     if not isinstance(requested, tuple):
         raise Refused(f"{policy.name} grants no hash power")
     miners = instance.trusted
+    # To a policy that maximises a sum, equal reputations are a tie, and it would favour the first servers.
+    peers = [[p for p, (_, other) in zip(requested, miners, strict=True) if other == trust] for _, trust in miners]
+    requested = tuple(sum(powers) // len(powers) for powers in peers)
     powers = tuple(
         (server, min(power, grants.power_limit(instance.params, trust)))  # rounding can add 1
         for power, (server, trust) in zip(requested, miners, strict=True)

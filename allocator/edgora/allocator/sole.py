@@ -15,7 +15,7 @@ from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.live import LiveRound, Survey
 from edgora.allocator.policies import policy_runner
 from edgora.allocator.registry import PolicyError
-from edgora.allocator.solvers import Found, Search
+from edgora.allocator.solvers import Search
 from edgora.allocator.table import REJECTED, Plan, Table
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Allocation, RoundInstance
@@ -63,9 +63,10 @@ class SolePolicy:
             raise self._failure(instance, fault)
         return live.allocation(found.plan, found.bound, self.name, int(1000 * (self._clock() - started)))
 
-    def propose(self, instance: object, budget_s: float) -> Found:
-        """Answer what is not a round of tasks, such as a work round. This makes it a `live.LivePolicy`."""
-        return self._runner.propose(instance, budget_s)
+    def warm_up(self, instance: RoundInstance) -> None:
+        """Let a solver load its libraries before a round's time runs. A user's policy sees real rounds only."""
+        if self._runner.stoppable:
+            self._runner.propose(LiveRound(instance), 1.0)
 
     def _failure(self, instance: RoundInstance, what: str) -> PolicyError:
         return PolicyError(f"policy {self.name} failed in round {instance.round}: {what}", field="policy")

@@ -56,6 +56,9 @@ _BUNDLED_FOLDERS = (Path(__file__).with_name("scenarios"), Path(__file__).parent
 _AUDIT_MAX_MS = 720_000
 """Long enough for two paced `_CITY_SERVERS` to audit two billion fuel, the most that such a server may hold at first."""
 
+_SOLE_POLICY_TIMES = {"proposal_ms": 500, "solve_ms": 150}
+"""A policy that is measured must not miss rounds, and in one process it shares an interpreter with all nodes."""
+
 _DEFAULTS = {"ask": 0.02}
 """The stake follows the asks, so a scenario fixes them. A node finds the other terms from its machine."""
 _PACED_DEFAULTS = {"capacity": 2_000_000_000, "slots": 2, "ask": 20, "forward": 1_000}
@@ -309,7 +312,10 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     def market_params(self) -> MarketParams:
         # `max_faulty` gives f, the number of faulty validators that PBFT tolerates.
         defaults = {"auditors": max(2, 2 * max_faulty(self.consortium.nodes)), "audit_max_ms": _AUDIT_MAX_MS}
-        sole = {"prefer": self.policy, "floor_bps": 0} if self.policy else {}
+        sole: dict[str, int | str] = {}
+        if self.policy:
+            defaults |= _SOLE_POLICY_TIMES
+            sole = {"prefer": self.policy, "floor_bps": 0}
         priced = _with_changes(PricedParams, {**defaults, **self.market, **sole}, "market")
         if not self.is_paced and "credit0" not in self.market:
             priced = msgspec.structs.replace(priced, credit0=self._default_credit(priced))

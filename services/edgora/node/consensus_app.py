@@ -13,6 +13,7 @@ from pathlib import Path
 
 import msgspec
 
+from edgora.adapters.links.delayed import DelayedLinks
 from edgora.adapters.links.tls_links import tls_links
 from edgora.adapters.links.transport import Identity
 from edgora.adapters.system_clock import SystemClock
@@ -78,6 +79,8 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     log_level: str = "INFO"
     history_bytes: int = HISTORY_BYTES
     """The API half's `limits.history_bytes`, of which the block store gets its share."""
+    delays_ms: tuple[int, ...] = ()
+    """For experiments: an added one-way delay to each validator, by index."""
 
 
 def read_config(path: Path) -> ConsensusConfig:
@@ -122,6 +125,8 @@ async def run(
     endpoints = [LinkEndpoint.parse(text, "endpoints") for text in config.endpoints]
     identity = Identity(genesis, config.index, signing_key, link_key)
     links: Transport = tls_links(identity, endpoints, clock, _parse_bind(config.bind))
+    if any(config.delays_ms):
+        links = DelayedLinks(links, config.delays_ms)
     if config.lie_file:
         links = EquivocatingLinks(links, signing_key, genesis.ledger_domain(), LieFile(lie_file))
     node = ConsensusNode(

@@ -24,7 +24,7 @@ from edgora.allocator.allocd.engine import ProcessEngine
 from edgora.allocator.allocd.jobs import Jobs, Limits
 from edgora.allocator.allocd.jobs.routes import create_jobs_app
 from edgora.allocator.allocd.planner import Planner, solve_in_child
-from edgora.allocator.allocd.worker import AllocatorWorker
+from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker, Role
 from edgora.node.host.process import stop_on_signal
 from edgora.telemetry import logs
 from edgora.telemetry.tracing import from_environment, open_tracing
@@ -45,6 +45,11 @@ def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--prefix", default="edgora", help="prefix of the Redis stream names")
     parser.add_argument("--node", type=int, help="server id of the node")
     parser.add_argument("--policy", help="policy to run, named as in a scenario: SOLVER, PAPER:SOLVER or module:object")
+    parser.add_argument(
+        "--sole",
+        metavar="POLICY",
+        help="a scenario's `policy`: on node 0 it decides every round, and --policy only proposes grants",
+    )
     parser.add_argument("--solve-ms", type=int, metavar="N", help="upper limit on a round's time budget, in ms")
     parser.add_argument(
         "--floor-bps",
@@ -92,20 +97,27 @@ async def serve(settings: argparse.Namespace) -> None:
     from edgora.adapters.bus.redis_bus import RedisBus  # slow to import, and not needed for jobs alone
 
     bus = RedisBus(settings.redis, prefix=settings.prefix)
-    metrics = Metrics(settings.policy, settings.node)
     tracing = open_tracing("allocator", str(settings.node), from_environment(os.environ))
-    worker = AllocatorWorker(
-        bus,
-        settings.node,
-        ProcessEngine(settings.policy, seed=settings.seed, floor_bps=settings.floor_bps),
-        solve_ms=settings.solve_ms,
-        consumer=f"{socket.gethostname()}-{os.getpid()}",
-        observe=metrics.observe,
-        tracing=tracing,
-    )
-    app = create_app(lambda: worker.status, metrics, Planner(bus, solve_in_child, own=settings.allocation), jobs)
+    roles: list[tuple[Role, str]] = [("grants" if settings.sole else "compete", settings.policy)]
+    if settings.sole and settings.node == SOLE_NODE:
+        roles.insert(0, ("sole", settings.sole))
+    metrics = Metrics(roles[0][1], settings.node)
+    workers = [
+        AllocatorWorker(
+            bus,
+            settings.node,
+            ProcessEngine(policy, seed=settings.seed, floor_bps=settings.floor_bps, sole=role == "sole"),
+            solve_ms=settings.solve_ms,
+            consumer=f"{socket.gethostname()}-{os.getpid()}",
+            observe=metrics.observe,
+            tracing=tracing,
+            role=role,
+        )
+        for role, policy in roles
+    ]
+    app = create_app(lambda: workers[0].status, metrics, Planner(bus, solve_in_child, own=settings.allocation), jobs)
     try:
-        await _serve_until_signal(settings, app, jobs, worker.run())
+        await _serve_until_signal(settings, app, jobs, *(worker.run() for worker in workers))
     finally:
         await bus.close()
         tracing.close()

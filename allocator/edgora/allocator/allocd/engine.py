@@ -18,6 +18,8 @@ from typing import Protocol
 from edgora.allocator.allocd.child import ChildDied, ChildProcess
 from edgora.allocator.live import LivePolicy, propose, propose_grants
 from edgora.allocator.policies import live_policy
+from edgora.allocator.registry import PolicyError
+from edgora.allocator.sole import SolePolicy
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
@@ -57,15 +59,19 @@ class Engine(Protocol):
     async def solve(self, instance: Round, budget_ms: int) -> PolicyAnswer:
         """Return the policy's plan for a round, its grants for a work round, or the reason why there is no result.
 
-        The call may be cancelled. Raises Unavailable if the computation was lost.
+        The call may be cancelled. Raises Unavailable if the computation was lost, and PolicyError if a `SolePolicy`
+        fails.
         """
         ...
 
     async def close(self) -> None: ...
 
 
-def _answer(policy: LivePolicy, instance: Round, budget_ms: int, floor_bps: int) -> PolicyAnswer:
-    """Run the policy on a round. An exception from the policy becomes a FAILED reason."""
+def _answer(policy: LivePolicy | SolePolicy, instance: Round, budget_ms: int, floor_bps: int) -> PolicyAnswer:
+    """Run the policy on a round. An exception from a competing policy becomes a FAILED reason."""
+    if isinstance(policy, SolePolicy):
+        assert isinstance(instance, RoundInstance)
+        return policy.decide(instance, budget_ms / 1000.0)
     try:
         if isinstance(instance, GrantsInstance):
             return propose_grants(instance, policy, budget_ms / 1000.0)
@@ -85,11 +91,13 @@ def _ms_since(moment: float | None) -> int | None:
 class ThreadEngine:
     """Runs the policy in a thread of this process."""
 
-    def __init__(self, policy: LivePolicy, *, floor_bps: int = 10_000) -> None:
+    def __init__(self, policy: LivePolicy | SolePolicy, *, floor_bps: int = 10_000) -> None:
         self.policy = policy.name
         self._policy = policy
         self._floor_bps = floor_bps
         self._busy_since: float | None = None
+        self._failure: PolicyError | None = None
+        """Kept for the next round, as nobody may be waiting any more for the answer that it replaces."""
 
     async def start(self) -> None:
         """Nothing to start."""
@@ -98,6 +106,8 @@ class ThreadEngine:
         return _ms_since(self._busy_since)
 
     async def solve(self, instance: Round, budget_ms: int) -> PolicyAnswer:
+        if self._failure is not None:
+            raise self._failure
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[PolicyAnswer] = loop.create_future()
 
@@ -106,7 +116,10 @@ class ThreadEngine:
                 answer.set_result(outcome)
 
         def work() -> None:
-            outcome = _answer(self._policy, instance, budget_ms, self._floor_bps)
+            try:
+                outcome = _answer(self._policy, instance, budget_ms, self._floor_bps)
+            except PolicyError as error:
+                self._failure, outcome = error, Reason("FAILED", self.policy, (instance.round,))
             self._busy_since = None
             with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits any more
                 loop.call_soon_threadsafe(deliver, outcome)
@@ -114,7 +127,10 @@ class ThreadEngine:
         self._busy_since = time.monotonic()
         # A daemon: a policy that never ends must not hold the process at its exit.
         threading.Thread(target=work, name=f"policy-{self.policy}", daemon=True).start()
-        return await answer
+        outcome = await answer
+        if self._failure is not None:
+            raise self._failure
+        return outcome
 
     async def close(self) -> None:
         """Do nothing: a running thread cannot be stopped and is left to finish."""
@@ -123,7 +139,8 @@ class ThreadEngine:
 class ProcessEngine:
     """Runs the policy in a child process, which is replaced if it dies or exceeds a budget by `grace_ms`."""
 
-    def __init__(self, policy: str, *, seed: int = 0, floor_bps: int = 10_000, grace_ms: int = 1_000) -> None:
+    def __init__(self, policy: str, *, seed: int = 0, floor_bps: int = 10_000, grace_ms: int = 1_000, sole: bool = False) -> None:
+        self._sole = sole
         self.policy = policy
         self._seed = seed
         self._floor_bps = floor_bps
@@ -139,7 +156,7 @@ class ProcessEngine:
     async def start(self) -> None:
         self._child = await ChildProcess.start(f"policy {self.policy}")
         try:
-            await self._child.call(_warm_up, self.policy, self._seed, self._floor_bps)
+            await self._child.call(_warm_up, self.policy, self._seed, self._sole, self._floor_bps)
         except EdgoraError as error:
             await self._child.kill()
             cause = f"its process ended with {error.detail}" if isinstance(error, ChildDied) else error.detail
@@ -172,7 +189,7 @@ class ProcessEngine:
         """Return the policy's answer. If the child dies or times out, start replacing it and return None."""
         try:
             async with asyncio.timeout((budget_ms + self._grace_ms) / 1000.0):
-                outcome = await child.call(_propose, self.policy, self._seed, self._floor_bps, instance, budget_ms)
+                outcome = await child.call(_propose, self.policy, self._seed, self._sole, self._floor_bps, instance, budget_ms)
         except (TimeoutError, ChildDied):
             self.lost += 1
             self._restart_task = asyncio.create_task(self._restart(child))
@@ -197,14 +214,18 @@ class ProcessEngine:
 
 
 @cache
-def _policy(name: str, seed: int) -> LivePolicy:
-    return live_policy(name, seed=seed)
+def _policy(name: str, seed: int, sole: bool) -> LivePolicy | SolePolicy:
+    return SolePolicy(name, seed=seed) if sole else live_policy(name, seed=seed)
 
 
-def _warm_up(name: str, seed: int, floor_bps: int) -> None:
+def _warm_up(name: str, seed: int, sole: bool, floor_bps: int) -> None:
     """Solve a small round, so that imports do not use up the budget of the first real round."""
-    propose(WARM_UP_ROUND, _policy(name, seed), budget_s=1.0, floor_bps=floor_bps)
+    policy = _policy(name, seed, sole)
+    if isinstance(policy, SolePolicy):
+        policy.warm_up(WARM_UP_ROUND)
+    else:
+        propose(WARM_UP_ROUND, policy, budget_s=1.0, floor_bps=floor_bps)
 
 
-def _propose(name: str, seed: int, floor_bps: int, instance: Round, budget_ms: int) -> PolicyAnswer:
-    return _answer(_policy(name, seed), instance, budget_ms, floor_bps)
+def _propose(name: str, seed: int, sole: bool, floor_bps: int, instance: Round, budget_ms: int) -> PolicyAnswer:
+    return _answer(_policy(name, seed, sole), instance, budget_ms, floor_bps)

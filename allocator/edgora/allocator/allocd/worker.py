@@ -17,6 +17,8 @@ which is harmless, because the node identifies rounds by number.
 
 The topic of the rounds also carries work rounds, the servers' races by proof of work. For these the policy
 proposes grants: the hash power of each server. If the policy has no grants, nothing is published.
+
+Where a scenario names a sole policy, one worker runs it, and the servers' own policies only propose grants (`Role`).
 """
 
 import asyncio
@@ -25,10 +27,12 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 
 import msgspec
 
 from edgora.allocator.allocd.engine import Engine
+from edgora.allocator.registry import PolicyError
 from edgora.ports.bus import (
     Answer,
     Bus,
@@ -49,7 +53,12 @@ from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.market.transactions import Allocation, Reason
 from edgora.wire.market.work import GrantsPayload
 
-__all__ = ["AllocatorWorker", "WorkerStatus"]
+__all__ = ["SOLE_NODE", "AllocatorWorker", "Role", "WorkerStatus"]
+
+Role = Literal["compete", "sole", "grants"]
+"""What a worker answers: everything, only rounds of tasks with a `SolePolicy`, or only work rounds."""
+SOLE_NODE = 0
+"""The node whose allocator runs a sole policy. With several, the best of their plans would win."""
 
 _log = logging.getLogger(__name__)
 _decoder: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = msgspec.msgpack.Decoder(
@@ -105,9 +114,13 @@ class AllocatorWorker:
         now_ms: Callable[[], int] = _wall_ms,
         observe: Callable[[Answer], None] | None = None,
         tracing: Tracing = NO_TRACING,
+        role: Role = "compete",
     ) -> None:
         """`solve_ms` caps the time budget of each round. `observe` is called with every published round answer."""
         self._bus = bus
+        self._role = role
+        self._group = f"{engine.policy} alone" if role == "sole" else engine.policy
+        """The consumer group on the bus. Each group gets every round."""
         self._node = node
         self._engine = engine
         self._solve_ms = solve_ms
@@ -126,7 +139,7 @@ class AllocatorWorker:
     async def run(self) -> None:
         """Answer rounds until stopped or cancelled. The bus redelivers an unfinished round to the next worker.
 
-        Raises Refused if the policy cannot be served.
+        Raises Refused if the policy cannot be served, and PolicyError if a sole policy fails.
         """
         await self._engine.start()
         self.status.engine_ready = True
@@ -134,10 +147,7 @@ class AllocatorWorker:
         try:
             while not self._stopped:
                 try:
-                    # The policy's name is the consumer group, so every policy gets every round.
-                    deliveries = await self._bus.take(
-                        topic, self._engine.policy, self._consumer, limit=_BATCH_SIZE, wait_ms=_WAIT_MS
-                    )
+                    deliveries = await self._bus.take(topic, self._group, self._consumer, limit=_BATCH_SIZE, wait_ms=_WAIT_MS)
                     await self._serve(deliveries)
                     self.status.bus_problem = None
                 except Unavailable as error:
@@ -154,15 +164,15 @@ class AllocatorWorker:
         rounds = [request for _, request in requests if isinstance(request, RoundRequest)]
         work_rounds = [request for _, request in requests if isinstance(request, GrantsRequest)]
         for delivery, request in requests:
-            if isinstance(request, RoundRequest):
+            if isinstance(request, RoundRequest) and self._role != "grants":
                 began_ms = self._now_ms()
                 newest = max(rounds, key=lambda candidate: candidate.sent_ms)
                 newer_round = newest.instance.round if request.sent_ms < newest.sent_ms else None
                 answer = await self._answer_round(request, newer_round)
                 await self._publish(request.instance.round, answer)
                 self._trace(request, answer, began_ms)
-            await self._bus.ack(rounds_topic(self._node), self._engine.policy, [delivery.id])
-        if work_rounds:
+            await self._bus.ack(rounds_topic(self._node), self._group, [delivery.id])
+        if work_rounds and self._role != "sole":
             await self._answer_work_round(work_rounds[-1])
 
     async def _answer_work_round(self, request: GrantsRequest) -> None:
@@ -201,6 +211,9 @@ class AllocatorWorker:
         self.status.last_round = number
         budget_ms = request.budget_ms if self._solve_ms is None else min(request.budget_ms, self._solve_ms)
         waited_ms = max(0, self._now_ms() - request.sent_ms)
+        thinking_ms = budget_ms - waited_ms
+        if self._role == "sole":  # nobody else proposes, so its answer is of use until the round closes
+            thinking_ms, budget_ms = budget_ms, max(budget_ms, request.instance.now_ms - request.sent_ms)
         if newer_round is not None:
             return Reason("SUPERSEDED", name, (number, newer_round))
         if waited_ms >= budget_ms:
@@ -210,9 +223,11 @@ class AllocatorWorker:
             return Reason("BUSY", name, (number, busy_ms))
         left_ms = budget_ms - waited_ms
         try:
-            result = await asyncio.wait_for(self._engine.solve(request.instance, left_ms), left_ms / 1000.0)
+            result = await asyncio.wait_for(self._engine.solve(request.instance, min(thinking_ms, left_ms)), left_ms / 1000.0)
         except TimeoutError:
             return Reason("LATE", name, (number, budget_ms))
+        except PolicyError:
+            raise
         except EdgoraError as error:
             return Reason("FAILED", f"{name}: {error.detail}"[:300], (number,))
         assert not isinstance(result, GrantsPayload)

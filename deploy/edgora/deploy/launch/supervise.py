@@ -172,6 +172,7 @@ def allocator_children(
             (
                 f"--node={i}",
                 f"--policy={scenario.server(i).policy}",
+                *((f"--sole={scenario.policy}",) if scenario.policy else ()),
                 f"--solve-ms={params.solve_ms}",
                 f"--floor-bps={params.floor_bps}",
                 f"--seed={scenario.seed}",

@@ -1,6 +1,7 @@
 """Pacing: how fast a task runs on this server (market.md 4).
 
-By default a task runs at full speed. An allocator may give a UE a share of the server, in fuel/s, and send the shares
+By default a task runs at full speed. With the setting `advert.enforce` it runs at the advertised speed, and its input
+and output take as long as the advertised uplinks imply. An allocator may give a UE a share of the server, in fuel/s, and send the shares
 over the bus, as the policies of the papers tcr and dpe do. A share is only advice, and is clamped to these limits:
 
     upper limit   the advertised speed, because a task runs in one of the server's parallel slots, which gives no more
@@ -10,6 +11,7 @@ A wrong, stale or forged share can therefore slow a task down, but cannot make i
 the speed of a running task and the reason for that speed.
 """
 
+import asyncio
 import logging
 from dataclasses import dataclass
 
@@ -61,10 +63,11 @@ class Pacing:
 
     name = "pacing"
 
-    def __init__(self, member: Member, bus: Bus, default_speed: int) -> None:
+    def __init__(self, member: Member, bus: Bus, default_speed: int, *, enforces: bool = False) -> None:
         """`default_speed` is used while this server has no advert on the ledger."""
+        self._enforces = enforces
         self._member, self._bus, self._default_speed = member, bus, default_speed
-        self.says = "no shares received: every task runs as fast as it can"
+        self.says = "no shares received: every task runs " + ("as advertised" if enforces else "as fast as it can")
         """The status line of this duty in /v1/status."""
         self.paces = BoundedMap[bytes, Pace](MAX_PACES)
         """The pace of each recent task, by offer id."""
@@ -90,8 +93,16 @@ class Pacing:
         end_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms) - FINISH_LEAD_MS
         left_ms = end_ms - self._member.ledger_ms()
         chosen = pace(duty.offer_id, self.share(offer.ue), self.advertised_speed(), offer.fuel_limit, left_ms)
+        if chosen.speed is None and self._enforces:
+            chosen = Pace(self.advertised_speed(), None)
         self.paces[duty.offer_id] = chosen
         return chosen
+
+    async def transfer(self, sender: int, size: int) -> None:
+        """If adverts are enforced, wait as long as `sender` needs for `size` bytes. Transfers do not slow each other."""
+        server = self._member.market.server(sender) if self._enforces else None
+        if server is not None and server.advert is not None:
+            await asyncio.sleep(size / server.advert.uplink)
 
     async def run(self) -> None:
         """Receive shares from the bus, until cancelled."""

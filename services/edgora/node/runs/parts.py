@@ -28,7 +28,7 @@ class RunParts:
         bus: Bus,
         builds: BuildsInUse | None = None,
     ) -> None:
-        self.pacing = Pacing(member, bus, settings.advert.speed or PACED_SPEED)
+        self.pacing = Pacing(member, bus, settings.advert.speed or PACED_SPEED, enforces=settings.advert.enforce)
         self.runs = Runs(member, bulk, runner, self.pacing)
         self.duties: list[Duty] = [self.runs, Draws(member, audit_chains), Audits(member, bulk, runner), self.pacing]
         if builds is not None and settings.runtime_names:

@@ -216,6 +216,9 @@ class Runs:
         work.advance(0, self._member.market.execution.f + 1)
         if outcome.code is not ResultCode.OK or outcome.log.stderr or outcome.log.peak_memory:
             await self._bulk.store_log(duty.offer_id, self._seal_log(record, outcome))
+        output_file = outcome.output_file
+        size = len(outcome.sealed_output.ciphertext) + (0 if output_file is None else output_file.size)
+        await self._pacing.transfer(self._member.index, size)
         result_record = ResultRecord(duty.offer_id, int(outcome.code), outcome.digest, outcome.sealed_output)
         try:
             held = await self._bulk.replicate_result(result_record, report_copies, outcome.output_file)
@@ -245,6 +248,8 @@ class Runs:
         try:
             async with asyncio.timeout(self._seconds_until(latest_ms) if offer.files else None) as work.fetch_timeout:
                 if not work.control.cancelled:
+                    if offer.source != self._member.index:
+                        await self._pacing.transfer(offer.source, offer.input_octets + offer.file_bytes)
                     return await self._fetch_with_retries(duty, work, pins)
         except TimeoutError:
             pass
