@@ -1,0 +1,157 @@
+"""A whole experiment, from its name to its files. `edgora experiment` and `sweep` both come here."""
+
+import pkgutil
+import shlex
+import warnings
+from collections.abc import Callable, Mapping, Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from edgora.allocator import papers
+from edgora.allocator.experiment.pieces import (
+    Settings,
+    SettingValue,
+    SweepGrid,
+    SweepProgress,
+    SweepResult,
+    Work,
+    git_commit,
+    run_pieces,
+)
+from edgora.allocator.experiment.problem import ProblemWork, TrainingWork
+from edgora.allocator.experiment.results import Results
+from edgora.allocator.neighbourhoods import TracePositions
+from edgora.allocator.registry import versions
+from edgora.allocator.reproduce.item import describe_machine
+from edgora.ports.workers import IN_PROCESS, Workers
+from edgora.wire.errors import Refused
+
+__all__ = ["Experiment", "Finished", "Time", "sweep"]
+
+Time = Literal["virtual", "real"]
+_SCENARIO_WORK = "edgora.deploy.experiments.sweep:ScenarioWork"
+"""Found by name, as a paper is: a platform stands above the allocators, and needs libraries that they do without."""
+
+
+class Finished(NamedTuple):
+    outcome: SweepResult
+    results: Results
+    shown: Sequence[str]
+    """The figures that the tables and the plot have."""
+    metadata: Mapping[str, object]
+    files: Sequence[str]
+
+
+class Experiment:
+    """Raises NotFound or Refused if `name` is neither a problem nor a scenario, or does not go with the options."""
+
+    def __init__(
+        self,
+        name: str,
+        grid: SweepGrid,
+        out: Path,
+        places: TracePositions | None = None,
+        time: Time | None = None,
+        *,
+        tasks: bool = False,
+    ) -> None:
+        self._name, self._grid, self._out, self._tasks = name, grid, out, tasks
+        if time not in {None, "virtual", "real"}:
+            raise Refused(f"time is {time!r}", field="--time", fix="say virtual or real")
+        is_problem = time is None and name in papers.names()
+        self._work = self._problem_work(places) if is_problem else self._scenario_work(time)
+
+    def _problem_work(self, places: TracePositions | None) -> Work:
+        if self._tasks:
+            raise Refused(f"{self._name} is a problem, and has no tasks in time", field="--tasks", fix="name a scenario")
+        if "algo" not in {*self._grid.fixed, *self._grid.swept}:
+            return ProblemWork(self._name, places)
+        if places is not None:
+            raise Refused("learners learn from drawn slots", field="--data", fix="leave --data out")
+        return TrainingWork(self._name, self._out)
+
+    def _scenario_work(self, time: Time | None) -> Work:
+        name, problems = self._name, ", ".join(papers.names())
+        has_policy = "policy" in {*self._grid.fixed, *self._grid.swept}
+        try:
+            work: Work = pkgutil.resolve_name(_SCENARIO_WORK)(name, time, tasks=self._tasks, has_policy=has_policy)
+        except Refused as refused:
+            if Path(name).exists() or refused.field != "scenario":
+                raise
+            if name in papers.names():
+                raise Refused(f"{name} is a problem, and has no time", field="--time", fix="leave --time out") from None
+            fix = f"name one of {problems}; or a scenario, as demo or rush; or a scenario's file"
+            raise Refused(f"{name} is neither a problem nor a scenario", field="NAME", fix=fix) from None
+        return work
+
+    def run(
+        self,
+        about: Mapping[str, object],
+        show: Sequence[str] = (),
+        workers: Workers = IN_PROCESS,
+        note: Callable[[SweepProgress], None] = lambda _: None,
+    ) -> Finished:
+        """Run the pieces that the folder lacks, and write all files. `about` goes into their metadata."""
+        grid, out = self._grid, self._out
+        outcome = run_pieces(self._work, grid, out, note, workers)
+        results = Results(grid, outcome.pieces)
+        metadata = {
+            "name": self._name,
+            **about,
+            "set": grid.fixed,
+            "sweep": grid.swept,
+            "seeds": (grid.seeds[0], grid.seeds[-1]) if grid.seeds else (),
+            "version": versions(())["edgora"],
+            "commit": git_commit(),
+            "machine": describe_machine(),
+            "pieces": len(outcome.pieces),
+            "of": len(grid),
+        }
+        has_parquet = find_spec("pyarrow") is not None
+        files = [results.write(out, metadata)] if has_parquet else []
+        files.append(results.write_csv(out))
+        if self._tasks:
+            files += results.write_tasks(out, metadata if has_parquet else None)
+        shown = show or [figure for figure in self._work.default_figures if figure in results.numeric_figures()]
+        files += results.save_tables(out, self._name, shown)
+        files += results.save_plot(out, self._name, results.lines(shown))
+        return Finished(outcome, results, shown, metadata, files)
+
+
+def sweep(
+    problem: str,
+    fixed: Settings,
+    swept: Mapping[str, Sequence[SettingValue]],
+    seeds: range,
+    out: Path | str,
+    places: TracePositions | None = None,
+    workers: Workers = IN_PROCESS,
+    *,
+    time: Time | None = None,
+    tasks: bool = False,
+    show: Sequence[str] = (),
+) -> Results:
+    """Do what `edgora experiment` does, and write the same files into `out`. `problem` may name a scenario too.
+
+    A piece that fails is left out of the results, with a warning that says why.
+    """
+    grid = SweepGrid(fixed, swept, seeds)
+    words = ["edgora", "experiment", problem, *(("--time", time) if time else ())]
+    for option, settings in (("--set", fixed), ("--sweep", {name: list(values) for name, values in swept.items()})):
+        for name, value in settings.items():
+            words += [option, f"{name}={msgspec.json.encode(value).decode()}"]
+    for name in show:
+        words += ["--show", name]
+    sources = [] if places is None else list(places.sources)
+    for source in sources:
+        words += ["--data", source.file]
+    words += [*("--tasks",) * tasks, "--seeds", f"{seeds.start}..{seeds.stop - 1}", "--out", str(out)]
+    experiment = Experiment(problem, grid, Path(out), places, time, tasks=tasks)
+    finished = experiment.run({"command": shlex.join(words), "data": sources}, show, workers)
+    if failed := finished.outcome.failed:
+        settings, seed, why = failed[0]
+        warnings.warn(f"{len(failed)} of {len(grid)} pieces failed; {settings} with seed {seed}: {why}", stacklevel=2)
+    return finished.results

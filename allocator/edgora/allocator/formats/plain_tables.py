@@ -1,0 +1,231 @@
+"""Assignment problems as plain tables of values and weights, without any paper's model (experiments.md).
+
+    task,server,value,weight,room      a row for each pair that is allowed; tasks and servers may have names
+    value[0],value[1],weight,room      a row for each task, a column for each server; `weight[0]` .. if weights differ
+
+JSON has the same fields as lists. The third layout is that of OR-Library's generalised assignment problems, numbers
+between white space: servers, tasks, all values and then all weights server by server, and each server's room. A file
+with several problems begins with their count.
+"""
+
+import math
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Literal
+
+import numpy as np
+
+from edgora.allocator.formats.arrays import LARGEST, Bools, Count, FieldRule, Floats, Ints, StrictStruct, checked_array
+from edgora.allocator.formats.files import read_instance
+from edgora.allocator.formats.spreadsheets import parquet_to_csv
+from edgora.allocator.table import REJECTED, Plan, Table
+from edgora.allocator.view import RoundView
+from edgora.wire.errors import Refused
+from edgora.wire.text import decode_text
+
+__all__ = ["PlainInstance", "PlainOptions", "read_plain"]
+
+_WHAT = "table of values and weights"
+_MOST_MAXIMISED_TASKS = 60
+"""OR-Library's gap1 to gap12 have up to this many tasks and are maximised. Its larger sets, A to E, are minimised."""
+_MAX_PAIRS = 50_000_000
+"""A table of rows may name few pairs of very many tasks and servers. This keeps its arrays within 400 MB each."""
+_VALUES, _SIZES = (-LARGEST, LARGEST), (0.0, LARGEST)
+
+
+class PlainOptions(StrictStruct, frozen=True):
+    """The settings `instance.NAME`."""
+
+    number: Count = 1
+    """Which of a file's problems to read."""
+    goal: Literal["max", "min"] | None = None
+    """`min` reads values as costs, and every task must then be placed. The default is `max`, or that of OR-Library."""
+
+
+class _Document(StrictStruct, frozen=True):
+    value: list[float | list[float]]
+    weight: list[float | list[float]]
+    room: list[float]
+    task: list[int | str] | None = None
+    server: list[int | str] | None = None
+    seed: None = None  # the reader of spreadsheets adds these two to every table
+    params: dict[str, Any] = {}
+
+
+@dataclass(frozen=True, eq=False)
+class PlainInstance(RoundView):
+    """Arrays are (n,m), servers by tasks, but `room`. It has no times, so a policy sees no deadline."""
+
+    value: Floats
+    weight: Floats
+    room: Floats
+    allowed: Bools
+    goal: Literal["max", "min"]
+    places_all: bool
+    """Whether a plan must place every task."""
+
+    @cached_property
+    def _bonus(self) -> float:
+        """What `table` adds to each pair, so that a solver prefers any plan with one task more."""
+        if not self.places_all:
+            return 0.0
+        gains = self._sign * self.value
+        return math.fsum(np.ptp(gains, axis=0)) - float(gains.min()) + 1.0
+
+    @property
+    def _sign(self) -> float:
+        return 1.0 if self.goal == "max" else -1.0
+
+    @cached_property
+    def table(self) -> Table:
+        value = self._sign * self.value + self._bonus
+        if (self.weight == np.floor(self.weight)).all() and self.weight.sum() < 2**53:  # solvers are quicker with these
+            return Table(value, self.weight.astype(np.int64), self.room.astype(np.int64), self.allowed)
+        return Table(value, self.weight, self.room, self.allowed)
+
+    def objective(self, plan: Plan) -> float:
+        """Return the sum of the file's values over the plan's pairs."""
+        tasks = np.flatnonzero(plan != REJECTED)
+        return math.fsum(self.value[plan[tasks], tasks])
+
+    def bound(self, on_table: float) -> float:
+        """Convert a bound on `table` to one on the objective: an upper one for `max`, a lower one for `min`."""
+        return self._sign * (on_table - self._bonus * self.m)
+
+    @property
+    def work(self) -> Floats:
+        mean: Floats = self.weight.sum(axis=0) / np.maximum(self.allowed.sum(axis=0), 1)
+        return mean
+
+    @property
+    def size(self) -> Floats:
+        return self.work
+
+    @property
+    def deadline(self) -> Floats:
+        return np.full(self.m, np.inf)
+
+    @property
+    def time(self) -> Floats:
+        return np.zeros((self.n, self.m))
+
+    @property
+    def price(self) -> Floats:
+        return np.full(self.m, np.nan)
+
+    @property
+    def origin(self) -> Ints:
+        return np.full(self.m, REJECTED)
+
+    @property
+    def speed(self) -> Floats:
+        return np.full(self.n, np.nan)
+
+
+def read_plain(data: bytes, options: PlainOptions) -> PlainInstance | None:
+    """Return the instance, or None if the file is in none of these layouts. Raises Refused if it is, and is wrong."""
+    text = parquet_to_csv(data, "instance") if data[:4] == b"PAR1" else decode_text(data, "instance")
+    if re.fullmatch(r"\s*\d+\s+\d+\s[\d\s.+-]*", text):
+        return _read_or_library(text.split(), options)
+    if not all(re.search(rf"\b{name}\b", text, re.IGNORECASE) for name in ("value", "weight")):
+        return None
+    _check_number(options.number, 1)
+    document = read_instance(data, _Document, _WHAT)
+    value, weight, room, allowed = (_by_tasks if document.task is None else _by_pairs)(document)
+    return PlainInstance(value, weight, room, allowed, options.goal or "max", places_all=options.goal == "min")
+
+
+def _array(name: str, values: Any, limits: tuple[float, float], *shape: int) -> Floats:
+    axes = "ab"[: len(shape)]
+    return checked_array(name, values, FieldRule(axes, *limits), dict(zip(axes, shape, strict=True)))
+
+
+def _by_tasks(document: _Document) -> tuple[Floats, Floats, Floats, Bools]:
+    n, m = len(document.room), len(document.value)
+    if not (n and m):
+        raise Refused(f"{_WHAT}: it has {m} tasks and {n} servers", field="value", fix="give at least one of each")
+
+    def of_pairs(name: str, rows: Sequence[Any], limits: tuple[float, float]) -> Floats:
+        if rows and isinstance(rows[0], list):
+            return np.ascontiguousarray(_array(name, rows, limits, m, n).T)
+        return np.tile(_array(name, rows, limits, m), (n, 1))
+
+    value, weight = of_pairs("value", document.value, _VALUES), of_pairs("weight", document.weight, _SIZES)
+    return value, weight, _array("room", document.room, _SIZES, n), np.ones((n, m), np.bool_)
+
+
+def _by_pairs(document: _Document) -> tuple[Floats, Floats, Floats, Bools]:
+    task_names, server_names = document.task or [], document.server or []
+    rows = len(task_names)
+    if not rows or any(len(column) != rows for column in (server_names, document.value, document.weight, document.room)):
+        fix = "give task, server, value, weight and room in every row"
+        raise Refused(f"{_WHAT}: its columns are empty or differ in length", field="task", fix=fix)
+    tasks, servers = _numbered(task_names), _numbered(server_names)
+    n, m = int(servers.max()) + 1, int(tasks.max()) + 1
+    if n * m > _MAX_PAIRS:
+        raise Refused(f"{_WHAT}: {n:,} servers by {m:,} tasks are more than {_MAX_PAIRS:,} pairs", field="task")
+    value, weight, room, row_of = np.zeros((n, m)), np.zeros((n, m)), np.zeros(n), np.full((n, m), -1)
+    value[servers, tasks] = _array("value", document.value, _VALUES, rows)
+    weight[servers, tasks] = _array("weight", document.weight, _SIZES, rows)
+    room[servers] = rooms = _array("room", document.room, _SIZES, rows)
+    row_of[servers, tasks] = np.arange(rows)
+    for row in np.flatnonzero(row_of[servers, tasks] != np.arange(rows))[:1]:
+        detail = f"{_WHAT}: task {task_names[row]!r} on server {server_names[row]!r} has two rows"
+        raise Refused(detail, field="task", fix="leave one out")
+    for row in np.flatnonzero(room[servers] != rooms)[:1]:
+        detail = f"{_WHAT}: server {server_names[row]!r} has the rooms {rooms[row]:g} and {room[servers[row]]:g}"
+        raise Refused(detail, field="room", fix="give the same in all its rows")
+    return value, weight, room, row_of >= 0
+
+
+def _numbered(names: Sequence[int | str]) -> Ints:
+    """Number the names from 0: whole numbers in ascending order, others in the order of their first rows."""
+    distinct = list(dict.fromkeys(names))
+    if all(isinstance(name, int) for name in distinct):
+        distinct.sort()
+    index = {name: number for number, name in enumerate(distinct)}
+    return np.array([index[name] for name in names], dtype=np.int64)
+
+
+def _read_or_library(words: Sequence[str], options: PlainOptions) -> PlainInstance:
+    try:
+        numbers = np.array(words, dtype=np.float64)
+    except ValueError as error:
+        raise Refused(f"instance in OR-Library's layout: {error}", field="$") from None
+    starts = _problem_starts(numbers, 0, 1) or _problem_starts(numbers, 1, numbers[0])
+    if not starts:
+        n, m = numbers[:2]
+        detail = (
+            f"instance in OR-Library's layout: it has {len(numbers):,} numbers, but {n:g} servers and {m:g} tasks "
+            f"need {2 + 2 * n * m + n:,.0f}, and neither is it a file of {n:g} problems"
+        )
+        raise Refused(detail, field="$", fix="check that the file is whole")
+    _check_number(options.number, len(starts))
+    start = starts[options.number - 1]
+    n, m = int(numbers[start]), int(numbers[start + 1])
+    value, weight, room = np.split(numbers[start + 2 : start + 2 + 2 * n * m + n], [n * m, 2 * n * m])
+    return PlainInstance(
+        _array("value", value.reshape(n, m), _VALUES, n, m),
+        _array("weight", weight.reshape(n, m), _SIZES, n, m),
+        _array("room", room, _SIZES, n),
+        np.ones((n, m), np.bool_),
+        options.goal or ("max" if m <= _MOST_MAXIMISED_TASKS else "min"),
+        places_all=True,
+    )
+
+
+def _problem_starts(numbers: Floats, at: int, count: float) -> list[int]:
+    """Return where each of `count` problems begins, or [] if they do not fill the rest of the file exactly."""
+    starts: list[int] = []
+    while len(starts) < count and at + 1 < len(numbers) and all(1 <= x < len(numbers) for x in numbers[at : at + 2]):
+        starts.append(at)
+        n, m = int(numbers[at]), int(numbers[at + 1])
+        at += 2 + 2 * n * m + n
+    return starts if len(starts) == count and at == len(numbers) else []
+
+
+def _check_number(number: int, count: int) -> None:
+    if number > count:
+        raise Refused(f"instance.number is {number}, and the file has {count}", field="instance.number")
