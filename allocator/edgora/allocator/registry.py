@@ -38,8 +38,10 @@ __all__ = [
     "learning",
     "policy",
     "problem",
+    "read_instance",
     "shipped_policies",
     "solve",
+    "split_instance_options",
     "user_policy",
     "versions",
 ]
@@ -223,6 +225,24 @@ def draw(paper_problem: Problem, seed: int, settings: Settings, places: TracePos
         names = " or ".join(name for name in papers.names() if getattr(problem(name), "mapped", False))
         raise Refused(f"{paper_problem.name} has no places", field="--data", fix=f"use {names}")
     return paper_problem.draw(seed, settings, places)  # type: ignore[call-arg]  # checked above
+
+
+def split_instance_options(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
+    """Return the settings `instance.NAME`, by NAME, and all others."""
+    prefix = "instance."
+    options = {name.removeprefix(prefix): value for name, value in settings.items() if name.startswith(prefix)}
+    return options, {name: value for name, value in settings.items() if not name.startswith(prefix)}
+
+
+def read_instance(paper_problem: Problem, data: bytes, options: Settings) -> Instance:
+    """Parse an instance's file. `options` are for a problem that reads plain tables. Raises Refused."""
+    read_table = getattr(paper_problem, "read_table", None)
+    if read_table is not None and (instance := read_table(data, options)) is not None:
+        return instance
+    if options:
+        name = f"instance.{min(options)}"
+        raise Refused(f"{name} is for plain tables, and this is none", field=name, fix="leave it out")
+    return paper_problem.load_instance(data)
 
 
 def learning(problem_name: str) -> Learning:

@@ -4,15 +4,19 @@ A piece is one combination of settings with one seed.
 
     pieces    runs the pieces that the output folder does not hold yet, and stores each as soon as it finishes
     problem   two kinds of piece: draw, solve and audit an instance; or train a learner and evaluate its policy
-    results   writes all pieces to one Parquet file, and plots their means with confidence intervals
+    results   all pieces as rows, their means with confidence intervals, and their differences, paired by seed
+    tables    these as Markdown and LaTeX
+    plots     and as a plot
+    sweeps    a whole experiment, from its name to its files
 
 A new kind of piece implements `pieces.Work`. `deploy.experiments.sweep` has one that runs a whole platform. This
 package imports no paper; it finds them through the registry.
 """
 
 from edgora.allocator.experiment.pieces import Piece, SweepGrid, SweepProgress, Work, run_pieces
-from edgora.allocator.experiment.problem import ProblemWork, TrainingWork, sweep
+from edgora.allocator.experiment.problem import ProblemWork, TrainingWork
 from edgora.allocator.experiment.results import Results
+from edgora.allocator.experiment.sweeps import sweep
 
 __all__ = [
     "Piece",

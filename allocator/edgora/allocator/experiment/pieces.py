@@ -34,6 +34,7 @@ from edgora.wire.errors import EdgoraError, Refused
 __all__ = [
     "MAX_PIECES",
     "Cell",
+    "Detailed",
     "Piece",
     "SettingValue",
     "Settings",
@@ -93,6 +94,14 @@ Cell = bool | str | int | float | None
 PIECES_FILE = "pieces.jsonl"
 
 
+class Detailed(NamedTuple):
+    """A piece's result values, with a row for each of its tasks."""
+
+    figures: Mapping[str, Cell]
+    tasks: Mapping[str, Sequence[Cell]]
+    """The rows, as columns by name."""
+
+
 class Work(Protocol):
     """The computation that each piece performs. It is pickled for workers in other processes."""
 
@@ -104,7 +113,7 @@ class Work(Protocol):
         """Return everything except the seed that determines the result, as JSON data. Raises Refused if invalid."""
         ...
 
-    def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
+    def run(self, settings: Settings, seed: int) -> Mapping[str, Cell] | Detailed:
         """Run one piece and return its result values by name. An exception marks the piece as failed."""
         ...
 
@@ -125,6 +134,8 @@ class Piece(msgspec.Struct, frozen=True, kw_only=True):
     commit: str | None
     """The git commit of the code that ran the piece, or null outside a checkout."""
     machine: str
+    tasks: Mapping[str, Sequence[Cell]] = {}
+    """As `Detailed.tasks`; empty if the work kept none."""
 
 
 class SweepProgress(NamedTuple):
@@ -226,7 +237,8 @@ def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
                 raise Refused(f"files that these settings name are not the same at {socket.gethostname()}")
             _verified_keys.add(pending.key)
             began = time.perf_counter()  # the check does not count as the piece's time
-        metrics = dict(work.run(pending.settings, pending.seed))
+        result = work.run(pending.settings, pending.seed)
+        figures, tasks = result if isinstance(result, Detailed) else (result, {})
     except Exception as error:  # one failed piece must not end the whole sweep
         message = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
         return message, time.perf_counter() - began
@@ -234,7 +246,8 @@ def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
         key=f"{pending.key}-{pending.seed}",
         settings=pending.settings,
         seed=pending.seed,
-        figures=metrics,
+        figures=dict(figures),
+        tasks=tasks,
         took_s=round(time.perf_counter() - began, 3),
         ended=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
         version=versions(())["edgora"],

@@ -17,7 +17,7 @@ from edgora.allocator.neighbourhoods import TracePositions
 from edgora.ports.workers import IN_PROCESS, Workers
 from edgora.wire.errors import Refused
 
-__all__ = ["EVALUATION_SEEDS", "ProblemWork", "TrainingWork", "sweep"]
+__all__ = ["EVALUATION_SEEDS", "ProblemWork", "TrainingWork"]
 
 
 _SOLVER_PREFIX = "solver."
@@ -25,26 +25,13 @@ _INPUT_FIELDS = {"problem", "version", "solver", "seed", "trace"}
 """The fields of a solution that are left out of the results, because they only repeat the piece's inputs."""
 
 
-def sweep(
-    problem: str,
-    fixed: Settings,
-    swept: Mapping[str, Sequence[SettingValue]],
-    seeds: range,
-    out: Path,
-    places: TracePositions | None = None,
-    workers: Workers = IN_PROCESS,
-) -> Results:
-    """Run the equivalent of `edgora experiment PROBLEM` from Python. The pieces are stored in `out`."""
-    grid = SweepGrid(fixed, swept, seeds)
-    return Results(grid, run_pieces(ProblemWork(problem, places), grid, out, workers=workers).pieces)
-
-
 class ProblemWork:
     """Work that draws an instance, solves it, and audits the solution.
 
     The setting `solver` is a solver's name or `module:object`, `solver.NAME` is an option of that solver, and
     `time_limit_s` limits its wall time. All other settings describe the instance, as for `edgora draw --set`. The
-    piece's seed is used for both the instance and the solver.
+    piece's seed is used for both the instance and the solver. With `instance`, that file is solved instead, and
+    `instance.NAME` says how to read it.
     """
 
     default_figures: tuple[str, ...] = ("objective", "cpu_s")
@@ -59,6 +46,18 @@ class ProblemWork:
         """The problem. Each process looks it up again, because it may not be picklable."""
         return registry.problem(self.name)
 
+    def _instance(self, seed: int, settings: dict[str, object]) -> registry.Instance:
+        if "instance" not in settings:
+            return registry.draw(self._problem, seed, settings, self._places)
+        options, rest = registry.split_instance_options(settings)
+        path = Path(str(rest.pop("instance")))
+        if rest:
+            raise Refused(f"{path} is read, so nothing is drawn", field=min(rest), fix=f"leave out {min(rest)}")
+        try:
+            return registry.read_instance(self._problem, path.read_bytes(), options)
+        except OSError as error:
+            raise Refused(f"instance {path} cannot be read: {error.strerror}", field="instance") from None
+
     def checked_inputs(self, settings: Settings) -> object:
         """Validate the settings before any long work, by building the solver and drawing one instance.
 
@@ -66,7 +65,7 @@ class ProblemWork:
         """
         solver, options, limit_s, draw_settings = _split_solver_settings(self._problem, settings)
         registry.policy(self.name, solver, settings=options)
-        registry.draw(self._problem, 0, draw_settings, self._places)
+        self._instance(0, draw_settings)
         inputs = {
             "problem": self.name,
             "solver": solver,
@@ -78,7 +77,7 @@ class ProblemWork:
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
         solver, options, limit_s, draw_settings = _split_solver_settings(self._problem, settings)
-        instance = registry.draw(self._problem, seed, draw_settings, self._places)
+        instance = self._instance(seed, draw_settings)
         solution = registry.solve(self.name, solver, instance, seed=seed, time_limit_s=limit_s, settings=options)
         document = msgspec.to_builtins(solution)
         info = document.pop("info", None) or {}

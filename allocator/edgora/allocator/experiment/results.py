@@ -1,29 +1,38 @@
-"""An experiment's results: `results.parquet` with one row per piece, and a plot of means with confidence intervals.
+"""An experiment's results: one row for each piece, means with confidence intervals, and differences paired by seed.
 
 A piece is one combination of settings with one seed. Its settings, result values ("figures"), version and machine are
 columns, so that rows of several files can be combined. The Parquet metadata describes the experiment as JSON, under the
 key `edgora`.
 """
 
+import csv
+import io
 import json
+import math
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, TypeGuard
 
 import msgspec
 
+from edgora.allocator.experiment import plots
 from edgora.allocator.experiment.pieces import Piece, SettingValue, SweepGrid
+from edgora.allocator.experiment.tables import TextTable, label_of, latex, markdown, with_interval
 from edgora.allocator.formats.arrays import Settings
-from edgora.allocator.formats.files import atomic_file
+from edgora.allocator.formats.files import atomic_file, write_atomically
 from edgora.allocator.learn.intervals import mean
 from edgora.allocator.learn.problem import Statistic
-from edgora.allocator.reproduce import item
 from edgora.wire.errors import Refused
 from edgora.wire.extras import install_command
 
 __all__ = ["FigureMean", "Results", "require_pyarrow"]
 
 RESULTS_FILE = "results.parquet"
+_METHODS = ("policy", "solver", "algo")
+"""The settings that name a method. If one is swept, its values are what is compared."""
+_AT_MOST_ONE = ("_share", "fairness")
+"""The ends of the names of figures that cannot exceed 1."""
 
 
 def require_pyarrow() -> Any:
@@ -56,6 +65,9 @@ class Results:
 
     def __init__(self, grid: SweepGrid, pieces: Sequence[Piece]) -> None:
         self._grid, self._pieces = grid, pieces
+        self._by_point: dict[str, list[Piece]] = {}  # a point of the grid is one combination of settings
+        for piece in pieces:
+            self._by_point.setdefault(json.dumps([piece.settings[name] for name in grid.swept]), []).append(piece)
 
     def numeric_figures(self) -> list[str]:
         """Names of all figures that are numbers."""
@@ -71,11 +83,8 @@ class Results:
         for name in shown:
             if self._pieces and name not in available:
                 raise Refused(f"no piece has a figure {name}", field="--show", fix=f"there are {', '.join(available)}")
-        by_point: dict[str, list[Piece]] = {}  # a point of the grid is one combination of settings
-        for piece in self._pieces:
-            by_point.setdefault(json.dumps(piece.settings), []).append(piece)
         lines = []
-        for point_pieces in by_point.values():
+        for point_pieces in self._by_point.values():
             swept = {name: point_pieces[0].settings[name] for name in self._grid.swept}
             for name in shown:
                 values = [value for piece in point_pieces if _is_number(value := piece.figures.get(name))]
@@ -83,44 +92,134 @@ class Results:
                     lines.append(FigureMean(settings=swept, figure=name, value=mean(values), seeds=len(values)))
         return lines
 
+    @property
+    def compared(self) -> str | None:
+        """The swept setting whose values are compared: a method's name, else the last that is no number, else the last."""
+        swept = [name for name, values in self._grid.swept.items() if len(values) > 1]
+        names = [name for name in swept if not all(map(_is_number, self._grid.swept[name]))]
+        return next(iter([*(name for name in swept if name in _METHODS), *names[-1:], *swept[-1:]]), None)
+
+    def differences(self, shown: Sequence[str]) -> list[FigureMean]:
+        """Return how each value of the `compared` setting differs from its first value, paired by seed.
+
+        Both sides of a pair met the same tasks, so these intervals are much narrower than those of the means.
+        """
+        if (compared := self.compared) is None:
+            return []
+        first = self._grid.swept[compared][0]
+        found = (
+            self._difference(line.settings, {**line.settings, compared: first}, line.figure)
+            for line in self.lines(shown)
+            if line.settings[compared] != first
+        )
+        return [difference for difference in found if difference is not None]
+
+    def _difference(self, settings: Settings, other: Settings, figure: str) -> FigureMean | None:
+        ours, theirs = (self._by_seed(side, figure) for side in (settings, other))
+        pairs = [ours[seed] - theirs[seed] for seed in ours if seed in theirs]
+        return FigureMean(settings=settings, figure=figure, value=mean(pairs), seeds=len(pairs)) if pairs else None
+
+    def _by_seed(self, swept: Settings, figure: str) -> dict[int, float]:
+        pieces = self._by_point.get(json.dumps([swept[name] for name in self._grid.swept]), ())
+        return {piece.seed: value for piece in pieces if _is_number(value := piece.figures.get(figure))}
+
+    def order(self, figure: str) -> str:
+        """Return the values of the only swept setting by falling `figure`, as "a > b ~ c"; "" if there is no such setting.
+
+        `>` says that the paired interval of two neighbours' difference excludes 0, and `~` that it does not.
+        """
+        compared = self.compared
+        lines = sorted(self.lines([figure]), key=lambda line: -line.value.mean)
+        if compared is None or not lines or sum(len(values) > 1 for values in self._grid.swept.values()) > 1:
+            return ""
+        words = [_text(lines[0].settings[compared])]
+        for higher, lower in pairwise(lines):
+            difference = self._difference(higher.settings, lower.settings, figure)
+            is_clear = difference is not None and (difference.value.low or 0.0) > 0.0
+            words += [">" if is_clear else "~", _text(lower.settings[compared])]
+        return " ".join(words)
+
+    def tables(self, name: str, shown: Sequence[str]) -> list[TextTable]:
+        """Return the table of means and that of paired differences, if they have rows."""
+        tables = [_text_table(f"{name}: means ± 95 % intervals over seeds", self.lines(shown), "")]
+        if (compared := self.compared) is not None:
+            first = f"{compared} = {_text(self._grid.swept[compared][0])}"
+            caption = f"{name}: differences from {first}, paired by seed, ± 95 % intervals"
+            tables.append(_text_table(caption, self.differences(shown), "+"))
+        return [table for table in tables if table.rows]
+
+    def save_tables(self, out: Path, name: str, shown: Sequence[str]) -> list[str]:
+        """Write `results.md` and `results.tex` and return these names. Nothing is written without a row."""
+        tables = [table._replace(headings=list(map(label_of, table.headings))) for table in self.tables(name, shown)]
+        files = {"results.md": markdown, "results.tex": latex} if tables else {}
+        for file, as_text in files.items():
+            write_atomically(out / file, "\n".join(map(as_text, tables)).encode())
+        return list(files)
+
     def write(self, out: Path, metadata: Mapping[str, object]) -> str:
         """Write `results.parquet` into `out` and return its name. `metadata` is stored in the file as JSON."""
-        arrow = require_pyarrow()
+        _write_parquet(out / RESULTS_FILE, self._columns(), metadata)
+        return RESULTS_FILE
+
+    def write_csv(self, out: Path) -> str:
+        """Write the same rows as `results.csv`, and return that name."""
+        _write_csv(out / "results.csv", self._columns())
+        return "results.csv"
+
+    def _columns(self) -> dict[str, list[object]]:
         figure_names = dict.fromkeys(name for piece in self._pieces for name in piece.figures)
         setting_names = [*self._grid.swept, *self._grid.fixed]
         columns = {name: [piece.settings[name] for piece in self._pieces] for name in setting_names}
         columns["seed"] = [piece.seed for piece in self._pieces]
         for name in figure_names:
-            column = f"result.{name}" if name in columns else name
-            columns[column] = [piece.figures.get(name) for piece in self._pieces]
+            values: list[object] = [piece.figures.get(name) for piece in self._pieces]
+            if columns.get(name) != values:  # a run's `policy` only repeats the setting
+                columns[f"result.{name}" if name in columns else name] = values
         for name in ("took_s", "ended", "version", "commit", "machine"):
             columns[name] = [getattr(piece, name) for piece in self._pieces]
-        table = arrow.table({name: _column(arrow, values) for name, values in columns.items()})
-        table = table.replace_schema_metadata({b"edgora": msgspec.json.encode(metadata)})
-        with atomic_file(out / RESULTS_FILE) as file:
-            arrow.parquet.write_table(table, file)
-        return RESULTS_FILE
+        return columns
+
+    def write_tasks(self, out: Path, metadata: Mapping[str, object] | None) -> list[str]:
+        """Write a row for each task as `tasks.csv`, and with `metadata` as `tasks.parquet` too. Return the names."""
+        columns: dict[str, list[object]] = {}
+        for piece in self._pieces:
+            count = len(next(iter(piece.tasks.values()), ()))
+            run = {name: [value] * count for name, value in {**piece.settings, "seed": piece.seed}.items()}
+            for name, values in {**run, **piece.tasks}.items():
+                columns.setdefault(name, []).extend(values)
+        _write_csv(out / "tasks.csv", columns)
+        if metadata is None:
+            return ["tasks.csv"]
+        _write_parquet(out / "tasks.parquet", columns, metadata)
+        return ["tasks.parquet", "tasks.csv"]
 
     def save_plot(self, out: Path, name: str, lines: Sequence[FigureMean]) -> list[str]:
-        """Write the plot as PNG and SVG and return the file names. Nothing is written if `lines` is empty."""
-        return item.save_figure(out, "results", self.drawing(name, lines)) if lines else []
+        """Write the plot as PNG, SVG and PDF and return the file names. Nothing is written if `lines` is empty."""
+        return plots.save(out, "results", self.drawing(name, lines)) if lines else []
 
     def drawing(self, name: str, lines: Sequence[FigureMean]) -> Any:
         """Return a matplotlib Figure with one panel per result figure.
 
-        The x axis is the first swept setting that has several values, all of them numbers.
+        The x axis is the first swept setting that has several values, all of them numbers. Without one, it lists the
+        combinations of settings. An interval ends at 0 if no piece has less, and that of a share at 1.
         """
         x_setting = self._x_setting()
-        points = []
-        for line in lines:  # each mean becomes (panel, curve, (x, y, half-width of the interval))
-            low = line.value.mean if line.value.low is None else line.value.low
+        ranges = {figure: self._range(figure) for figure in {line.figure for line in lines}}
+        panels: dict[str, list[plots.Point]] = {}
+        for line in lines:
+            value, (least, most) = line.value, ranges[line.figure]
+            low = value.mean if value.low is None else max(least, value.low)
+            high = value.mean if value.high is None else min(most, value.high)
             label = _legend_label({key: value for key, value in line.settings.items() if key != x_setting})
-            # Without a numeric setting, the labels go on the x axis and there is one curve.
-            x, curve = (label, "mean") if x_setting is None else (line.settings[x_setting], label)
-            points.append((_escape(line.figure), curve, (x, line.value.mean, line.value.mean - low)))
-        drawing = item.plot_lines(points, _escape(x_setting or ""), "")
-        drawing.suptitle(f"{_escape(name)}: means and 95 % intervals over seeds", fontsize=9)
-        return drawing
+            x, curve = (label or "all", "") if x_setting is None else (line.settings[x_setting], label)
+            panels.setdefault(line.figure, []).append(plots.Point(curve, x, value.mean, low, high))
+        only = next(iter(self._grid.swept)) if len(self._grid.swept) == 1 else ""
+        return plots.draw(name, panels, x_setting or only, is_numeric=x_setting is not None)
+
+    def _range(self, figure: str) -> tuple[float, float]:
+        values = [value for piece in self._pieces if _is_number(value := piece.figures.get(figure))]
+        is_share = figure.endswith(_AT_MOST_ONE) and max(values, default=0) <= 1
+        return 0.0 if min(values, default=0) >= 0 else -math.inf, 1.0 if is_share else math.inf
 
     def _x_setting(self) -> str | None:
         for name, values in self._grid.swept.items():
@@ -146,17 +245,42 @@ def _column(arrow: Any, values: Sequence[SettingValue]) -> Any:
     return arrow.array([json.dumps(value) for value in values])
 
 
+def _write_parquet(path: Path, columns: Mapping[str, Sequence[object]], metadata: Mapping[str, object]) -> None:
+    arrow = require_pyarrow()
+    table = arrow.table({name: _column(arrow, values) for name, values in columns.items()})
+    table = table.replace_schema_metadata({b"edgora": msgspec.json.encode(metadata)})
+    with atomic_file(path) as file:
+        arrow.parquet.write_table(table, file)
+
+
+def _write_csv(path: Path, columns: Mapping[str, Sequence[object]]) -> None:
+    text = io.StringIO()
+    writer = csv.writer(text, lineterminator="\n")
+    writer.writerow(columns)
+    writer.writerows(["" if cell is None else _text(cell) for cell in row] for row in zip(*columns.values(), strict=True))
+    write_atomically(path, text.getvalue().encode())
+
+
+def _text_table(caption: str, lines: Sequence[FigureMean], sign: str) -> TextTable:
+    """Return a row for each combination of settings, and a column for each figure."""
+    figures = list(dict.fromkeys(line.figure for line in lines))
+    by_settings: dict[str, list[FigureMean]] = {}
+    for line in lines:
+        by_settings.setdefault(json.dumps(line.settings), []).append(line)
+    rows = []
+    for row in by_settings.values():
+        cells = {line.figure: with_interval(line.value, sign) for line in row}
+        seeds = " or ".join(map(str, sorted({line.seeds for line in row})))
+        rows.append([*map(_text, row[0].settings.values()), *(cells.get(figure, "n/a") for figure in figures), seeds])
+    keys = list(lines[0].settings) if lines else []
+    return TextTable(caption, [*keys, *figures, "seeds"], rows, len(keys))
+
+
+def _text(value: object) -> str:
+    return value if isinstance(value, str) else json.dumps(value)
+
+
 def _legend_label(settings: Settings) -> str:
-    """Return the legend label for a curve with these settings."""
     if len(settings) == 1:
-        return _escape(str(*settings.values()))
-    return _escape(", ".join(f"{name}={value}" for name, value in settings.items())) or "all"
-
-
-def _escape(text: str) -> str:
-    """Escape text for matplotlib, which treats `$` as math and hides legend labels that start with `_`.
-
-    Unprintable characters are replaced.
-    """
-    escaped = "".join(char if char.isprintable() else "\ufffd" for char in text).replace("$", r"\$")
-    return f" {escaped}" if escaped.startswith("_") else escaped
+        return _text(*settings.values())
+    return ", ".join(f"{name}={_text(value)}" for name, value in settings.items())

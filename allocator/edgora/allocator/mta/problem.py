@@ -1,6 +1,12 @@
 """The problem registry's entry for mta (multi-task allocation): random instances, files, solving and scoring."""
 
+from typing import Any
+
+from edgora.allocator.formats.arrays import Settings
+from edgora.allocator.formats.files import read_settings
+from edgora.allocator.formats.plain_tables import PlainInstance, PlainOptions, read_plain
 from edgora.allocator.mta import instance as instances
+from edgora.allocator.mta import plain
 from edgora.allocator.mta import solution as solutions
 from edgora.allocator.mta.model import Instance
 from edgora.allocator.mta.solvers import PAPER_SOLVERS, TABLE_SOLVERS, PaperSolver, TableSolver
@@ -12,9 +18,29 @@ __all__ = ["MTA", "MtaProblem"]
 Solver = TableSolver | PaperSolver
 
 
+def _documents(instance: object) -> Any:
+    """Return the module that reads and scores this instance's solutions."""
+    return plain if isinstance(instance, PlainInstance) else solutions
+
+
 class MtaProblem(PaperProblem):
     name, solver_classes = "mta", {**TABLE_SOLVERS, **PAPER_SOLVERS}
     instances, solutions = instances, solutions  # the modules to which `PaperProblem` delegates
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.load_instance = lambda data: self.read_table(data, {}) or instances.load(data)
+        self.load_solution = lambda data, instance: _documents(instance).load(data, instance)
+        self.score = lambda instance, solution: _documents(instance).score(instance, solution)
+
+    def read_table(self, data: bytes, options: Settings) -> PlainInstance | None:
+        """Return the instance if the file is a plain table of values and weights. Raises Refused."""
+        return read_plain(data, read_settings(options, PlainOptions, "instance"))
+
+    def solution(self, instance: object, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Any:
+        if isinstance(instance, PlainInstance):
+            return plain.build(instance, solver, seed, found, wall_s, cpu_s)
+        return super().solution(instance, solver, seed, found, wall_s, cpu_s)
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
         """Run a solver on a paper instance, or on anything else that has an assignment table of tasks and servers.

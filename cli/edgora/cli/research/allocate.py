@@ -131,11 +131,11 @@ def solve(
     definition = registry.problem(problem)
     if time_limit is not None and not (math.isfinite(time_limit) and time_limit > 0.0):
         raise Refused(f"--time-limit is {time_limit}: must be above 0 seconds", field="--time-limit")
-    overrides = settings_of(settings)
+    options, overrides = registry.split_instance_options(settings_of(settings))
     if trace is not None:
         overrides["trace"] = str(trace)
     policy = registry.policy(problem, solver, seed=seed, settings=overrides)  # a wrong name fails before a file is read
-    parsed = definition.load_instance(_read_file(instance, "--instance"))
+    parsed = registry.read_instance(definition, _read_file(instance, "--instance"), options)
     with (
         interruptible(stoppable=policy.stoppable) as stop,
         files.atomic_file(files.check_writable(out, "--out")) as file,
@@ -154,6 +154,8 @@ def solve(
     # The summary leaves out the lists, which are only in the file.
     summary = {key: value for key, value in msgspec.to_builtins(solution).items() if not isinstance(value, list)}
     objective = "breaks a constraint" if summary["objective"] is None else f"objective {summary['objective']:.6f}"
+    if "goal" in summary:
+        objective += " (maximised)" if summary["goal"] == "max" else " (minimised)"
     bound = "" if summary["bound"] is None else f", bound {summary['bound']:.6f}"
     gap = "" if summary.get("gap") is None else f", gap {100.0 * summary['gap']:.4f} %"
     line = f"{solver}: {objective}{bound}{gap}, {summary['wall_s']:.2f} s; written to {out}"
@@ -162,7 +164,7 @@ def solve(
 
 @cli_command(needs_extra="solve")
 def score(
-    problem: ProblemName, instance: InstanceFile, solution: Annotated[Path, typer.Option("--solution", metavar="FILE")]
+    problem: ProblemName, instance: InstanceFile, solution: Annotated[Path, typer.Option("--solution", metavar="FILE")], settings: Settings = None
 ) -> CommandResult:
     """Check a solution against its instance.
 
@@ -172,7 +174,10 @@ def score(
     from edgora.allocator import registry
 
     definition = registry.problem(problem)
-    parsed = definition.load_instance(_read_file(instance, "--instance"))
+    options, others = registry.split_instance_options(settings_of(settings))
+    if others:
+        raise Refused(f"{min(others)} has no part in a score", field=min(others), fix="set only instance.NAME")
+    parsed = registry.read_instance(definition, _read_file(instance, "--instance"), options)
     report = definition.score(parsed, definition.load_solution(_read_file(solution, "--solution"), parsed))
     verdict = "not feasible" if report.objective is None else f"feasible, objective {report.objective:.6f}"
     lines = [f"{report.solver}: {verdict}"]

@@ -8,16 +8,16 @@ Exit codes: 0 ok (also when stopped by Ctrl-C), 1 some pieces failed, 2 bad usag
 import math
 import shlex
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import msgspec
 import typer
 from rich.status import Status
 from rich.table import Table
 
-from edgora import __version__
 from edgora.allocator import papers
 from edgora.cli.options import Workers, parse_pairs
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
@@ -27,16 +27,19 @@ from edgora.cli.research.papers import limit_to_one_thread
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
-    from edgora.allocator.experiment import SweepGrid, SweepProgress, Work
-    from edgora.allocator.experiment.results import FigureMean
+    from edgora.allocator.experiment import SweepProgress
+    from edgora.allocator.experiment.pieces import SweepResult
+    from edgora.allocator.experiment.sweeps import Finished
     from edgora.allocator.formats.traces import Trace
-    from edgora.allocator.learn import Statistic
 
 __all__ = ["app_commands"]
 
 _LOG_INTERVAL_S = 30.0
 """The minimum time between two progress lines when stderr is not a terminal."""
 _MAX_PRINTED_FAILURES = 10
+_PRINTED_FIGURES = 4
+"""So many fit into 80 columns. The files have all."""
+_ORDERED_FIGURES = 2
 
 
 def app_commands(app: typer.Typer) -> None:
@@ -50,7 +53,7 @@ def experiment(
         typer.Argument(
             metavar="NAME",
             help=f"A problem ({PAPER_NAMES}), or a scenario for a whole platform: demo, a file, or one that comes with Edgora, "
-            "as tcr.toml.",
+            "as rush or tcr.toml.",
         ),
     ],
     out: Annotated[
@@ -71,6 +74,13 @@ def experiment(
     ] = None,
     data: TraceFiles = None,
     on: Workers = "here",
+    clock: Annotated[
+        Literal["virtual", "real"] | None,
+        typer.Option(
+            "--time", help="Run a scenario in virtual time, in seconds; or on the real platform, which is the default."
+        ),
+    ] = None,
+    tasks: Annotated[bool, typer.Option("--tasks", help="Write a row for each task of a scenario, too.")] = False,
 ) -> CommandResult:
     """Run a problem or a platform for every combination of settings and seeds.
 
@@ -78,91 +88,90 @@ def experiment(
     """
     limit_to_one_thread()  # before the imports: numeric libraries read their thread count once
     from edgora.adapters.workers.selection import open_workers
-    from edgora.allocator.experiment import Results, SweepGrid, run_pieces
-    from edgora.allocator.experiment.pieces import git_commit
+    from edgora.allocator.experiment import SweepGrid
     from edgora.allocator.experiment.results import require_pyarrow
+    from edgora.allocator.experiment.sweeps import Experiment
     from edgora.allocator.formats.traces import read_trace
-    from edgora.allocator.reproduce.item import describe_machine
+    from edgora.allocator.neighbourhoods import positions_from_traces
 
     papers.add_cwd_to_path()
     require_pyarrow()
     traces = [read_trace(file) for file in data or []]
     fixed = settings_of(settings)
-    is_scenario = name not in papers.names()
+    is_scenario = clock is not None or name not in papers.names()
     if traces and is_scenario:
         fixed |= {"fleet.arrivals": _arrivals_file(traces)}
     grid = SweepGrid(fixed, _parse_sweep(sweep), seed_range(seeds))
-    work = _select_work(name, grid, out, traces)
-    with open_workers(on) as pool, progress.status(f"0 of {len(grid):,} pieces") as status:
-        outcome = run_pieces(work, grid, out, _progress_reporter(status), pool)
-    results = Results(grid, outcome.pieces)
-    metadata = {
-        "name": name,
-        "command": _command_line(name, out, seeds, settings, sweep, show, data, on),
-        "data": [trace.source for trace in traces],
-        "set": grid.fixed,
-        "sweep": grid.swept,
-        "seeds": (grid.seeds[0], grid.seeds[-1]),
-        "version": __version__,
-        "commit": git_commit(),
-        "machine": describe_machine(),
-        "pieces": len(outcome.pieces),
-        "of": len(grid),
+    places = positions_from_traces(traces) if traces and not is_scenario else None
+    planned = Experiment(name, grid, out, places, clock, tasks=tasks)
+    options = {
+        "--time": [clock] if clock else None,
+        "--set": settings,
+        "--sweep": sweep,
+        "--show": show,
+        "--data": [str(file) for file in data or []],
+        "--on": [on] if on != "here" else None,
     }
-    files = [results.write(out, metadata)]
-    metrics = show or [figure for figure in work.default_figures if figure in results.numeric_figures()]
-    lines = results.lines(metrics)  # one mean for each metric (a "figure") and combination of settings
-    files += results.save_plot(out, name, lines)
+    words = [word for option, values in options.items() for value in values or [] for word in (option, value)]
+    words += [*("--tasks",) * tasks, "--seeds", seeds, "--out", str(out)]
+    about = {"command": shlex.join(["edgora", "experiment", name, *words]), "data": [trace.source for trace in traces]}
+    with open_workers(on) as pool, progress.status(f"0 of {len(grid):,} pieces") as status:
+        finished = planned.run(about, show or (), pool, _progress_reporter(status))
+    outcome, results, shown, metadata, files = finished
     reused = len(outcome.pieces) - outcome.added_count
     summary = f"{len(outcome.pieces)} of {len(grid)} pieces" + (f", {reused} of them from earlier" if reused else "")
     if not outcome.finished:
         summary += "; the same command goes on from here"
-    failed = [{"settings": point, "seed": seed, "why": why} for point, seed, why in outcome.failed]
-    printed = outcome.failed[:_MAX_PRINTED_FAILURES]
-    problems = [f"failed: {_as_json(point)} seed={seed}: {why}" for point, seed, why in printed]
-    if len(failed) > len(problems):
-        problems.append(f"and {len(failed) - len(problems)} more")
+    orders = {figure: order for figure in shown if (order := results.order(figure))}
     document = {
         **metadata,
         "finished": outcome.finished,
-        "failed": failed,
-        "lines": lines,
+        "failed": [{"settings": point, "seed": seed, "why": why} for point, seed, why in outcome.failed],
+        "lines": results.lines(shown),
+        "differences": results.differences(shown),
+        "order": orders,
         "out": str(out),
         "files": files,
     }
+    order_lines = [f"by {figure}: {order}" for figure, order in orders.items()][: len(show or ()) or _ORDERED_FIGURES]
+    if any(" ~ " in line for line in order_lines):
+        order_lines.append("(~: the paired 95 % interval of the difference includes 0)")
+    tables = results.tables(name, show or shown[:_PRINTED_FIGURES])
     return CommandResult(
         document,
         summary,
-        *_result_tables(name, lines),
-        *problems,
+        *(build_table(table.caption, table.headings, table.rows) for table in tables),
+        *order_lines,
+        *_undecided_rounds(finished),
+        *_failures(outcome),
         f"{', '.join(files)} written to {out}",
-        success=not failed,
+        success=not outcome.failed,
     )
 
 
-def _result_tables(name: str, lines: "Sequence[FigureMean]") -> list[Table]:
-    """Return a list with the results table, or an empty list if there are no results.
-
-    The table has a row per combination of settings and a column per metric. Each cell shows the mean and the half-width
-    of its 95 % confidence interval.
-    """
-    if not lines:
-        return []
-    rows: dict[str, list[FigureMean]] = {}
-    for line in lines:
-        rows.setdefault(_as_json(line.settings), []).append(line)
-    metrics = list(dict.fromkeys(line.figure for line in lines))
-    columns = [*lines[0].settings, *metrics, "seeds"]
-    cells = []
-    for row in rows.values():
-        intervals = {line.figure: _format_interval(line.value) for line in row}
-        seed_counts = " or ".join(sorted({str(line.seeds) for line in row}, key=int))
-        cells.append([*row[0].settings.values(), *(intervals.get(figure, "-") for figure in metrics), seed_counts])
-    return [build_table(name, columns, cells)]
+def _undecided_rounds(finished: "Finished") -> list[str]:
+    """Return a line on the rounds that each policy decided, and one on what the others mean."""
+    rounds, decided = Counter[str](), Counter[str]()
+    for piece in finished.outcome.pieces:
+        if piece.figures.get("rounds_undecided") is not None:
+            policy = str(piece.figures["policy"])
+            rounds[policy] += int(piece.figures["rounds"] or 0)
+            decided[policy] += int(piece.figures["rounds_decided"] or 0)
+    counts = "; ".join(f"{policy} {decided[policy]:,} of {count:,}" for policy, count in rounds.items())
+    lines = [f"rounds decided: {counts}"] if rounds else []
+    if missed := rounds.total() - decided.total():
+        lines.append(f"In {missed:,} the answer came late and greedy decided: raise market.proposal_ms, or free the machine.")
+    return lines
 
 
-def _format_interval(value: "Statistic") -> str:
-    return f"{value.mean:.5g}" + ("" if value.high is None else f" ± {value.high - value.mean:.2g}")
+def _failures(outcome: "SweepResult") -> list[str]:
+    """Return the first failure of each combination of settings. A broken policy fails alike with every seed."""
+    first: dict[str, str] = {}
+    for point, seed, why in outcome.failed:
+        first.setdefault(_as_json(point), f"failed: {_as_json(point)} seed={seed}: {why}")
+    lines = list(first.values())[:_MAX_PRINTED_FAILURES]
+    more = len(outcome.failed) - len(lines)
+    return [*lines, f"and {more} more"] if more else lines
 
 
 def _arrivals_file(traces: "Sequence[Trace]") -> str:
@@ -174,63 +183,12 @@ def _arrivals_file(traces: "Sequence[Trace]") -> str:
     return traces[0].source.file
 
 
-def _select_work(name: str, grid: "SweepGrid", out: Path, traces: "Sequence[Trace]") -> "Work":
-    """Return the work that `name` stands for.
-
-    A problem's name means solving that problem, or training a learner if the setting `algo` names one. Any other name
-    is a scenario.
-    """
-    if name in papers.names():
-        from edgora.allocator.experiment import ProblemWork, TrainingWork
-        from edgora.allocator.neighbourhoods import positions_from_traces
-
-        if "algo" not in {*grid.fixed, *grid.swept}:
-            return ProblemWork(name, positions_from_traces(traces) if traces else None)
-        if traces:
-            raise Refused("learners learn from drawn slots", field="--data", fix="leave --data out")
-        return TrainingWork(name, out)
-    from edgora.deploy.experiments.sweep import ScenarioWork
-
-    try:
-        return ScenarioWork(name)
-    except Refused as refused:
-        if not Path(name).exists() and refused.field == "scenario":
-            fix = f"name one of {PAPER_NAMES}, or demo, or a scenario's file"
-            raise Refused(f"{name} is neither a problem nor a scenario", field="NAME", fix=fix) from None
-        raise
-
-
 def _parse_sweep(options: list[str] | None) -> dict[str, list[object]]:
     swept: dict[str, list[object]] = {}
     for name, text in parse_pairs(options, "sweep", field="--sweep").items():
         value = parse_value(text)
         swept[name] = value if isinstance(value, list) else [parse_value(part) for part in text.split(",") if part]
     return swept
-
-
-def _command_line(
-    name: str,
-    out: Path,
-    seeds: str,
-    settings: list[str] | None,
-    sweep: list[str] | None,
-    show: list[str] | None,
-    data: list[Path] | None,
-    on: str,
-) -> str:
-    """Return the shell command that repeats this experiment."""
-    repeated = (
-        ("--set", settings),
-        ("--sweep", sweep),
-        ("--show", show),
-        ("--data", [str(file) for file in data or []]),
-        ("--on", [on] if on != "here" else None),
-    )
-    arguments: list[str] = []
-    for option, values in repeated:
-        for value in values or []:
-            arguments += [option, value]
-    return shlex.join(["edgora", "experiment", name, *arguments, "--seeds", seeds, "--out", str(out)])
 
 
 def _as_json(settings: object) -> str:

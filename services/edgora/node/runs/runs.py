@@ -217,7 +217,7 @@ class Runs:
         if outcome.code is not ResultCode.OK or outcome.log.stderr or outcome.log.peak_memory:
             await self._bulk.store_log(duty.offer_id, self._seal_log(record, outcome))
         output_file = outcome.output_file
-        size = len(outcome.sealed_output.ciphertext) + (0 if output_file is None else output_file.size)
+        size = len(outcome.sealed_output.ciphertext) + (0 if output_file is None else output_file.manifest.size)
         await self._pacing.transfer(self._member.index, size)
         result_record = ResultRecord(duty.offer_id, int(outcome.code), outcome.digest, outcome.sealed_output)
         try:

@@ -1,0 +1,99 @@
+"""Live phones in a `City`: where they are, which server they hear, and what their radios take in time and energy.
+
+The city is the one that virtual time uses, read at the time of the wall clock. As there, only a task's input and its
+result take air time. That time is spent outside the SDK, which would take a slow radio for a server that is down.
+"""
+
+import asyncio
+import time
+from collections.abc import Mapping
+from contextvars import ContextVar
+
+import httpx2
+
+from edgora.allocator.fleet.plan_messages import UeShare
+from edgora.city.city import City
+from edgora.ue.records import TaskRecord
+from edgora.ue.workload import air_bits
+
+__all__ = ["CellLink", "Roaming", "awaited_task"]
+
+awaited_task: ContextVar[TaskRecord | None] = ContextVar("awaited_task", default=None)
+"""The task whose result the current asyncio task is waiting for."""
+
+
+class Roaming:
+    """The city of one run, with its clock and its batteries."""
+
+    def __init__(self, city: City) -> None:
+        self.city = city
+        self.batteries = city.batteries()
+        self.ue_of: dict[bytes, int] = {}
+        """Each phone's number, by its address."""
+        self._start: float | None = None
+        self.start_unix_ms = 0
+
+    def begin(self) -> None:
+        """Start the city's clock. Until now, everybody has stood still."""
+        self._start, self.start_unix_ms = time.monotonic(), time.time_ns() // 1_000_000
+
+    def now_ms(self) -> float:
+        return 0.0 if self._start is None else 1000 * (time.monotonic() - self._start)
+
+    def battery(self, ue: int) -> float:
+        """Return the share of the phone's charge that is left."""
+        return self.batteries.left_j(ue, self.now_ms()) / self.batteries.full_j
+
+
+class CellLink(httpx2.AsyncBaseTransport):
+    """One phone's link to the server that serves it now. Its results reach it through that server alone."""
+
+    def __init__(self, inner: httpx2.AsyncBaseTransport, roaming: Roaming, ue: int, urls: Mapping[int, str]) -> None:
+        self._inner, self.roaming, self._ue = inner, roaming, ue
+        self._urls = {server: httpx2.URL(url) for server, url in urls.items()}
+        self._locks = {True: asyncio.Lock(), False: asyncio.Lock()}  # by whether it is the uplink
+        self.share: UeShare | None = None
+        """What a planner has given this phone. Its server and rates replace those of the city."""
+        self.fading = 1.0
+        """As `RadioTransport.fading`."""
+
+    def serving(self) -> int:
+        return self.roaming.city.serving(self._ue, self.roaming.now_ms()) if self.share is None else self.share.server
+
+    async def transmit(self, size: int, record: TaskRecord, *, up: bool) -> float:
+        """Wait while an input or a result of `size` bytes is in the air, charge the battery, and return the seconds."""
+        city, bits = self.roaming.city, air_bits(size)
+        async with self._locks[up]:
+            if self.share is None:
+                seconds = city.air_ms(self._ue, self.roaming.now_ms(), bits / self.fading) / 1000
+            else:
+                seconds = bits / self.fading / (self.share.rate_up if up else self.share.rate_down)
+            await asyncio.sleep(seconds)
+        self.drain(record, city.energy.send_j(seconds, city.phones.power_w) if up else city.energy.receive_j(seconds))
+        return seconds
+
+    def drain(self, record: TaskRecord, joules: float) -> None:
+        record.energy_j += joules
+        self.roaming.batteries.drain(self._ue, joules)
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        record = awaited_task.get()
+        if record is None or not request.url.path.endswith("/delivery"):
+            return await self._inner.handle_async_request(request)
+        while True:
+            server = self.serving()
+            cell = self._urls[server]
+            url = request.url.copy_with(scheme=cell.scheme, netloc=cell.netloc)
+            headers = [(name, value) for name, value in request.headers.raw if name.lower() != b"host"]
+            asked = httpx2.Request("GET", url, headers=headers, extensions=request.extensions)
+            try:
+                response = await self._inner.handle_async_request(asked)
+            except httpx2.ConnectError:  # the cell is down, and the SDK knows other servers
+                return await self._inner.handle_async_request(request)
+            if self.serving() == server:
+                record.delivered_by = server
+                return response
+            await response.aclose()  # it has gone to a cell that the phone has left
+
+    async def aclose(self) -> None:
+        await self._inner.aclose()
