@@ -5,6 +5,7 @@ step before it. Servers are numbered as in the scenario.
 """
 
 import math
+import threading
 from collections import deque
 from collections.abc import Iterator, Sequence
 from functools import cached_property
@@ -80,6 +81,7 @@ class City:
         self._steps: list[_Step] = []
         self._gains: deque[Floats] = deque(maxlen=_KEPT_GAINS)
         self._coming = self._play()
+        self._stepping = threading.Lock()  # a live policy asks from a thread of its own
         self._step(0)  # a wrong model is refused before anything runs
 
     @cached_property
@@ -114,8 +116,9 @@ class City:
         """Return the power gain of every link (ues, servers); 0 for a server without radio."""
         self._step(at_ms)
         index = self._index(at_ms)
-        age = len(self._steps) - index
-        return self._gains[-age] if age <= len(self._gains) else next(islice(self._play(), index, None))[1]
+        with self._stepping:
+            age = len(self._steps) - index
+            return self._gains[-age] if age <= len(self._gains) else next(islice(self._play(), index, None))[1]
 
     def air_ms(self, ue: int, at_ms: float, bits: float) -> float:
         """Return how long `bits` take from `at_ms` on, through changes of rate and the silence of handovers."""
@@ -155,9 +158,10 @@ class City:
         index = self._index(at_ms)
         while len(self._steps) <= index:
             self._check_size(index)
-            step, gains = next(self._coming)
-            self._steps.append(step)
-            self._gains.append(gains)
+            with self._stepping:
+                step, gains = next(self._coming)
+                self._steps.append(step)
+                self._gains.append(gains)
         return self._steps[index]
 
     def _play(self) -> Iterator[tuple[_Step, Floats]]:

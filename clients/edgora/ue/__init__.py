@@ -15,6 +15,7 @@ One UE:
 
 equipment       sends a task and follows it to its end
 radio           the radio link, as an HTTP transport that delays
+roaming         the same in a city that moves: handover and batteries
 device          the UE's own processor
 
 The papers' policies in a live fleet:

@@ -9,6 +9,8 @@ task to offload. The UE computes the rest of such a split task on its own proces
 
 The UE retries after a transient refusal, for example when nodes are busy or down, or the chain is behind. Any other
 refusal ends the task, and the task's record holds the reason.
+
+The task of a workload has its own price and deadline, and gets one try: a refusal is a missed deadline.
 """
 
 import asyncio
@@ -23,7 +25,7 @@ from typing import TYPE_CHECKING, TypeVar
 import httpx2
 
 from edgora.allocator.fleet.plan_messages import UeShare
-from edgora.client import AsyncClient, Done, Order, Tell, Ticket, Wallet
+from edgora.client import AsyncClient, Delivery, Done, Order, Tell, Ticket, Wallet
 from edgora.client.keys.trust import hex0x, unhex
 from edgora.outbound.clients import AsyncTransport, async_http_client
 from edgora.ue.miner import PUZZLE_KERNEL, Puzzle, SolvedPuzzle
@@ -32,6 +34,7 @@ from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.radio import RadioTransport
 from edgora.ue.records import TaskRecord
 from edgora.ue.replanning import TaskCache
+from edgora.ue.roaming import CellLink, Roaming, awaited_task
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, TooMany, Unavailable
 from edgora.wire.market.gas import max_settlement_fee
@@ -102,10 +105,13 @@ class Equipment:
         genesis_id: str | None,
         inside: bool,
         on_done: Callable[[Done], None] | None,
+        roaming: Roaming | None = None,
+        follows_events: bool = True,
     ) -> None:
         """`servers` maps server ids to URLs, nearest server first. `works` holds the tasks of all arrivals.
 
         The keyword arguments go to the `AsyncClient`; `inside` makes it use the servers' internal addresses.
+        `roaming` is the city that the UE lives in, if any. Without `follows_events`, it asks only for results.
         """
         self._fleet = fleet
         self.index = index
@@ -113,15 +119,17 @@ class Equipment:
         """The server ids, nearest first."""
         self._task_cache = works
         self.device = device
-        self.radio = RadioTransport(AsyncTransport(), rate_bits_s, aired=self._on_transmission)
-        self._http = async_http_client(transport=self.radio)
+        transport = AsyncTransport()
+        self.radio = RadioTransport(transport, rate_bits_s, aired=self._on_transmission)
+        self._cell = None if roaming is None else CellLink(transport, roaming, index, servers)
+        self._http = async_http_client(transport=self._cell or self.radio)
         self.client = AsyncClient(
             list(servers.values()),
             wallet,
             genesis_id=genesis_id,
             http=self._http,
             inside=inside,
-            on_progress=self._on_progress,
+            on_progress=self._on_progress if follows_events else None,
             on_done=on_done,
         )
 
@@ -133,18 +141,14 @@ class Equipment:
     def tune(self, share: UeShare) -> None:
         """Set the radio rates from a new plan."""
         self.radio.tune(share.rate_up, share.rate_down)
+        if self._cell is not None:
+            self._cell.share = share
 
     def _on_transmission(self, request: httpx2.Request, up: bool, seconds: float) -> None:
-        """Record the transmission time of a planned task's input and result."""
-        active = _active_task.get(None)
-        if active is None or active.record.followed is None:  # `followed` is the plan that the task follows
-            return
-        measured_ms = active.record.followed.met_ms
-        path = request.url.path
-        if up and path.startswith("/v1/inputs/"):
-            measured_ms["upload"] = measured_ms.get("upload", 0.0) + 1000.0 * seconds
-        elif not up and path.endswith("/delivery"):
-            measured_ms["download"] = 1000.0 * seconds  # the last delivery response carries the result
+        """Record the transmission time of a task's input and result."""
+        active, path = _active_task.get(None), request.url.path
+        if active is not None and (path.startswith("/v1/inputs/") if up else path.endswith("/delivery")):
+            _record_air_time(active.record, seconds, up=up)
 
     def _on_progress(self, progress: Tell) -> None:
         active = _active_task.get(None)
@@ -173,6 +177,9 @@ class Equipment:
         try:
             drawn = await self._task_cache.get(record.number)
             order = drawn.order
+            if self._cell is not None and not self._cell.roaming.battery(self.index):
+                record.state, record.reason = "DROPPED", "the battery is empty"
+                return
             if planned is not None and arrival.fate == "settle":
                 plan_number, share = planned
                 split_task = follow(drawn, record, plan_number, share, self.device)
@@ -185,7 +192,7 @@ class Equipment:
                 await self._retry(partial(self.client.cancel, ticket.task))
                 active.record_stage("cancelled", "CANCELLED")
             if arrival.fate == "settle":
-                delivery = await self._retry(partial(self.client.deliver, ticket))
+                delivery = await self._receive(ticket, arrival)
                 record.executor, record.fuel_used = delivery.executor, delivery.fuel_used
                 record.code = delivery.code.name
                 output = delivery.output
@@ -197,6 +204,8 @@ class Equipment:
             active.record_stage("ended")
         except EdgoraError as error:
             record.error = error.detail
+            if record.task is None and arrival.job is not None and isinstance(error, Refused):
+                record.state = "DROPPED"
             if record.task is not None:  # the ledger has accepted the task, so follow it to its end anyway
                 try:
                     await self._await_end(active, unhex(record.task))
@@ -209,6 +218,16 @@ class Equipment:
             self._task_cache.forget(record.number)
             record.done = True
             changed(record)
+
+    async def _receive(self, ticket: Ticket, arrival: Arrival) -> Delivery:
+        """Wait until the task's result has reached this UE."""
+        record = _active_task.get().record
+        awaited_task.set(record)
+        delivery = await self._retry(partial(self.client.deliver, ticket))
+        if self._cell is not None:
+            size = len(delivery.output) if arrival.job is None else arrival.job.output_bytes
+            _record_air_time(record, await self._cell.transmit(size, record, up=False), up=False)
+        return delivery
 
     def _record_ticket(self, record: TaskRecord, ticket: Ticket) -> None:
         """Write an accepted task's source, id and maximum cost into its record."""
@@ -234,6 +253,16 @@ class Equipment:
 
     async def _submit(self, arrival: Arrival, order: Order) -> Ticket:
         """Submit an order, priced from the servers' current asks. Retry transient refusals until the deadline."""
+        active = _active_task.get()
+        if self._cell is not None:
+            source = self._cell.serving()
+            self.near.sort(key=lambda server: server != source)
+            seconds = await self._cell.transmit(len(order.plaintext), active.record, up=True)
+            _record_air_time(active.record, seconds, up=True)
+            if (job := arrival.job) is not None:
+                left_ms = max(1, int(job.at_ms + job.deadline_ms - self._cell.roaming.now_ms()))
+                bid = replace(order, source=source, price=job.price, desired_ms=job.desired_ms, patience_ms=left_ms)
+                return await self.client.submit(bid)
         while True:
             try:
                 bid = self._price_order(arrival, order, await self._retry(self.client.servers))
@@ -282,7 +311,7 @@ class Equipment:
     # ---- mining: the methods of `miner.MiningUe`
 
     def fade(self, share: float) -> None:
-        self.radio.fading = share
+        (self._cell or self.radio).fading = share
 
     async def load(self) -> float:
         """Return the load of the nearest live server, from 0 to 1. Return 1 if the load cannot be read."""
@@ -306,7 +335,7 @@ class Equipment:
         self._fleet = fleet
         self._begin(TaskRecord(number=-1, ue=self.index, kernel=bids.kernel, fate="settle", at_ms=0))
         ticket = await self._submit(bids, order)
-        delivery = await self._retry(partial(self.client.deliver, ticket))
+        delivery = await self._receive(ticket, bids)
         final = await self._retry(partial(self.client.finish, ticket.task))
         if delivery.code is not ResultCode.OK:
             raise Unavailable(f"the puzzle ended {delivery.code.name}: {final.why}", field="mining")
@@ -315,6 +344,14 @@ class Equipment:
     async def compute(self, puzzle: Puzzle) -> bytes:
         assert self.device is not None
         return (await self.device.run(PUZZLE_KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
+
+
+def _record_air_time(record: TaskRecord, seconds: float, *, up: bool) -> None:
+    """An input may be sent more than once. Of the answers to a delivery's polls, the last one carries the result."""
+    name = "upload" if up else "download"
+    record.air_ms[name] = 1000.0 * seconds + (record.air_ms.get(name, 0.0) if up else 0.0)
+    if record.followed is not None:
+        record.followed.met_ms[name] = record.air_ms[name]
 
 
 def _fine_ask(advert: rest.Advert) -> int:

@@ -29,6 +29,7 @@ from edgora.ue.positions import tell_positions
 from edgora.ue.radio import draw_fading, link_rates
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.replanning import Planner, TaskCache, Waves
+from edgora.ue.roaming import Roaming
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -54,6 +55,7 @@ async def run_fleet(
     planner: Planner | None = None,
     enough: asyncio.Event | None = None,
     on_done: Callable[[Done], None] | None = None,
+    roaming: Roaming | None = None,
 ) -> FleetRun:
     """Send a task for each arrival, and return when every task has ended.
 
@@ -66,16 +68,22 @@ async def run_fleet(
 
     `on_change` is called with a task's record whenever the record changes. `on_done` is called with the timings of each
     submission and each delivery.
+
+    With `roaming`, the UEs move, hand over and drain their batteries as its city says. The tasks of workloads need it.
     """
     if fleet.allocation and planner is None:
         raise Refused(f"the fleet has the policy {fleet.allocation} and no allocator to ask", field="fleet.allocation")
     positions = draw_positions(fleet, seed)
+    if roaming is not None:
+        places = {server: place for server, place in places.items() if roaming.city.sites[server].radio}
     fading = draw_fading(fleet, seed, places)
     rates_bits_s = link_rates(Channel(bandwidth_hz=fleet.bandwidth_hz), fleet.power_w, positions, places, fading)
     ue_wallets = list(wallets or [])
     while len(ue_wallets) < fleet.ues:
         ue_wallets.append(await asyncio.to_thread(Wallet.generate))
     addresses = [hex0x(wallet.address) for wallet in ue_wallets]
+    if roaming is not None:
+        roaming.ue_of = {wallet.address: ue for ue, wallet in enumerate(ue_wallets)}
     miner = await asyncio.to_thread(_load_mining_policy, fleet)
     task_cache = TaskCache(arrivals)
     devices = _make_devices(fleet)
@@ -91,6 +99,8 @@ async def run_fleet(
             genesis_id=genesis_id,
             inside=inside,
             on_done=on_done,
+            roaming=roaming,
+            follows_events=bool(fleet.allocation) or not any(arrival.job for arrival in arrivals[:1]),
         )
         for i in range(fleet.ues)
     ]
@@ -108,6 +118,7 @@ async def run_fleet(
             servers=ues[0].client.servers,  # any UE's client can list them
             tuned=lambda ue, ue_share: ues[ue].tune(ue_share),  # gives a UE the radio rates of a new plan
             fading=fading,
+            roaming=roaming,
         )
     enough = enough or asyncio.Event()
     records: list[TaskRecord] = []
@@ -120,12 +131,17 @@ async def run_fleet(
         urls,
         # A report also says what each paper's method has done so far.
         parts=lambda: summarize_papers(waves.made if waves else [], records, mined_slots, fleet.mining.policy),
+        roaming=roaming,
     )
     reporter = asyncio.create_task(report())
     try:
         await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * _WEI_PER_GWEI) for ue in ues))
+        if roaming is not None:  # a first task must not take longer because its phone does not know the servers yet
+            await asyncio.gather(*(ue.client.servers() for ue in ues))
         if waves is not None:
             await waves.begin()
+        if roaming is not None:
+            roaming.begin()
         start = time.monotonic()
         async with asyncio.TaskGroup() as group:
             if miner is not None:
@@ -213,6 +229,6 @@ def _load_mining_policy(fleet: Fleet) -> Miner | None:
 
 
 def _mining_ues(fleet: Fleet, arrivals: Sequence[Arrival]) -> list[int]:
-    """Return the UEs that mine: the first `fleet.mining.ues` that send a hash puzzle."""
-    puzzle_senders = dict.fromkeys(arrival.ue for arrival in arrivals if arrival.kernel == PUZZLE_KERNEL)
+    """Return the UEs that mine: the first `fleet.mining.ues` that send a hash puzzle, or a workload's task."""
+    puzzle_senders = dict.fromkeys(arrival.ue for arrival in arrivals if arrival.job or arrival.kernel == PUZZLE_KERNEL)
     return list(puzzle_senders)[: fleet.mining.ues]

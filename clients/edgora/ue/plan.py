@@ -7,11 +7,14 @@ import math
 import random
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Annotated, Literal, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
 
 import msgspec
 
 from edgora.wire.errors import Refused
+
+if TYPE_CHECKING:
+    from edgora.city.arrivals import Job
 
 __all__ = [
     "Arrival",
@@ -122,7 +125,7 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
 
     The policy chooses each device's server, task split, bandwidth, transmit powers and computing speeds. Several policies,
     separated by commas, take turns. If empty, each device sends whole tasks to its nearest server, bandwidth is shared
-    evenly, and servers run at their advertised speeds.
+    evenly, and servers run as fast as they can, or at their advertised speeds with `enforce`.
     """
     planning: Planning = Planning()
     mining: Mining = Mining()
@@ -169,6 +172,12 @@ class Arrival(NamedTuple):
     """What the device bids above the highest ask, in the unit of `Fleet.margin`."""
     fate: Fate
     is_long: bool = False
+    job: "Job | None" = None
+    """The task of a workload. It has its own sizes, price and deadline."""
+
+    @classmethod
+    def of(cls, job: "Job") -> "Arrival":
+        return cls(job.at_ms, job.ue, job.workload, job.number, margin=0, fate="settle", job=job)
 
 
 def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:

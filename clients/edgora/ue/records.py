@@ -54,7 +54,10 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     task: str | None = None
     """The task's id in hex, once the ledger has accepted it."""
     state: str = "DRAWN"
-    """The task's state on the ledger; before it gets there, DRAWN (generated) and then SEALING (being submitted)."""
+    """The task's state on the ledger; before it gets there, DRAWN (generated) and then SEALING (being submitted).
+
+    In a city, a task that its phone could not send, or that the market did not take, ends as DROPPED.
+    """
     executor: int | None = None
     code: str | None = None
     """The name of the run's `ResultCode`."""
@@ -77,6 +80,10 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     """The task's plan and measured times, if the fleet has an allocation policy."""
     done: bool = False
     """Whether the UE has stopped following the task, so that the record is final."""
+    delivered_by: int | None = None
+    """In a city: the server through which the result reached the UE."""
+    air_ms: dict[str, float] = {}
+    """The air times of the input (`upload`) and of the result (`download`)."""
 
 
 class FleetRun(msgspec.Struct, kw_only=True):

@@ -33,7 +33,7 @@ from edgora.allocator.fleet.radio_plan import fallback_plan
 from edgora.client.split import splittable
 from edgora.outbound.clients import async_http_client, describe
 from edgora.ue.plan import Arrival, Fleet
-from edgora.ue.workload import DrawnTask, air_bits, draw_task
+from edgora.ue.workload import DrawnTask, air_bits, draw_task, job_task
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, TooMany, Unavailable
 from edgora.wire.market.terms import WHOLE_CORE
@@ -56,6 +56,14 @@ class Planner(Protocol):
     async def plan(self, request: PlanRequest) -> RadioPlan:
         """Return a plan. Raises Refused for an invalid request, and TooMany or Unavailable if a retry may help."""
         ...
+
+
+class MovingUes(Protocol):
+    """What a planner needs to know of a city: `roaming.Roaming`."""
+
+    powers_w: Sequence[float | None]
+
+    def for_planners(self) -> tuple[Sequence[tuple[float, float]], Sequence[Mapping[int, float]]]: ...
 
 
 class PlanService:
@@ -107,7 +115,10 @@ class TaskCache:
         """Return the task of the arrival with this number."""
         if number not in self._drawn:
             arrival = self._arrivals[number]
-            drawing = asyncio.to_thread(draw_task, arrival.kernel, arrival.seed, is_long=arrival.is_long)
+            if arrival.job is None:
+                drawing = asyncio.to_thread(draw_task, arrival.kernel, arrival.seed, is_long=arrival.is_long)
+            else:
+                drawing = asyncio.to_thread(job_task, arrival.job)
             self._drawn[number] = asyncio.ensure_future(drawing)
         return await asyncio.shield(self._drawn[number])
 
@@ -140,6 +151,8 @@ class Waves:
     """The fading factor on each link's power, by UE and server id. Empty without fading."""
     made: list[Wave] = field(default_factory=list)
     """The waves planned so far, oldest first."""
+    roaming: MovingUes | None = None
+    """The city in which the UEs move. It replaces `positions` and `fading` before each wave."""
     _start: float = field(default_factory=time.monotonic)
     _attempted_at_s: float = 0.0
     """The monotonic time of the latest attempt at a wave."""
@@ -207,6 +220,10 @@ class Waves:
     async def build_request(self, number: int) -> PlanRequest | None:
         """Build the request for a plan from arrival `number` on. Return None if `_upcoming` finds no arrivals."""
         fleet, planning = self.fleet, self.fleet.planning
+        powers_w: dict[int, float | None] = {}
+        if self.roaming is not None:
+            self.positions, self.fading = self.roaming.for_planners()
+            powers_w = dict(enumerate(self.roaming.powers_w))
         servers = tuple(
             PlanServer(
                 id=s.id,
@@ -216,7 +233,7 @@ class Waves:
                 uplink=s.advert.uplink,
                 bandwidth_hz=fleet.bandwidth_hz,
                 power_w=planning.server_power_w,
-                compute_w=planning.server_compute_w,
+                compute_w=powers_w.get(s.id) or planning.server_compute_w,
                 score=HISTORY * min(1.0, _punctuality(s)),
             )
             for s in await self.servers()

@@ -6,18 +6,22 @@ result take air time. That time is spent outside the SDK, which would take a slo
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
 
 import httpx2
 
 from edgora.allocator.fleet.plan_messages import UeShare
+from edgora.allocator.radio import LogDistance, distances
 from edgora.city.city import City
+from edgora.city.energy import Batteries
 from edgora.ue.records import TaskRecord
 from edgora.ue.workload import air_bits
 
 __all__ = ["CellLink", "Roaming", "awaited_task"]
 
+AirBooking = Callable[[TaskRecord, float, bool, float | None], None]
+"""Is told of each transmission: its task, its milliseconds, whether it goes up, and a plan's power in watts."""
 awaited_task: ContextVar[TaskRecord | None] = ContextVar("awaited_task", default=None)
 """The task whose result the current asyncio task is waiting for."""
 
@@ -25,9 +29,10 @@ awaited_task: ContextVar[TaskRecord | None] = ContextVar("awaited_task", default
 class Roaming:
     """The city of one run, with its clock and its batteries."""
 
-    def __init__(self, city: City) -> None:
-        self.city = city
-        self.batteries = city.batteries()
+    def __init__(self, city: City, batteries: Batteries, on_air: AirBooking, powers_w: Sequence[float | None]) -> None:
+        """`on_air` drains the `batteries`. `powers_w` has each server's power with all slots busy, if it states one."""
+        self.city, self.on_air, self.powers_w = city, on_air, powers_w
+        self._batteries = batteries
         self.ue_of: dict[bytes, int] = {}
         """Each phone's number, by its address."""
         self._start: float | None = None
@@ -42,7 +47,14 @@ class Roaming:
 
     def battery(self, ue: int) -> float:
         """Return the share of the phone's charge that is left."""
-        return self.batteries.left_j(ue, self.now_ms()) / self.batteries.full_j
+        return self._batteries.left_j(ue, self.now_ms()) / self._batteries.full_j
+
+    def for_planners(self) -> tuple[list[tuple[float, float]], list[dict[int, float]]]:
+        """Return where the phones are now, and the factor by which each link's gain differs from a planner's formula."""
+        city, now_ms = self.city, self.now_ms()
+        positions = [city.position(ue, now_ms) for ue in range(city.ues)]
+        assumed = LogDistance().gain(distances(positions, [site[:2] for site in city.sites]))
+        return positions, [dict(enumerate(row)) for row in (city.gains(now_ms) / assumed).tolist()]
 
 
 class CellLink(httpx2.AsyncBaseTransport):
@@ -64,17 +76,15 @@ class CellLink(httpx2.AsyncBaseTransport):
         """Wait while an input or a result of `size` bytes is in the air, charge the battery, and return the seconds."""
         city, bits = self.roaming.city, air_bits(size)
         async with self._locks[up]:
-            if self.share is None:
+            share, power_w = self.share, None
+            if share is None:
                 seconds = city.air_ms(self._ue, self.roaming.now_ms(), bits / self.fading) / 1000
             else:
-                seconds = bits / self.fading / (self.share.rate_up if up else self.share.rate_down)
+                seconds = bits / self.fading / (share.rate_up if up else share.rate_down)
+                power_w = (share.power_up_uw if up else share.power_down_uw) / 1e6
+            self.roaming.on_air(record, 1000 * seconds, up, power_w)
             await asyncio.sleep(seconds)
-        self.drain(record, city.energy.send_j(seconds, city.phones.power_w) if up else city.energy.receive_j(seconds))
         return seconds
-
-    def drain(self, record: TaskRecord, joules: float) -> None:
-        record.energy_j += joules
-        self.roaming.batteries.drain(self._ue, joules)
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         record = awaited_task.get()

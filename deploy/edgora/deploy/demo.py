@@ -21,11 +21,14 @@ from edgora.client.account.sellers import advertisers
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
 from edgora.deploy.launch.play_gateway import describe_gateway, play_gateway
+from edgora.deploy.load import Load
+from edgora.deploy.reports.ledger_events import read_events
+from edgora.deploy.reports.outcome import outcome_of
 from edgora.deploy.reports.run import CallLine, Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.runtimes import install_offered
 from edgora.ue.fleet import run_fleet
-from edgora.ue.plan import MAX_MINUTES, Arrival, Fleet, draw_arrivals, with_duration
+from edgora.ue.plan import MAX_MINUTES
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.runtimes import PYTHON
@@ -104,12 +107,13 @@ async def _announce_when_live(cluster: Cluster, progress: Console, *, with_urls:
             progress.print(f"node {index}: {url}  (API: {url}/docs)", highlight=False)
 
 
-async def _run_load(
-    cluster: Cluster, fleet: Fleet, arrivals: Sequence[Arrival], on_change: Callable[[TaskRecord], None]
-) -> FleetRun:
-    return await run_fleet(
-        fleet,
-        arrivals,
+async def _run_load(cluster: Cluster, tasks: Load, on_change: Callable[[TaskRecord], None]) -> FleetRun:
+    """Send the tasks. Raises PolicyError as soon as the scenario's sole policy fails."""
+    if cluster.policy is not None:
+        cluster.policy.survey = tasks.survey
+    sending = run_fleet(
+        tasks.fleet,
+        tasks.arrivals,
         cluster.scenario.seed,
         cluster.urls,
         cluster.places,
@@ -117,7 +121,9 @@ async def _run_load(
         on_change=on_change,
         planner=cluster.planner,
         on_done=cluster.on_done,
+        roaming=tasks.roaming,
     )
+    return await cluster.unless_policy_fails(sending)
 
 
 def collatz(n: int) -> int:
@@ -153,12 +159,12 @@ async def run_scenario(
     `with_call` adds the call of a Python function to the scenario's tasks. `verbose` prints a line for each task.
     """
     began = time.monotonic()
-    arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
+    tasks = Load(scenario)
     async with Cluster(scenario, keep) as cluster:
         await _announce_when_live(cluster, progress, with_urls=verbose)
-        display = _Progress(progress, len(arrivals), verbose=verbose)
+        display = _Progress(progress, len(tasks.arrivals), verbose=verbose)
         with display.status:
-            run = await _run_load(cluster, scenario.fleet, arrivals, display.update)
+            run = await _run_load(cluster, tasks, display.update)
         call = await _call_function(cluster) if with_call else None
         report = await report_run(
             cluster.setup.genesis,
@@ -173,7 +179,9 @@ async def run_scenario(
             paces=cluster.paces(),
             mining=scenario.fleet.mining,
             call=call,
+            is_study=scenario.is_study,
         )
+        report.outcome = outcome_of(tasks, report, read_events(cluster.nodes[0].consensus.store), cluster.paces())
         report.wall_s = round(time.monotonic() - began, 1)
         return report
 
@@ -207,8 +215,7 @@ async def serve(
     """
     interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)
-    fleet = with_duration(scenario.fleet, per_minute, MAX_MINUTES)
-    arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
+    tasks = Load.lasting(scenario, per_minute, MAX_MINUTES)
     async with (
         Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phone_address) as cluster,
         play_gateway(scenario.ports.gateway, [*cluster.urls.values()], cluster.setup.genesis.id, progress.print) as url,
@@ -219,7 +226,7 @@ async def serve(
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phone_address:
             print_invitation(cluster.phones_url, interfaces, progress)
-        return await _load_until(interrupted, cluster, fleet, arrivals, progress)
+        return await _load_until(interrupted, cluster, tasks, progress)
 
 
 def _on_interrupt() -> asyncio.Event:
@@ -236,9 +243,7 @@ def _on_interrupt() -> asyncio.Event:
     return interrupted
 
 
-async def _load_until(
-    interrupted: asyncio.Event, cluster: Cluster, fleet: Fleet, arrivals: Sequence[Arrival], progress: Console
-) -> FleetRun:
+async def _load_until(interrupted: asyncio.Event, cluster: Cluster, tasks: Load, progress: Console) -> FleetRun:
     """Send tasks until `interrupted`, then stop the nodes. Nobody waits for tasks under way: they cost play money."""
     began = time.monotonic()
     records: dict[int, TaskRecord] = {}
@@ -247,17 +252,17 @@ async def _load_until(
         if interrupted.is_set():
             return
         records[record.number] = replace(record)  # a copy, because cancelling marks a record as done
-        if record.done and record.error is not None:
+        if record.done and record.error is not None and not cluster.scenario.is_study:
             progress.print(f"task {record.number}: {record.error}", markup=False, highlight=False)
 
-    load = asyncio.create_task(_run_load(cluster, fleet, arrivals, note))
-    load.add_done_callback(lambda _: interrupted.set() if not load.cancelled() and load.exception() else None)
+    sending = asyncio.create_task(_run_load(cluster, tasks, note))
+    sending.add_done_callback(lambda _: interrupted.set() if not sending.cancelled() and sending.exception() else None)
     try:
         await interrupted.wait()  # keep serving if the load has ended first
     finally:
-        load.cancel()
+        sending.cancel()
         with suppress(asyncio.CancelledError):
-            await load
+            await sending
     wall_ms = int(1000 * (time.monotonic() - began))
     if cluster.faults is not None:
         cluster.faults.resume_all()

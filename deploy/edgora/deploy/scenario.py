@@ -295,6 +295,24 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         phones = Phones(starts, fleet.area_m, fleet.bandwidth_hz, fleet.power_w, np.array(fading) if fading else None)
         return City(self.city, self.workloads, sites, phones, self.seed)
 
+    def advert_settings(self, index: int) -> dict[str, Any]:
+        """Return a node's keyword arguments for `node.host.settings.AdvertSettings`."""
+        return self.server(index).advert_settings() | ({"enforce": True} if self.enforce else {})
+
+    def environment(self, index: int) -> dict[str, str]:
+        """Return a node's advert settings as environment variables."""
+        return self.server(index).environment() | ({"EDGORA_ADVERT__ENFORCE": "true"} if self.enforce else {})
+
+    def delays_ms(self, index: int) -> tuple[int, ...]:
+        """Return the one-way delay that a live node keeps to each founder; () without `enforce`."""
+        founders = range(self.consortium.nodes if self.enforce else 0)
+        return tuple((self.server(index).delay_ms + self.server(peer).delay_ms) * (peer != index) for peer in founders)
+
+    @property
+    def is_study(self) -> bool:
+        """Whether the scenario measures something, so that a missed deadline is a result and not a fault."""
+        return bool(self.policy or self.workloads or self.enforce)
+
     def unpaced(self) -> "Scenario":
         """Return the scenario in which every server sells its processor."""
         return msgspec.structs.replace(self, paced=False, servers=tuple(server.unpaced() for server in self.servers))

@@ -139,7 +139,9 @@ class ThreadEngine:
 class ProcessEngine:
     """Runs the policy in a child process, which is replaced if it dies or exceeds a budget by `grace_ms`."""
 
-    def __init__(self, policy: str, *, seed: int = 0, floor_bps: int = 10_000, grace_ms: int = 1_000, sole: bool = False) -> None:
+    def __init__(
+        self, policy: str, *, seed: int = 0, floor_bps: int = 10_000, grace_ms: int = 1_000, sole: bool = False
+    ) -> None:
         self._sole = sole
         self.policy = policy
         self._seed = seed
@@ -189,7 +191,9 @@ class ProcessEngine:
         """Return the policy's answer. If the child dies or times out, start replacing it and return None."""
         try:
             async with asyncio.timeout((budget_ms + self._grace_ms) / 1000.0):
-                outcome = await child.call(_propose, self.policy, self._seed, self._sole, self._floor_bps, instance, budget_ms)
+                outcome = await child.call(
+                    _propose, self.policy, self._seed, self._sole, self._floor_bps, instance, budget_ms
+                )
         except (TimeoutError, ChildDied):
             self.lost += 1
             self._restart_task = asyncio.create_task(self._restart(child))

@@ -147,7 +147,9 @@ class AllocatorWorker:
         try:
             while not self._stopped:
                 try:
-                    deliveries = await self._bus.take(topic, self._group, self._consumer, limit=_BATCH_SIZE, wait_ms=_WAIT_MS)
+                    deliveries = await self._bus.take(
+                        topic, self._group, self._consumer, limit=_BATCH_SIZE, wait_ms=_WAIT_MS
+                    )
                     await self._serve(deliveries)
                     self.status.bus_problem = None
                 except Unavailable as error:
@@ -223,7 +225,9 @@ class AllocatorWorker:
             return Reason("BUSY", name, (number, busy_ms))
         left_ms = budget_ms - waited_ms
         try:
-            result = await asyncio.wait_for(self._engine.solve(request.instance, min(thinking_ms, left_ms)), left_ms / 1000.0)
+            result = await asyncio.wait_for(
+                self._engine.solve(request.instance, min(thinking_ms, left_ms)), left_ms / 1000.0
+            )
         except TimeoutError:
             return Reason("LATE", name, (number, budget_ms))
         except PolicyError:

@@ -4,17 +4,15 @@ Each kind is a `pieces.Work`. An experiment runs in pieces: a piece is one combi
 """
 
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
 
 from edgora.allocator import registry
-from edgora.allocator.experiment.pieces import Cell, Settings, SettingValue, SweepGrid, input_digest, run_pieces
-from edgora.allocator.experiment.results import Results
+from edgora.allocator.experiment.pieces import Cell, Settings, input_digest
 from edgora.allocator.learn.problem import ignore_progress, never_stop
 from edgora.allocator.neighbourhoods import TracePositions
-from edgora.ports.workers import IN_PROCESS, Workers
 from edgora.wire.errors import Refused
 
 __all__ = ["EVALUATION_SEEDS", "ProblemWork", "TrainingWork"]

@@ -257,7 +257,9 @@ def _write_csv(path: Path, columns: Mapping[str, Sequence[object]]) -> None:
     text = io.StringIO()
     writer = csv.writer(text, lineterminator="\n")
     writer.writerow(columns)
-    writer.writerows(["" if cell is None else _text(cell) for cell in row] for row in zip(*columns.values(), strict=True))
+    writer.writerows(
+        ["" if cell is None else _text(cell) for cell in row] for row in zip(*columns.values(), strict=True)
+    )
     write_atomically(path, text.getvalue().encode())
 
 

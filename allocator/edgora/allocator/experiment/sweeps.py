@@ -66,7 +66,9 @@ class Experiment:
 
     def _problem_work(self, places: TracePositions | None) -> Work:
         if self._tasks:
-            raise Refused(f"{self._name} is a problem, and has no tasks in time", field="--tasks", fix="name a scenario")
+            raise Refused(
+                f"{self._name} is a problem, and has no tasks in time", field="--tasks", fix="name a scenario"
+            )
         if "algo" not in {*self._grid.fixed, *self._grid.swept}:
             return ProblemWork(self._name, places)
         if places is not None:

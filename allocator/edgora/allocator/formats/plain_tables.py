@@ -159,7 +159,9 @@ def _by_tasks(document: _Document) -> tuple[Floats, Floats, Floats, Bools]:
 def _by_pairs(document: _Document) -> tuple[Floats, Floats, Floats, Bools]:
     task_names, server_names = document.task or [], document.server or []
     rows = len(task_names)
-    if not rows or any(len(column) != rows for column in (server_names, document.value, document.weight, document.room)):
+    if not rows or any(
+        len(column) != rows for column in (server_names, document.value, document.weight, document.room)
+    ):
         fix = "give task, server, value, weight and room in every row"
         raise Refused(f"{_WHAT}: its columns are empty or differ in length", field="task", fix=fix)
     tasks, servers = _numbered(task_names), _numbered(server_names)

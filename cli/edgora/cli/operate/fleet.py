@@ -50,10 +50,10 @@ def fleet(
     paid nor refunded.
     """
     from edgora.client import AsyncClient
+    from edgora.deploy.load import Load
     from edgora.deploy.scenario import load
     from edgora.telemetry.tracing import client_span, from_environment, open_tracing
     from edgora.ue.fleet import run_fleet, until_interrupted
-    from edgora.ue.plan import draw_arrivals, with_duration
     from edgora.ue.records import FleetRun, TaskRecord
     from edgora.ue.replanning import PlanService
 
@@ -73,17 +73,15 @@ def fleet(
 
     async def run() -> FleetRun:
         config = load(scenario, settings or [])
-        fleet_settings = config.fleet
-        if rate is not None or minutes is not None:
-            per_minute = 60 * fleet_settings.rate_per_s if rate is None else rate
-            fleet_settings = with_duration(fleet_settings, per_minute, minutes)
+        per_minute = 60 * config.fleet.rate_per_s if rate is None else rate
+        planned = Load(config) if rate is None and minutes is None else Load.lasting(config, per_minute, minutes)
         urls = dict(enumerate(nodes_or_local(node)))  # by server number
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
             positions = await retry_until_available(partial(fetch_positions, client))
         with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:
             return await run_fleet(
-                fleet_settings,
-                draw_arrivals(fleet_settings, config.plan, config.seed),  # plan: the tasks meant to be refunded
+                planned.fleet,
+                planned.arrivals,
                 config.seed,
                 urls,
                 positions,
@@ -94,10 +92,11 @@ def fleet(
                 # Once the event `enough` is set, the fleet sends no new tasks.
                 enough=None if minutes is None else until_interrupted(progress.print),
                 on_done=partial(client_span, spans),
+                roaming=planned.roaming,
             )
 
     outcome = asyncio.run(run())
-    ended = sum(record.state in {"SETTLED", "REFUNDED"} for record in outcome.records)
+    ended = sum(record.state in {"SETTLED", "REFUNDED", "DROPPED"} for record in outcome.records)
     tasks = len(outcome.records)
     summary = f"{ended} of {tasks} tasks settled or refunded in {outcome.wall_ms / 1000:.1f} s"
     return CommandResult(outcome, summary, success=ended == tasks)

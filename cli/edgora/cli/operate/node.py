@@ -83,9 +83,10 @@ def node_run(
         redis_url=redis,
         faucet_key=faucet_key,
         environment={  # the scenario's advert settings, which this process's environment overrides
-            name: os.environ.get(name, default) for name, default in scenario.server(index).environment().items()
+            name: os.environ.get(name, default) for name, default in scenario.environment(index).items()
         },
         faults=scenario.faults.allowed,
+        delays_ms=scenario.delays_ms(index),
     )
     children = node_children(plan)
     on_all_addresses = listen.startswith(":")

@@ -62,6 +62,10 @@ def _findings(report: Report) -> Iterator[tuple[str, str]]:
     if (call := report.call) is not None:
         yield "Python", f"a server computed {call.call} = {call.value}, for {format_money(call.amount)}"
     yield "Results", f"{report.verified:,} were computed again outside the sandbox, and are right"
+    if (outcome := report.outcome) is not None and outcome.policy:
+        decided = f"{outcome.policy} decided {outcome.rounds_decided:,} of {outcome.rounds:,} rounds"
+        missed = sum(task.missed for task in outcome.tasks)
+        yield "Policy", f"{decided}; {missed:,} of {len(outcome.tasks):,} tasks missed their deadline"
     if report.optimum:
         share = 100 * report.utility / report.optimum
         best = "the proven optimum" if all(line.proven for line in report.rounds) else "a bound on the optimum"

@@ -164,7 +164,10 @@ def solve(
 
 @cli_command(needs_extra="solve")
 def score(
-    problem: ProblemName, instance: InstanceFile, solution: Annotated[Path, typer.Option("--solution", metavar="FILE")], settings: Settings = None
+    problem: ProblemName,
+    instance: InstanceFile,
+    solution: Annotated[Path, typer.Option("--solution", metavar="FILE")],
+    settings: Settings = None,
 ) -> CommandResult:
     """Check a solution against its instance.
 

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import msgspec
 import typer
 from rich.status import Status
-from rich.table import Table
 
 from edgora.allocator import papers
 from edgora.cli.options import Workers, parse_pairs
@@ -160,7 +159,9 @@ def _undecided_rounds(finished: "Finished") -> list[str]:
     counts = "; ".join(f"{policy} {decided[policy]:,} of {count:,}" for policy, count in rounds.items())
     lines = [f"rounds decided: {counts}"] if rounds else []
     if missed := rounds.total() - decided.total():
-        lines.append(f"In {missed:,} the answer came late and greedy decided: raise market.proposal_ms, or free the machine.")
+        lines.append(
+            f"In {missed:,} the answer came late and greedy decided: raise market.proposal_ms, or free the machine."
+        )
     return lines
 
 

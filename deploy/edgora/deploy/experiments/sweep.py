@@ -1,6 +1,7 @@
 """Lets an experiment sweep over platform runs.
 
-Each piece of the experiment (one combination of settings with one seed) is one run of `edgora demo`.
+Each piece of the experiment (one combination of settings with one seed) is one run of a scenario: in virtual time, or
+live as by `edgora demo`.
 """
 
 import asyncio
@@ -12,37 +13,65 @@ from pathlib import Path
 import msgspec
 from rich.console import Console
 
-from edgora.allocator.experiment.pieces import Cell, Settings
+from edgora.allocator.experiment.pieces import Cell, Detailed, Settings
+from edgora.allocator.experiment.sweeps import Time
+from edgora.allocator.outcomes import RunOutcome, TaskOutcome
+from edgora.allocator.policies import policy_runner
 from edgora.deploy.demo import load_demo_scenario, run_scenario
 from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import Scenario
+from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["DEMO_SCENARIO", "ScenarioWork", "report_metrics"]
 
 DEMO_SCENARIO = "demo"
 """The name that selects the default scenario of `edgora demo`."""
 _MAX_WHY_CHARS = 1_000
+_STUDY_FIGURES = ("missed_share", "utility", "latency_p50_ms", "energy_j", "latency_p95_ms", "fairness")
+_PLATFORM_FIGURES = ("total_p50_ms", "utility_share")
 
 
 class ScenarioWork:
     """Implements `allocator.experiment.pieces.Work`. Settings are dotted scenario keys, such as `fleet.ues`."""
 
-    default_figures: tuple[str, ...] = ("total_p50_ms", "utility_share")
-    """The metrics that are plotted by default."""
+    def __init__(self, name: str, time: Time | None = None, *, tasks: bool = False, has_policy: bool = False) -> None:
+        """`name` is a scenario file, the name of a bundled scenario, or `DEMO_SCENARIO`. Raises Refused.
 
-    def __init__(self, name: str) -> None:
-        """`name` is a scenario file, the name of a bundled scenario, or `DEMO_SCENARIO`. Raises Refused."""
+        `tasks` asks for a row for each task, and `has_policy` says that the settings will name a `policy`.
+        """
         self.name = name
-        self._scenario({}, seed=0)  # only to validate the name
+        self._is_virtual = time == "virtual"
+        self._keeps_tasks = tasks or not self._is_virtual  # a live run is small, and cannot be repeated exactly
+        is_study = self._scenario({}, seed=0).is_study or has_policy or time is not None
+        self.default_figures: tuple[str, ...] = _STUDY_FIGURES if is_study else _PLATFORM_FIGURES
 
     def checked_inputs(self, settings: Settings) -> object:
-        """Return the complete scenario that `settings` result in, with a fixed seed."""
-        return msgspec.to_builtins(self._scenario(settings, seed=0).public())
+        """Return the complete scenario that `settings` result in, with a fixed seed, and how it is run."""
+        scenario = self._scenario(settings, seed=0)
+        scenario.build_city()
+        if scenario.policy:
+            try:
+                policy_runner(scenario.policy, 0, {})
+            except NotFound as error:
+                raise Refused(error.detail, field="policy", fix=error.fix) from None
+        return [msgspec.to_builtins(scenario.public()), self._is_virtual, self._keeps_tasks]
 
-    def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
+    def run(self, settings: Settings, seed: int) -> Mapping[str, Cell] | Detailed:
         scenario = self._scenario(settings, seed)
-        report = asyncio.run(run_scenario(scenario, keep=None, progress=Console(quiet=True)))
-        return report_metrics(report)
+        outcome: RunOutcome | None
+        if self._is_virtual:
+            from edgora.deploy.virtual.run import run_virtual
+
+            outcome, more = run_virtual(scenario), {}
+        else:
+            report = asyncio.run(run_scenario(scenario, keep=None, progress=Console(quiet=True)))
+            outcome, more = report.outcome, report_metrics(report)
+        if outcome is None:
+            return more
+        own = {"policy": outcome.policy, "time": "virtual" if self._is_virtual else "real", **outcome.figures()}
+        figures = {**own, **more}  # the report's `tasks` includes those that were meant to be refunded
+        columns = (*TaskOutcome.__struct_fields__, "missed") if self._keeps_tasks else ()
+        return Detailed(figures, {name: [getattr(task, name) for task in outcome.tasks] for name in columns})
 
     def _scenario(self, settings: Settings, seed: int) -> Scenario:
         changes = [f"{name}={json.dumps(value)}" for name, value in {**settings, "seed": seed}.items()]

@@ -8,21 +8,24 @@ import asyncio
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from edgora.adapters.bus.memory_bus import MemoryBus
+from edgora.adapters.links.delayed import DelayedLinks
 from edgora.adapters.links.memory_links import MemoryNetwork
 from edgora.adapters.links.transport import Identity
 from edgora.adapters.net.loopback import free_port
 from edgora.adapters.system_clock import SystemClock
-from edgora.allocator.allocd.engine import ThreadEngine
+from edgora.allocator.allocd.engine import WARM_UP_ROUND, ThreadEngine
 from edgora.allocator.allocd.planner import Planner, solve_in_thread
-from edgora.allocator.allocd.worker import AllocatorWorker
+from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker, Role
+from edgora.allocator.live import LivePolicy
 from edgora.allocator.policies import live_policy
+from edgora.allocator.sole import SolePolicy
 from edgora.board.app import build_board
 from edgora.board.faults import fault_routes
 from edgora.board.nodes import BoardNodes
@@ -51,6 +54,8 @@ if TYPE_CHECKING:
     from edgora.deploy.launch.faults import EmbeddedFaults
 
 __all__ = ["Cluster", "EmbeddedNode"]
+
+T = TypeVar("T")
 
 
 class EmbeddedNode:
@@ -120,6 +125,9 @@ class Cluster:
         """A callback for a fleet's clients that records a trace span for each finished operation. Set by `start`."""
         self._uses_scenario_ports = own_ports
         self._runs_allocators = allocators
+        self.policy = SolePolicy(scenario.policy, seed=scenario.seed) if scenario.policy and allocators else None
+        """The scenario's sole policy. A wrong name is refused here, before anything has started."""
+        self._deciding: asyncio.Task[None] | None = None
         self._board_port = free_port() if board == 0 else board
         self._phone_address = phones
         self.faults = self._build_faults()
@@ -190,8 +198,7 @@ class Cluster:
         for index in range(count):
             self.nodes.append(await self.start_node(index))
         if self._runs_allocators:
-            for index in range(count):
-                await self._start_allocator(index)
+            await self._start_allocators()
         self.on_done = partial(client_span, self._open_tracing("client", "fleet"))
         if self._board_port is not None:
             await self._start_board(self._board_port)
@@ -206,6 +213,8 @@ class Cluster:
         clock = SystemClock()
         identity = Identity(setup.genesis, index, keys.signing, keys.link)
         links: Transport = self.network.links(identity, clock)
+        if any(delays_ms := self.scenario.delays_ms(index)):
+            links = DelayedLinks(links, delays_ms)
         if self.faults is not None:
             links = self.faults.links(identity, links)
         consensus = ConsensusNode(identity, home / "consensus", links, clock, Market.from_genesis(setup.genesis))
@@ -222,7 +231,7 @@ class Cluster:
         return EmbeddedNode(index, consensus, api, web.server, web.serving)
 
     def _build_api(self, index: int, consensus: ConsensusNode, data_dir: Path, clock: SystemClock) -> ApiNode:
-        setup, server = self.setup, self.scenario.server(index)
+        setup = self.setup
         keys = setup.nodes[index]
         url = setup.endpoints[index].public_url
         settings = NodeSettings(
@@ -235,7 +244,7 @@ class Cluster:
             confirmations=0,  # a local development chain has no reorgs
             cors_origins=() if self._board_port is None else board_origins("127.0.0.1", self._board_port),
             client_header=CLIENT_HEADER,
-            advert=AdvertSettings(**server.advert_settings()),
+            advert=AdvertSettings(**self.scenario.advert_settings(index)),
             nodes_per_machine=self.scenario.consortium.nodes,
             compiled_dir=self.folder / "compiled",
         )
@@ -272,18 +281,42 @@ class Cluster:
         self._cleanup.callback(spans.close)
         return spans
 
-    async def _start_allocator(self, index: int) -> None:
-        name = self.scenario.server(index).policy
-        # Load in a thread: if numba is installed, a solver's first use on this machine triggers JIT compilation.
-        policy = await asyncio.to_thread(live_policy, name, seed=self.scenario.seed)
+    async def _start_allocators(self) -> None:
+        scenario = self.scenario
+        if self.policy is not None:
+            await asyncio.to_thread(self.policy.warm_up, WARM_UP_ROUND)
+            self._deciding = self._start_allocator(SOLE_NODE, self.policy, "sole")
+            if scenario.work is None:
+                return
+        for index in range(scenario.consortium.nodes):
+            # Load in a thread: if numba is installed, a solver's first use on this machine triggers JIT compilation.
+            policy = await asyncio.to_thread(live_policy, scenario.server(index).policy, seed=scenario.seed)
+            self._start_allocator(index, policy, "compete" if self.policy is None else "grants")
+
+    def _start_allocator(self, index: int, policy: LivePolicy | SolePolicy, role: Role) -> "asyncio.Task[None]":
         engine = ThreadEngine(policy, floor_bps=self.setup.genesis.market.floor_bps)
         solve_ms = self.setup.genesis.market.solve_ms
         spans = self._open_tracing("allocator", str(index))
-        worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, tracing=spans)
+        worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, tracing=spans, role=role)
         task = asyncio.create_task(worker.run())
         # Callbacks run in reverse order: cancel the task, then wait for it.
         self._cleanup.push_async_callback(asyncio.wait, [task])
         self._cleanup.callback(task.cancel)
+        return task
+
+    async def unless_policy_fails(self, work: Coroutine[Any, Any, T]) -> T:
+        """Return what `work` returns. If the sole policy fails first, cancel the work and raise its PolicyError."""
+        if self._deciding is None:
+            return await work
+        working = asyncio.create_task(work)
+        try:
+            await asyncio.wait((working, self._deciding), return_when=asyncio.FIRST_COMPLETED)
+            if self._deciding.done():
+                self._deciding.result()
+            return await working
+        finally:
+            working.cancel()
+            await asyncio.wait([working])
 
     async def stop(self) -> None:
         """Stop everything in reverse order of starting, and remove the folder if it is temporary."""

@@ -171,8 +171,9 @@ def launch_configs(
             chain_rpc=rpc,
             redis_url=redis_url,
             faucet_key=folder / "deployer" / "deployer.key" if i == 0 else None,
-            environment={**setup.scenario.server(i).environment(), **one_machine, **board_access},
+            environment={**setup.scenario.environment(i), **one_machine, **board_access},
             faults=setup.scenario.faults.allowed,
+            delays_ms=setup.scenario.delays_ms(i),
         )
         for i, endpoint in enumerate(setup.endpoints)
     ]

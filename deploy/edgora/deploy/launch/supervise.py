@@ -90,6 +90,8 @@ class LaunchConfig:
     environment: Mapping[str, str] = field(default_factory=dict)
     faults: bool = False
     """Whether the node can be made to lie: to act as a Byzantine node on request (`node.lies`)."""
+    delays_ms: Sequence[int] = ()
+    """The one-way delay that the node keeps to each validator."""
 
 
 def lie_file(home: Path) -> Path:
@@ -119,6 +121,8 @@ def node_children(plan: LaunchConfig) -> list[Child]:
         "bind": plan.link_bind,
         "observer": (plan.home / OBSERVER).exists(),
     }
+    if any(plan.delays_ms):
+        config["delays_ms"] = list(plan.delays_ms)
     if plan.faults:
         config["lie_file"] = str(lie_file(plan.home).resolve())
     if history := plan.environment.get(_HISTORY_VARIABLE, os.environ.get(_HISTORY_VARIABLE)):

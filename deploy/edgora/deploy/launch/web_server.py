@@ -30,7 +30,7 @@ def bind_socket(
     port: int, field: str = "ports", fix: str = "stop what uses it, or give another port", host: str = "127.0.0.1"
 ) -> socket.socket:
     """Return a socket bound to `host` and `port`. Raises Refused, with `field` and `fix`, if binding fails."""
-    sock = socket.socket()
+    sock = socket.socket(proto=socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY only if the protocol is named
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind((host, port))

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
+from edgora.allocator.outcomes import RunOutcome
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
 from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.deploy.reports.papers import paper_summaries
@@ -106,6 +107,8 @@ class Report(msgspec.Struct, kw_only=True):
     problems: list[str]
     call: CallLine | None = None
     """None if the run called no function."""
+    outcome: RunOutcome | None = None
+    """The run as an experiment records it: missed deadlines, energy, and the rounds that its policy decided."""
 
     @property
     def good(self) -> bool:
@@ -159,9 +162,17 @@ def latencies(events: Sequence[TimedEvent], records: Sequence[TaskRecord]) -> li
 
 
 def find_problems(
-    records: Sequence[TaskRecord], mined: Sequence[MinedSlot], money: Money, rounds: Sequence[RoundLine]
+    records: Sequence[TaskRecord],
+    mined: Sequence[MinedSlot],
+    money: Money,
+    rounds: Sequence[RoundLine],
+    *,
+    is_study: bool = False,
 ) -> list[str]:
-    """Return one sentence for each failed check. A record's `fate` is the ending that the scenario planned for it."""
+    """Return one sentence for each failed check. A record's `fate` is the ending that the scenario planned for it.
+
+    In a study, a task that nobody took or that came too late is a result.
+    """
     problems = [
         f"slot {slot.number} of mining device {slot.ue} did not solve its puzzle: {slot.error or 'a wrong output'}"
         for slot in mined
@@ -169,6 +180,8 @@ def find_problems(
     ]
     for record in records:
         name = f"task {record.number} ({record.kernel}, device {record.ue})"
+        if is_study and record.state in {"REFUNDED", "DROPPED"} and record.verified is None:
+            continue
         if record.state not in {"SETTLED", "REFUNDED"}:
             problems.append(
                 f"{name} ended neither settled nor refunded: {record.state} {record.error or record.reason}"
@@ -203,6 +216,7 @@ async def report_run(
     paces: Mapping[bytes, Pace],
     mining: Mining,
     call: CallLine | None = None,
+    is_study: bool = False,
 ) -> Report:
     """Assemble the report of a finished run.
 
@@ -250,6 +264,7 @@ async def report_run(
         records=records,
         privacy=compare_policies(mining, run.mined),
         mined=run.mined,
-        problems=find_problems(records, run.mined, money, rounds) + (call.problems() if call else []),
+        problems=find_problems(records, run.mined, money, rounds, is_study=is_study)
+        + (call.problems() if call else []),
         call=call,
     )

@@ -32,6 +32,10 @@ class Position:
     ue: Hex20
     x_m: Metres
     y_m: Metres
+    server: Annotated[int, msgspec.Meta(ge=0, le=65_535), Shape(ge=0, le=65_535)] | None = None
+    """The server whose radio serves it now; null outside a scenario's city."""
+    battery: Annotated[float, msgspec.Meta(ge=0, le=1), Shape(ge=0, le=1)] | None = None
+    """The share of its charge that is left; null outside a scenario's city."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,81 @@
+"""The load that a scenario puts on a live platform: its tasks, its phones, and the books of their energy."""
+
+
+from msgspec.structs import replace
+
+from edgora.allocator.outcomes import TaskOutcome
+from edgora.allocator.view import Surroundings
+from edgora.city.settings import CitySettings
+from edgora.deploy.accounts import Accounts
+from edgora.deploy.scenario import Scenario
+from edgora.ue.plan import Arrival, draw_arrivals, with_duration
+from edgora.ue.records import TaskRecord
+from edgora.ue.roaming import Roaming
+from edgora.wire.market.transactions import RoundInstance
+
+__all__ = ["Load", "uncounted"]
+
+_LONGEST_S = 7_200.0
+"""All tasks of workloads are drawn in advance, and every step of a city is kept."""
+
+
+class Load:
+    """The tasks and phones of one run. Raises Refused for a model of the city that cannot be made."""
+
+    def __init__(self, scenario: Scenario) -> None:
+        self.scenario, self.fleet = scenario, scenario.fleet
+        city = scenario.build_city()
+        self.accounts = Accounts(scenario, city)
+        if scenario.workloads:
+            self.arrivals = [Arrival.of(job) for job in city.jobs]
+        else:
+            self.arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
+        self._tasks: dict[int, TaskOutcome] = {}
+        has_cloud = not all(site.radio for site in city.sites)
+        self.roaming: Roaming | None = None
+        """None if the scenario says nothing of a city: its phones then stand, and every request takes air time."""
+        if scenario.is_study or has_cloud or scenario.city != CitySettings():
+            powers_w = [scenario.server(index).compute_w for index in range(len(city.sites))]
+            self.roaming = Roaming(city, self.accounts.batteries, self.book_air_time, powers_w)
+
+    @classmethod
+    def lasting(cls, scenario: Scenario, per_minute: float, minutes: float | None) -> "Load":
+        """Return the scenario's load for so many minutes. Workloads keep their own rates, and last two hours at most."""
+        scenario = replace(scenario, fleet=with_duration(scenario.fleet, per_minute, minutes))
+        if scenario.workloads and minutes is not None:
+            scenario = replace(scenario, city=replace(scenario.city, seconds=min(60.0 * minutes, _LONGEST_S)))
+        return cls(scenario)
+
+    def survey(self, instance: RoundInstance) -> Surroundings:
+        """Return a round's surroundings. Of a user who is not in the fleet, such as a real phone, nothing is known."""
+        roaming = self.roaming
+        assert roaming is not None  # only a sole policy asks
+        ues = [roaming.ue_of.get(task.ue) for task in instance.tasks]
+        at_ms = instance.now_ms - roaming.start_unix_ms if roaming.start_unix_ms else 0
+        seen = self.accounts.surroundings(at_ms, [s.id for s in instance.servers], [ue or 0 for ue in ues])
+        strangers = [task for task, ue in enumerate(ues) if ue is None]
+        seen.user_position[strangers] = seen.battery[strangers] = float("nan")
+        return seen
+
+    def task(self, record: TaskRecord) -> TaskOutcome:
+        """Return the row in which the task's outcome is collected."""
+        if record.number < 0:
+            return uncounted(record.ue)
+        if record.number not in self._tasks:
+            arrival = self.arrivals[record.number]
+            self._tasks[record.number] = TaskOutcome(
+                task=record.number,
+                user=record.ue,
+                workload=record.kernel,
+                arrival_ms=arrival.at_ms,
+                deadline_ms=self.scenario.fleet.patience_ms if arrival.job is None else arrival.job.deadline_ms,
+            )
+        return self._tasks[record.number]
+
+    def book_air_time(self, record: TaskRecord, ms: float, up: bool, power_w: float | None) -> None:
+        (self.accounts.sent if up else self.accounts.received)(self.task(record), ms, power_w)
+
+
+def uncounted(ue: int) -> TaskOutcome:
+    """Return a row for work that takes energy and is not among the run's tasks, such as a miner's puzzle."""
+    return TaskOutcome(task=-1, user=ue, workload="", arrival_ms=0, deadline_ms=0)
