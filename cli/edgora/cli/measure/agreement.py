@@ -1,0 +1,59 @@
+"""`edgora bench agreement`: how well virtual time predicts the live platform."""
+
+import tempfile
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from edgora.cli.options import Workers
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
+
+__all__ = ["bench_agreement"]
+
+_STUDIES = ("rush", "commute", "headsets", "papers")
+
+
+@cli_command(needs_extra="lab")
+def bench_agreement(
+    scenarios: Annotated[
+        list[str] | None, typer.Argument(metavar="[SCENARIO]...", help=f"By default {', '.join(_STUDIES)}.")
+    ] = None,
+    policies: Annotated[str, typer.Option("--policies", metavar="A,B,..", help="The policies.")] = "exact,random",
+    seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="Range of seeds, inclusive.")] = "1..2",
+    out: Annotated[
+        Path | None, typer.Option("--out", metavar="DIR", help="Keep the runs here, and resume from them.")
+    ] = None,
+    on: Workers = "here",
+) -> CommandResult:
+    """Compare runs in virtual time with live ones.
+
+    A live run takes about half a minute, and needs an idle core. Exits with 1 if utility or median latency differ by
+    more than 15 %, missed deadlines by more than 5 points, or two policies change places.
+    """
+    from edgora.cli.research.papers import limit_to_one_thread
+
+    limit_to_one_thread()  # before the imports: numeric libraries read their thread count once
+    from edgora.adapters.workers.selection import open_workers
+    from edgora.allocator import papers
+    from edgora.cli.research.learning import seed_range
+    from edgora.deploy.experiments.agreement import measure_agreement
+
+    papers.add_cwd_to_path()
+    names = [name.strip() for name in policies.split(",") if name.strip()]
+    with tempfile.TemporaryDirectory() as folder, open_workers(on) as pool, progress.status("starting") as status:
+        found = measure_agreement(scenarios or _STUDIES, names, seed_range(seeds), out or Path(folder), pool, status.update)
+    rows = [
+        (
+            row.scenario,
+            row.policy,
+            f"{row.virtual.utility:,.0f} / {row.real.utility:,.0f}",
+            f"{row.virtual.latency_p50_ms:,.0f} / {row.real.latency_p50_ms:,.0f}",
+            f"{100 * row.virtual.missed_share:.1f} / {100 * row.real.missed_share:.1f}",
+            row.undecided,
+        )
+        for row in found.rows
+    ]
+    columns = "scenario | policy | utility, gwei | median latency, ms | missed, % | undecided"
+    verdict = found.problems or ["All agree within the limits, and rank the policies alike."]
+    return CommandResult(found, build_table("virtual / live", columns, rows), *verdict, success=not found.problems)
