@@ -1,6 +1,5 @@
 """The load that a scenario puts on a live platform: its tasks, its phones, and the books of their energy."""
 
-
 from msgspec.structs import replace
 
 from edgora.allocator.outcomes import TaskOutcome

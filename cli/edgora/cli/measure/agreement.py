@@ -42,7 +42,9 @@ def bench_agreement(
     papers.add_cwd_to_path()
     names = [name.strip() for name in policies.split(",") if name.strip()]
     with tempfile.TemporaryDirectory() as folder, open_workers(on) as pool, progress.status("starting") as status:
-        found = measure_agreement(scenarios or _STUDIES, names, seed_range(seeds), out or Path(folder), pool, status.update)
+        found = measure_agreement(
+            scenarios or _STUDIES, names, seed_range(seeds), out or Path(folder), pool, status.update
+        )
     rows = [
         (
             row.scenario,

@@ -13,6 +13,7 @@ from msgspec import Struct
 from msgspec.structs import astuple
 from rich.table import Table
 
+from edgora.cli.measure.agreement import bench_agreement
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.research.papers import bench_allocator, bench_env, reproduce
 from edgora.wire.errors import Refused
@@ -493,5 +494,6 @@ def app_commands(app: typer.Typer) -> None:
     app.command()(gas)
     bench_app.command("allocator")(bench_allocator)
     bench_app.command("env")(bench_env)
+    bench_app.command("agreement")(bench_agreement)
     app.command()(reproduce)
     app.add_typer(bench_app, name="bench")
