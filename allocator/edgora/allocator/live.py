@@ -113,8 +113,13 @@ class LiveRound(RoundView):
         """The server that holds each task's input (m,), or REJECTED if that server is not in the round."""
         source_live = self.home != REJECTED
         is_source = np.arange(len(servers))[:, None] == self.home
-        forward_ms = np.zeros(len(tasks), dtype=np.int64)
-        forward_ms[source_live] = _ceil_div(1000 * (inputs + files)[source_live], uplink[self.home[source_live], 0])
+        sent = np.tile(inputs + files, (len(servers), 1))
+        for j, task in enumerate(tasks):
+            for keeper, kept_bytes in task.kept:
+                if keeper in index:
+                    sent[index[keeper], j] -= kept_bytes
+        forward_ms = np.zeros_like(sent)
+        forward_ms[:, source_live] = _ceil_div(1000 * sent[:, source_live], uplink[self.home[source_live], 0])
         output_ms = _ceil_div(1000 * outputs, uplink)
         self.time_ms: Ints = run_ms + np.where(is_source, 0, forward_ms) + output_ms
         """T_ij (n,m). It omits the forwarding time if the task's source is not live."""

@@ -13,12 +13,14 @@ from edgora.compute.installed.onnx.snapshots import Snapshots
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.stop import Stop
 from edgora.wire.errors import Unavailable
+from edgora.wire.tasks.classes import is_class
 from edgora.wire.tasks.module import ModuleInfo
 from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, ONNX, WASI
 from edgora.wire.units import ModuleDigest
 
 if TYPE_CHECKING:
     from edgora.compute.installed.in_use import BuildsInUse
+    from edgora.compute.own_models.runtime import ClassesInUse
 
 __all__ = ["Runtime", "engine_ids", "open_runtime"]
 
@@ -66,6 +68,7 @@ def open_runtime(
     is_trusted: Callable[[ModuleDigest], bool],
     builds: "BuildsInUse | None" = None,
     snapshots: Snapshots | None = None,
+    classes: "ClassesInUse | None" = None,
 ) -> Runtime:
     """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
     if name == ONNX:
@@ -76,6 +79,10 @@ def open_runtime(
         from edgora.compute.installed.in_use import InstalledRuntime  # as below
 
         return InstalledRuntime(name, builds)
+    if is_class(name):
+        from edgora.compute.own_models.runtime import ClassRuntime  # as below
+
+        return ClassRuntime(name, classes)
     if name != WASI:
         raise Unavailable(f"this server has no runtime {name!r}")
     from edgora.compute.wasi_runtime.runtime import WasiRuntime  # a device that runs only kernels need not load it

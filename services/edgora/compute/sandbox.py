@@ -30,6 +30,7 @@ from edgora.wire.units import Millis, ModuleDigest
 
 if TYPE_CHECKING:
     from edgora.compute.installed.in_use import BuildsInUse
+    from edgora.compute.own_models.runtime import ClassesInUse
 
 __all__ = ["Sandbox"]
 
@@ -48,11 +49,12 @@ class Sandbox:
         compiler: Callable[[bytes], bytes] = compile_bounded,
         clock: Callable[[], float] = time.monotonic,
         builds: "BuildsInUse | None" = None,
+        classes: "ClassesInUse | None" = None,
     ) -> None:
         """Cache compiled modules: `cache_octets` bytes in memory, and `folder_octets` for each runtime on disk.
 
         With `compiler=compile_module`, every runtime compiles in this process and without limits. Without `builds`,
-        installed runtimes are those of this machine.
+        installed runtimes are those of this machine. Without `classes`, nothing runs natively.
         """
         self._bundled = frozenset(kernels.load(name).digest for name in kernels.names())
         self._trusts_all = compiler is compile_module
@@ -60,7 +62,7 @@ class Sandbox:
         cache = ArtifactCache(cache_octets, cache_folder, folder_octets)
         self._runtimes: dict[str, Runtime] = {CLASSIC: ClassicRuntime(cache, compiler, self._bundled)}
         self._lock = threading.Lock()
-        self._clock, self._builds = clock, builds
+        self._clock, self._builds, self._classes = clock, builds, classes
         self.snapshots = Snapshots()
         """The models that are loaded."""
 
@@ -69,7 +71,7 @@ class Sandbox:
             if name not in self._runtimes:
                 is_trusted = (lambda _: True) if self._trusts_all else self._bundled.__contains__
                 self._runtimes[name] = open_runtime(
-                    name, self._folder, self._folder_bytes, is_trusted, self._builds, self.snapshots
+                    name, self._folder, self._folder_bytes, is_trusted, self._builds, self.snapshots, self._classes
                 )
             return self._runtimes[name]
 

@@ -22,6 +22,7 @@ from edgora.adapters.disk.journal_db import JournalDb
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.adapters.workers.pool_runner import PoolRunner
 from edgora.compute.installed.in_use import BuildsInUse
+from edgora.compute.own_models.runtime import ClassesInUse
 from edgora.compute.runtimes import engine_ids
 from edgora.compute.sandbox import Sandbox
 from edgora.node.api.middleware.ingress import RateLimits
@@ -72,11 +73,15 @@ def no_extra_duties(_: Member) -> Sequence[Duty]:
     return ()
 
 
-def create_runner(settings: NodeSettings, builds: BuildsInUse | None = None) -> PoolRunner:
+def create_runner(
+    settings: NodeSettings, builds: BuildsInUse | None = None, classes: ClassesInUse | None = None
+) -> PoolRunner:
     """Create a runner with the node's slots and memory. Compiled modules take a tenth of the disk quota, on top of it."""
     supply = Supply(settings)
     folder = settings.compiled_dir or settings.data_dir / "compiled"
-    sandbox = Sandbox(cache_folder=folder, folder_octets=settings.limits.disk_octets // 10, builds=builds)
+    sandbox = Sandbox(
+        cache_folder=folder, folder_octets=settings.limits.disk_octets // 10, builds=builds, classes=classes
+    )
     return PoolRunner(sandbox, settings.worker_processes or supply.slots, memory_bytes=supply.memory_bytes)
 
 
@@ -95,6 +100,8 @@ class Ports:
     """The runner's engine for each built-in runtime."""
     builds: BuildsInUse | None = None
     """What the runner runs installed runtimes with. Without it, this node offers none."""
+    classes: ClassesInUse | None = None
+    """The same, for the models that the operator has installed."""
 
 
 class ApiNode:
@@ -140,7 +147,7 @@ class ApiNode:
             clock,
             self._ledger_spans,
             self._metrics,
-            ports.engines if ports.builds is None else ChainMap(ports.builds.engines, dict(ports.engines)),
+            ChainMap(*(in_use.engines for in_use in (ports.builds, ports.classes) if in_use), dict(ports.engines)),
         )
         self._outbox = member.outbox
         self._shedder = LoadShedder(member.clock_s, index)
@@ -152,7 +159,9 @@ class ApiNode:
         )
         market = MarketParts(member, settings, data, consensus, ports.bus, self._journal)
         runner = make_task_runner(genesis, data.content_keys, ports.runner)
-        computing = RunParts(member, settings, data.bulk, runner, market.audit_chains, ports.bus, ports.builds)
+        computing = RunParts(
+            member, settings, data.bulk, runner, market.audit_chains, ports.bus, ports.builds, ports.classes
+        )
         self._runs = computing.runs
         data.peer_answers.progress_of = self._runs.progress_of
         self.paces: Mapping[bytes, Pace] = computing.pacing.paces

@@ -63,13 +63,16 @@ def rounds(choose: st.DrawFn, most_tasks: int = 7) -> RoundInstance:
         return RoundInstance(number, NOW, 500, tasks, servers)
     run_ms, memory = st.sampled_from([0, 2_000, 2_001, 600_000]), st.sampled_from([0, 5, 1_121, 2**32 - 1])
     file_bytes, cores = st.sampled_from([0, 2**31]), st.sampled_from([0, 500, 2_500, 2**32 - 1])
+
+    def files():
+        size, keepers = choose(file_bytes), choose(st.sets(st.sampled_from([*ids, 65]), max_size=2))
+        return size, tuple((keeper, size // choose(st.integers(1, 2))) for keeper in sorted(keepers))
+
     return LongInstance(
         number,
         NOW,
         500,
-        tuple(
-            LongOpenTask(*astuple(t), choose(rates), choose(run_ms), choose(memory), choose(file_bytes)) for t in tasks
-        ),
+        tuple(LongOpenTask(*astuple(t), choose(rates), choose(run_ms), choose(memory), *files()) for t in tasks),
         tuple(LongLiveServer(*astuple(s), choose(rates), choose(cores), choose(memory)) for s in servers),
     )
 

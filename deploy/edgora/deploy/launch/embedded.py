@@ -32,6 +32,7 @@ from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER, BoardSettings, board_origins
 from edgora.client import Done
 from edgora.compute.installed.in_use import BuildsInUse
+from edgora.compute.own_models.runtime import ClassesInUse
 from edgora.deploy.launch.phones import ensure_certificate, phones_url
 from edgora.deploy.launch.web_server import Uvicorn, WebServer
 from edgora.deploy.scenario import Scenario
@@ -248,8 +249,8 @@ class Cluster:
             nodes_per_machine=self.scenario.consortium.nodes,
             compiled_dir=self.folder / "compiled",
         )
-        builds = BuildsInUse()
-        runner: Runner = create_runner(settings, builds)
+        builds, classes = BuildsInUse(), ClassesInUse()
+        runner: Runner = create_runner(settings, builds, classes)
         extra_duties: MoreDuties = no_extra_duties
         task_runner: TaskRunnerFactory = TaskRunner
         if self.faults is not None:
@@ -257,7 +258,16 @@ class Cluster:
             extra_duties = self.faults.duties(index)
             task_runner = self.faults.task_runner(index)
         node_keys = NodeKeys(keys.signing, keys.sealing, keys.link.spki, setup.deployer)
-        ports = Ports(consensus.consensus, consensus.store, self.chain.chain, self._bus, runner, clock, builds=builds)
+        ports = Ports(
+            consensus.consensus,
+            consensus.store,
+            self.chain.chain,
+            self._bus,
+            runner,
+            clock,
+            builds=builds,
+            classes=classes,
+        )
         return ApiNode(setup.genesis, node_keys, settings, ports, extra_duties, task_runner)
 
     async def _start_board(self, port: int) -> None:

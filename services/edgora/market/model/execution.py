@@ -265,8 +265,10 @@ class Execution:
         excluded.update(server.id for server in self.live() if not self.can_run(server, offer, engine))
         if offer.flags & OfferFlag.AT_SOURCE.value:
             excluded.update(server.id for server in self.live() if server.id != offer.source)
+        servers = self.live() if offer.files else ()
+        kept = tuple((server.id, size) for server in servers if (size := self.terms_of(server).kept_bytes(offer)))
         return LongOpenTask(
-            *leading, tuple(sorted(excluded)), offer.fine_price, offer.run_ms, memory_mib(offer), offer.file_bytes
+            *leading, tuple(sorted(excluded)), offer.fine_price, offer.run_ms, memory_mib(offer), offer.file_bytes, kept
         )
 
     # ---- time

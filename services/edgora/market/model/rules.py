@@ -16,8 +16,9 @@ Prices are in gwei per Mfuel, so 1000 x fuel x price is wei. A server advertises
 in parallel), its ask (lowest price) and forward (wei per KiB passed on). Its credit is the fuel that its record so far
 allows it to hold.
 
-In a `LongInstance` prices and asks are fine ones, files travel with the input, and a run lasts at most its processor
-time. A weight is also at least the task's share of the server's memory, and a long run takes whole seats (`long_seats`).
+In a `LongInstance` prices and asks are fine ones, the files that a server lacks travel with the input, and a run lasts at
+most its processor time. A weight is also at least the task's share of the server's memory, and a long run takes whole
+seats (`long_seats`).
 
 A task may exclude servers. If a task's source is not in the instance, no other server can run the task.
 """
@@ -141,6 +142,8 @@ def pair_ms(task: OpenTask, server: LiveServer, source: LiveServer | None) -> in
     """The milliseconds from assignment until the result is sent. If `source` is None, the input takes no time."""
     uplink = source.uplink if source is not None and server.id != task.source else None
     sent_bytes = task.input_octets + task.file_bytes
+    if task.kept:
+        sent_bytes -= dict(task.kept).get(server.id, 0)
     return times.expected_ms(task.fuel_limit, task.run_ms, sent_bytes, task.output_octets, server, server.cores, uplink)
 
 

@@ -123,6 +123,10 @@ class Files:
         await self._settle(file)
         return self._kept.get(file_id)
 
+    def has_whole(self, file_id: bytes) -> bool:
+        file = self._kept.get(file_id)
+        return file is not None and file.complete
+
     async def get(self, file_id: bytes) -> KeptFile:
         file = await self.find(file_id)
         if file is None:

@@ -13,6 +13,7 @@ from edgora.node.data.directory import Directory
 from edgora.node.data.downloads import Downloads
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.files import Files
+from edgora.node.data.model_files import ModelFiles
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
 from edgora.ports.files import ChunkStore, PeerApi
@@ -37,6 +38,7 @@ class TaskFiles:
         self._named = frozenset[bytes]()
         """The files of unfinished tasks, as of `_named_height`."""
         self._named_height = -1
+        self.models = ModelFiles(self.kept.has_whole)
         member.follower.listen(self._on_block)
 
     async def close(self) -> None:
@@ -56,6 +58,7 @@ class TaskFiles:
     def _on_block(self, applied: AppliedBlock) -> None:
         for item in applied.events:
             if isinstance(item.event, TaskOpened):
+                self.models.task_opened(item.event.offer)
                 for named in item.event.offer.files:
                     self.kept.task_opened(named.id, item.event.offer.ue)
 

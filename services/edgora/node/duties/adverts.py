@@ -11,7 +11,7 @@ chain. The ledger accepts a new chain only while no result waits for our DRAW.
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from msgspec.structs import replace
 
@@ -56,13 +56,15 @@ class Adverts:
         settings: AdvertSettings,
         measure_speed: Callable[[], int],
         supply: Supply | None = None,
+        model_files: Callable[[Iterable[bytes]], tuple[bytes, ...]] = tuple,
     ) -> None:
         """`measure_speed` returns the fuel/s that this server reaches for any module, which caps a short advert.
 
-        `supply` makes the adverts of version 3 of the rules. Without it, all adverts are short.
+        `supply` makes the adverts of version 3 of the rules. Without it, all adverts are short. `model_files`
+        gets the files that the last advert listed, and returns those for the next.
         """
         self._member, self._audit_chains, self._measure_speed = member, audit_chains, measure_speed
-        self._settings, self._supply = settings, supply
+        self._settings, self._supply, self._model_files = settings, supply, model_files
         self._speeds: dict[Callable[[], int], int] = {}
         """What each way of measuring has found."""
         self._troubled_polls = 0
@@ -91,7 +93,10 @@ class Adverts:
         """Return what this server sells under the rules in force, without an expiry."""
         member = self._member
         if self._supply is not None and member.market.version >= 3:
-            return self._supply.advert(await self._measured(ordinary_speed), member.engines, credit)
+            speed, filed = await self._measured(ordinary_speed), member.market.terms(member.index)
+            return self._supply.advert(
+                speed, member.engines, credit, self._model_files(filed.model_files if filed else ())
+            )
         advert = short_advert(self._settings, await self._measured(self._measure_speed))
         # A short advert cannot name an engine, so a server with another one sells nothing.
         return replace(advert, capacity=0) if self._supply is not None and engine_trouble(member) else advert

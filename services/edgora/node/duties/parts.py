@@ -31,7 +31,9 @@ class MarketParts:
         self.audit_chains = AuditChains(journal)
         self.rounds = Rounds(member, bus)
         self.duties: list[Duty] = [
-            Adverts(member, self.audit_chains, settings.advert, measure_speed, Supply(settings)),
+            Adverts(
+                member, self.audit_chains, settings.advert, measure_speed, Supply(settings), data.files.models.to_list
+            ),
             self.rounds,
             AbsenceDuty(member, consensus),
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),

@@ -238,6 +238,10 @@ class NodeSettings(BaseSettings):
     """Folder of installed runtimes, which all nodes of a machine may share. If unset, edgora/runtimes in
     `$XDG_CACHE_HOME` or `~/.cache`.
     """
+    own_models_dir: Path | None = None
+    """Folder of the models that `edgora model install` has installed, which the node runs natively. Only the operator
+    may write there. If unset, `own_models` in `runtimes_dir`.
+    """
 
     advert: AdvertSettings = AdvertSettings()
     tasks: TaskSettings = TaskSettings()

@@ -68,7 +68,9 @@ class Supply:
         self.memory_bytes = int(advert.memory or 0) or max(spare_bytes, _OWN_MEMORY_BYTES)
         self.limits = _task_limits(settings.tasks, self.memory_bytes)
 
-    def advert(self, core_speed: int, engines: Mapping[str, str], credit: int) -> LongAdvert:
+    def advert(
+        self, core_speed: int, engines: Mapping[str, str], credit: int, model_files: tuple[bytes, ...] = ()
+    ) -> LongAdvert:
         """Return the advert, without an expiry yet. `core_speed` is what one core does with ordinary code."""
         settings, limits = self._advert, self.limits
         if self.paced:
@@ -81,7 +83,7 @@ class Supply:
             forward = _FORWARD if settings.forward is None else settings.forward
             short = Advert(core_speed, capacity, self.slots, whole_price(fine_ask), settings.uplink, forward, 0)
             limits = replace(limits, fuel=min(limits.fuel, min(capacity, credit) * 3 // 4))  # room for short tasks
-        terms = Terms(fine_ask, cores, self.memory_bytes // _MIB, tuple(sorted(engines.items())), limits)
+        terms = Terms(fine_ask, cores, self.memory_bytes // _MIB, tuple(sorted(engines.items())), limits, model_files)
         return LongAdvert(**{name: getattr(short, name) for name in Advert.__struct_fields__}, terms=terms)
 
 

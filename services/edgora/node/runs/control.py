@@ -11,7 +11,7 @@ from edgora.compute.limits import Progress, RunResult
 from edgora.compute.stop import Stop
 from edgora.market.duties import AuditDuty
 from edgora.wire.market.transactions import PAID_CODES, STOPPED_CODES, ResultCode
-from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.classes import stops_at_fuel
 from edgora.wire.units import Fuel
 
 __all__ = ["AuditControl", "RunControl"]
@@ -57,7 +57,7 @@ class AuditControl(RunControl):
 
     def __init__(self, duty: AuditDuty) -> None:
         self._duty = duty
-        self._repeats_stop = duty.stopped is not None and duty.offer.runtime != CLASSIC
+        self._repeats_stop = duty.stopped is not None and stops_at_fuel(duty.offer.runtime)
         budget_ms = duty.budget_ms if duty.stopped is None or self._repeats_stop else duty.stop_ms
         super().__init__(budget_ms or None, stop_fuel=duty.fuel if self._repeats_stop else None)
         self.out_of_budget = False
@@ -65,7 +65,7 @@ class AuditControl(RunControl):
     def conclude(self, result: RunResult) -> RunResult:
         duty = self._duty
         if duty.stopped is not None and not self._repeats_stop:
-            # A classic run cannot be stopped at a given fuel. Only an earlier end refutes the executor.
+            # A classic or native run cannot be stopped at a given fuel. Only an earlier end refutes the executor.
             got_as_far = result.code in PAID_CODES and result.fuel_used >= duty.fuel
             if got_as_far or result.code in STOPPED_CODES:
                 return replace(result, code=duty.stopped, output=b"", fuel_used=Fuel(duty.fuel))

@@ -1,6 +1,7 @@
 """Builds the duties that compute tasks and audit those of others."""
 
 from edgora.compute.installed.in_use import BuildsInUse
+from edgora.compute.own_models.runtime import ClassesInUse
 from edgora.node.data.bulk import Bulk
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.duty import Duty
@@ -8,6 +9,7 @@ from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import PACED_SPEED
 from edgora.node.runs.audits import Audits, Draws
 from edgora.node.runs.builds import Builds
+from edgora.node.runs.classes import Classes
 from edgora.node.runs.pacing import Pacing
 from edgora.node.runs.runs import Runs
 from edgora.node.runs.task_run import TaskRunner
@@ -27,9 +29,12 @@ class RunParts:
         audit_chains: AuditChains,
         bus: Bus,
         builds: BuildsInUse | None = None,
+        classes: ClassesInUse | None = None,
     ) -> None:
         self.pacing = Pacing(member, bus, settings.advert.speed or PACED_SPEED, enforces=settings.advert.enforce)
         self.runs = Runs(member, bulk, runner, self.pacing)
         self.duties: list[Duty] = [self.runs, Draws(member, audit_chains), Audits(member, bulk, runner), self.pacing]
         if builds is not None and settings.runtime_names:
             self.duties.append(Builds(member, settings, bulk, builds))
+        if classes is not None:
+            self.duties.append(Classes(member, settings, classes))

@@ -96,7 +96,8 @@ def _pair_terms(instance: RoundInstance, task: OpenTask, server: LiveServer) -> 
         if source is None:
             ok = False
         else:
-            duration_ms += _ceil_div(1000 * (task.input_octets + task.file_bytes), source.uplink)
+            lacked_bytes = task.file_bytes - sum(size for keeper, size in task.kept if keeper == server.id)
+            duration_ms += _ceil_div(1000 * (task.input_octets + lacked_bytes), source.uplink)
             value -= source.forward * _ceil_div(task.input_octets, 1024)  # `forward` is in wei per KiB
     ok = ok and task.fine_price >= server.fine_ask and weight <= max_fuel - server.used
     return weight, value, ok and instance.now_ms + duration_ms + instance.slack_ms <= task.deadline_ms

@@ -5,7 +5,7 @@ An allocation service that knows only `RoundInstance` can decode it, and sees th
 
 from typing import TYPE_CHECKING
 
-from edgora.wire.encoding.codec import U8, U32, U64, either
+from edgora.wire.encoding.codec import U8, U16, U32, U64, either
 from edgora.wire.market.transactions import LiveServer, OpenTask, RoundInstance
 
 __all__ = ["AnyInstance", "LongInstance", "LongLiveServer", "LongOpenTask", "short_form"]
@@ -19,6 +19,8 @@ class LongOpenTask(OpenTask, frozen=True):
     memory_mib: U32
     """What the run can take of a server's memory."""
     file_bytes: U64
+    kept: tuple[tuple[U16, U64], ...] = ()
+    """Pairs of a server that has some of these files, and the bytes of those."""
 
 
 class LongLiveServer(LiveServer, frozen=True):

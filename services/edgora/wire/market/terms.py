@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Self
 
 import msgspec
 
-from edgora.wire.encoding.codec import U16, U32, U48, U64, WireStruct, either
+from edgora.wire.encoding.codec import B32, U16, U32, U48, U64, WireStruct, either
 from edgora.wire.ledger.blocks import max_faulty, quorum
 from edgora.wire.market.transactions import MAX_RUN_MS, Advert, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI, RuntimeLimits, host_bytes
@@ -17,6 +17,7 @@ from edgora.wire.units import FINE_PER_WHOLE, ceil_div
 
 __all__ = [
     "DEFAULT_CREDIT",
+    "MAX_MODEL_FILES",
     "MAX_NAME_LENGTH",
     "MAX_RUNTIMES",
     "WHOLE_CORE",
@@ -34,6 +35,8 @@ __all__ = [
 WHOLE_CORE = 1000
 """Shares of cores are in thousandths."""
 MAX_RUNTIMES = 32
+MAX_MODEL_FILES = 32
+"""Every advert repeats them, so they take at most a kilobyte."""
 MAX_NAME_LENGTH = 512
 """Of a runtime or an engine. That of a class holds its model's tariff."""
 DEFAULT_CREDIT = 2 * RUNTIMES[WASI].fuel
@@ -49,8 +52,7 @@ def runtime_limits(runtime: str) -> RuntimeLimits:
 
 def memory_mib(offer: Offer) -> int:
     """Return how much of a server's memory is set aside for a run of this offer."""
-    runtime = offer.runtime if offer.runtime in RUNTIMES else WASI
-    return ceil_div(host_bytes(offer.memory_pages, offer.output_octets, runtime), 2**20)
+    return ceil_div(host_bytes(offer.memory_pages, offer.output_octets, offer.runtime), 2**20)
 
 
 def default_capacity(speed: int, cores: int) -> int:
@@ -102,6 +104,8 @@ class Terms(WireStruct, frozen=True):
     runtimes: Annotated[tuple[tuple[_Name, _Name], ...], msgspec.Meta(max_length=MAX_RUNTIMES)]
     """Pairs of (runtime, engine), one for each runtime."""
     limits: TaskLimits = _NO_LIMITS
+    model_files: Annotated[tuple[B32, ...], msgspec.Meta(max_length=MAX_MODEL_FILES)] = ()
+    """The ids of files of models that the server has. It gets no time for fetching them."""
 
     @classmethod
     def of_released(cls, advert: Advert, genesis_engine: str) -> Self:
@@ -113,6 +117,10 @@ class Terms(WireStruct, frozen=True):
             if name == runtime:
                 return engine
         return None
+
+    def kept_bytes(self, offer: Offer) -> int:
+        """The bytes of the offer's files that the server has already."""
+        return sum(file.size for file in offer.files if file.id in self.model_files)
 
     def holds(self, offer: Offer) -> bool:
         """Whether the offer is within the server's limits and memory."""

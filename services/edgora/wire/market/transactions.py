@@ -603,6 +603,10 @@ class OpenTask(msgspec.Struct, frozen=True, array_like=True):
     def file_bytes(self) -> int:
         return 0
 
+    @property
+    def kept(self) -> tuple[tuple[int, int], ...]:
+        return ()
+
 
 class LiveServer(msgspec.Struct, frozen=True, array_like=True):
     """A live server in a round's instance. The fields from `speed` to `forward` are those of its `market.Advert`."""

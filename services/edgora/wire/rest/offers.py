@@ -64,9 +64,11 @@ def terms_body(terms: market_terms.Terms) -> Terms:
         memory_mib=terms.memory_mib,
         runtimes=dict(terms.runtimes),
         limits=limits_body(terms.limits),
+        model_files=[f"0x{file_id.hex()}" for file_id in terms.model_files],
     )
 
 
 def terms_of(body: Terms) -> market_terms.Terms:
     limits = market_terms.TaskLimits(**msgspec.to_builtins(body.limits))
-    return market_terms.Terms(body.fine_ask, body.cores, body.memory_mib, tuple(body.runtimes.items()), limits)
+    files = tuple(bytes.fromhex(file_id[2:]) for file_id in body.model_files)
+    return market_terms.Terms(body.fine_ask, body.cores, body.memory_mib, tuple(body.runtimes.items()), limits, files)

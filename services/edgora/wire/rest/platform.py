@@ -283,6 +283,8 @@ class Terms:
     runtimes: dict[str, str]
     """Its engine for each runtime."""
     limits: TaskLimits
+    model_files: list[Hex32] = field(default_factory=list)
+    """The ids of files of models that it has, and need not fetch."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,7 +16,7 @@ from hashlib import sha256
 from math import prod
 from typing import Final, NamedTuple, Self
 
-from edgora.wire.tasks.runtimes import PAGE
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import ceil_div
 
 __all__ = [
@@ -30,6 +30,7 @@ __all__ = [
     "classes_of",
     "is_class",
     "model_digest",
+    "stops_at_fuel",
 ]
 
 MARK_BYTES: Final = 8
@@ -38,7 +39,7 @@ _PREFIX: Final = "native/"
 _RUNTIME: Final = re.compile(rf"{_PREFIX}([0-9a-f]{{64}})/([0-9a-f]{{{2 * MARK_BYTES}}})")
 _TERM: Final = r"[0-9]{1,18}(?:\*[0-9]{1,3}\.[0-9]{1,2})*"
 _FORMULA: Final = rf"({_TERM}(?:\+{_TERM})*)"
-_ENGINE: Final = re.compile(rf"([0-9a-f]+) fuel={_FORMULA} memory={_FORMULA} output={_FORMULA}")
+_TARIFF: Final = re.compile(rf"fuel={_FORMULA} memory={_FORMULA} output={_FORMULA}")
 
 Shapes = Mapping[str, Sequence[int]]
 """The shape of each of a model's inputs, by name. Inputs that have a default value are left out."""
@@ -46,6 +47,11 @@ Shapes = Mapping[str, Sequence[int]]
 
 def is_class(runtime: str) -> bool:
     return runtime.startswith(_PREFIX)
+
+
+def stops_at_fuel(runtime: str) -> bool:
+    """Whether an auditor can stop a run in the very state in which its executor did."""
+    return runtime != CLASSIC and not is_class(runtime)
 
 
 def model_digest(graph_sha256: bytes, weights_sha256: Iterable[bytes] = ()) -> bytes:
@@ -101,6 +107,13 @@ class Tariff:
     output: Formula
     """An estimate of the output's bytes. It is too low if their number depends on the input's values."""
 
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Raises ValueError."""
+        if (match := _TARIFF.fullmatch(text)) is None:
+            raise ValueError("not a tariff")
+        return cls(*map(Formula.parse, match.groups()))
+
     def memory_pages(self, shapes: Shapes) -> int:
         return ceil_div(self.memory.at(shapes), PAGE)
 
@@ -118,10 +131,10 @@ class ModelClass:
     @classmethod
     def parse(cls, runtime: str, engine: str | None) -> Self | None:
         """Return the class that a pair of an advert names; None if it names none."""
-        name, build = _RUNTIME.fullmatch(runtime), _ENGINE.fullmatch(engine or "")
-        if name is None or build is None or name[2] != build[1]:
+        name, (mark, _, tariff) = _RUNTIME.fullmatch(runtime), (engine or "").partition(" ")
+        if name is None or name[2] != mark or not _TARIFF.fullmatch(tariff):
             return None
-        return cls(bytes.fromhex(name[1]), bytes.fromhex(name[2]), Tariff(*map(Formula.parse, build.groups()[1:])))
+        return cls(bytes.fromhex(name[1]), bytes.fromhex(mark), Tariff.parse(tariff))
 
     @property
     def runtime(self) -> str:

@@ -73,4 +73,4 @@ def host_bytes(memory_pages: int, output_bytes: int, runtime: str) -> int:
 
     The files that a program writes count as its memory. The output exists twice while it is handed over.
     """
-    return memory_pages * PAGE + 2 * output_bytes + _OVERHEAD_BYTES[runtime]
+    return memory_pages * PAGE + 2 * output_bytes + _OVERHEAD_BYTES.get(runtime, _OVERHEAD_BYTES[WASI])

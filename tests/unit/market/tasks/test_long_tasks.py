@@ -57,6 +57,22 @@ def test_a_task_for_its_source_is_run_there_though_another_asks_less():
     assert w.task(w.assigned(w.ue, source=3, flags=flags)).executor == 3
 
 
+def test_fetching_a_model_counts_in_a_tasks_time_only_where_it_is_missing():
+    w = Cores()
+    model, photo = files(1_000 * MIB, MIB)
+    w.sell(0, fine_ask=10)
+    w.sell(1, fine_ask=20, model_files=(model.id,))
+    uplink = w.market.server(3).advert.uplink
+    fetch_ms = 1000 * model.size // uplink
+
+    def placed(within_ms):
+        return w.task(w.assigned(w.ue, source=3, files=(model, photo), deadline_ms=w.now_ms + within_ms))
+
+    patient, hurried = placed(10 * fetch_ms), placed(fetch_ms)
+    assert (patient.executor, hurried.executor) == (0, 1)
+    assert patient.expected_ms - hurried.expected_ms in {fetch_ms, fetch_ms + 1}
+
+
 def test_a_task_above_the_limits_of_operators_goes_elsewhere_or_is_refused():
     w = Cores()
     w.sell(0, 1, limits=TaskLimits(memory_pages=15))

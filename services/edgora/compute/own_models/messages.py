@@ -1,0 +1,45 @@
+"""What a node and a worker say to each other. Each message is MessagePack, followed by one block of bytes."""
+
+from multiprocessing.connection import Connection
+from typing import Final, Literal, TypeVar
+
+import msgspec
+
+__all__ = ["Answer", "Ready", "Request", "receive", "send"]
+
+T = TypeVar("T")
+_MAX_HEAD_BYTES: Final = 2**20
+
+
+class Ready(msgspec.Struct):
+    """A worker's first message: what its self-test gave, or else why it cannot serve."""
+
+    mark: bytes = b""
+    failure: str = ""
+    fix: str | None = None
+
+
+class Request(msgspec.Struct):
+    """The packed input tensors follow."""
+
+    outputs: tuple[str, ...]
+    most_bytes: int
+
+
+class Answer(msgspec.Struct):
+    """After "done", the task's output follows."""
+
+    end: Literal["done", "failed", "too long", "no memory"]
+    trace: bytes = b""
+    size: int = 0
+    failure: str = ""
+
+
+def send(channel: Connection, head: msgspec.Struct, block: bytes = b"") -> None:
+    channel.send_bytes(msgspec.msgpack.encode(head))
+    channel.send_bytes(block)
+
+
+def receive(channel: Connection, kind: type[T], most_bytes: int | None = None) -> tuple[T, bytes]:
+    """Raises EOFError, OSError or msgspec.DecodeError."""
+    return msgspec.msgpack.decode(channel.recv_bytes(_MAX_HEAD_BYTES), type=kind), channel.recv_bytes(most_bytes)
