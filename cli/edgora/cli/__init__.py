@@ -50,6 +50,7 @@ COMMAND_MODULES = {
     "up": "operate.operations",
     "node": "operate.node",
     "runtime": "operate.runtime",
+    "model": "operate.own_models",
     "server": "operate.server",
     "consortium": "operate.consortium",
     "fleet": "operate.fleet",

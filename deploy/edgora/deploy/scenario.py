@@ -4,6 +4,7 @@ It is one TOML file, and the same file serves a platform in one process, in seve
 secrets. An unknown key or a value of the wrong type is refused, and the error names its path.
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
@@ -252,6 +253,10 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     """One entry for each node. If empty, the servers of the built-in city are used."""
     paced: bool = False
     """Gives the servers of the built-in city stated speeds of 2 to 4 million fuel a second, and asks of 12 to 24."""
+    models: tuple[str, ...] = ()
+    """The models that all servers install and run natively ([own models](../own_models.md)). Each is classify, embed
+    or detect, a name on Hugging Face, or a file or folder, which is first looked for beside the scenario.
+    """
     fleet: Fleet = Fleet()  # the simulated UEs
     city: CitySettings = CitySettings()  # how they move, hear and drain
     workloads: tuple[Workload, ...] = ()
@@ -468,6 +473,11 @@ def _find_file(name: Path) -> Path:
     return next((path for path in candidates if path.is_file()), name)
 
 
+def _beside(scenario: Path, name: str) -> str:
+    """Return the full path of what has this name beside a scenario, or else the name."""
+    return str((scenario.parent / name).absolute()) if name and os.path.exists(scenario.parent / name) else name  # noqa: PTH110 - Path.exists raises for a long name
+
+
 def _lower_keys(value: Any) -> Any:
     """Convert all keys to lower case, recursively. Scenario keys are all in lower case."""
     if isinstance(value, dict):
@@ -481,4 +491,6 @@ def load(path: Path | None, settings: Sequence[str] = ()) -> Scenario:
     if path is not None:
         path = _find_file(path)
         tables = _lower_keys(parse_toml(read_file(path, SMALL_FILE_BYTES, "scenario"), f"scenario {path}", "scenario"))
+        if isinstance(models := tables.get("models"), list):
+            tables["models"] = [_beside(path, model) if isinstance(model, str) else model for model in models]
     return parse(override(tables, settings))

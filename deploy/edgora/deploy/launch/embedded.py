@@ -14,6 +14,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
+from rich.console import Console
+
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.links.delayed import DelayedLinks
 from edgora.adapters.links.memory_links import MemoryNetwork
@@ -37,6 +39,7 @@ from edgora.deploy.launch.phones import ensure_certificate, phones_url
 from edgora.deploy.launch.web_server import Uvicorn, WebServer
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, open_chain
+from edgora.deploy.setup.own_models import install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, generate_setup, loopback_endpoints
 from edgora.market.machine import Market
 from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, create_runner, no_extra_duties
@@ -192,6 +195,9 @@ class Cluster:
         if self._kept_folder is None:
             self.folder = Path(tempfile.mkdtemp(prefix="edgora-"))
             self._cleanup.push_async_callback(asyncio.to_thread, shutil.rmtree, self.folder, ignore_errors=True)
+        if scenario.models:
+            models = scenario_folder(scenario, self.folder)
+            await asyncio.to_thread(install_for_scenario, scenario, models, Console(stderr=True))
         self._cleanup.push_async_callback(self._bus.close)
         self.chain = await open_chain(kind, self.setup, scenario.ports.chain)
         self._cleanup.push_async_callback(self.chain.close)
@@ -248,6 +254,7 @@ class Cluster:
             advert=AdvertSettings(**self.scenario.advert_settings(index)),
             nodes_per_machine=self.scenario.consortium.nodes,
             compiled_dir=self.folder / "compiled",
+            own_models_dir=scenario_folder(self.scenario, self.folder),
         )
         builds, classes = BuildsInUse(), ClassesInUse()
         runner: Runner = create_runner(settings, builds, classes)

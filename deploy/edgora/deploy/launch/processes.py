@@ -47,6 +47,7 @@ from edgora.deploy.launch.supervise import (
 from edgora.deploy.launch.web_server import bind_socket
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
+from edgora.deploy.setup.own_models import install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
 from edgora.deploy.setup.runtimes import install_offered
 from edgora.outbound.clients import async_http_client
@@ -160,6 +161,8 @@ def launch_configs(
     board_access = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
     one_machine = {"EDGORA_NODES_PER_MACHINE": str(len(links)), "EDGORA_COMPILED_DIR": str(folder / "compiled")}
     one_machine = {name: os.environ.get(name, default) for name, default in one_machine.items()}
+    if (models := scenario_folder(setup.scenario, folder)) is not None:
+        one_machine["EDGORA_OWN_MODELS_DIR"] = str(models)
     return [
         LaunchConfig(
             home=folder / f"node{i}",
@@ -294,6 +297,7 @@ def run_platform(
         if not _external_chain_url(setup.scenario) and find_anvil() is None:
             install_anvil(report)
         install_offered(progress)
+        install_for_scenario(setup.scenario, scenario_folder(setup.scenario, folder), progress)
         ports = setup.scenario.ports
         node_urls = [endpoint.public_url for endpoint in setup.endpoints]
         board_port = _choose_port(ports.board, "the board", report)

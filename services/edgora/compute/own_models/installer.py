@@ -17,10 +17,10 @@ from edgora.compute.own_models.graph import Graph, weight_locations
 from edgora.compute.own_models.pool import Worker
 from edgora.compute.own_models.tariff import fit
 from edgora.compute.stop import Stop
+from edgora.user_files import read_file
 from edgora.wire.errors import Refused, TooLarge, Unavailable
 from edgora.wire.market.terms import MAX_NAME_LENGTH
 from edgora.wire.tasks.classes import MARK_BYTES, ModelClass, model_digest
-from edgora.wire.text import read_file
 
 __all__ = ["install"]
 

@@ -5,6 +5,7 @@ Its arguments are the model's folder and the descriptor of a socket. The node se
 
 import ctypes
 import platform
+import re
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -32,6 +33,8 @@ _KERNEL_FEATURES: Final = ("amx", "asimd", "avx", "bf16", "f16c", "fma", "fphp",
 """How the names of the processor's features begin by which onnxruntime chooses its kernels."""
 _LIBRARY_FUNCTIONS: Final = ("cosf", "erff", "expf", "log1pf", "logf", "sinf", "tanhf")
 _MAX_FAILURE_LENGTH: Final = 2_000
+_SOURCE_LINE: Final = re.compile(r"/[\w./+-]+\.(?:cc|cpp|h):\d+ ")
+"""Where onnxruntime was built differs among its wheels, and in a pack the cause of a failure is part of the output."""
 
 
 def _machine() -> bytes:
@@ -79,7 +82,7 @@ class _Model:
         except MemoryError:
             return Answer("no memory"), b""
         except (RunFailed, ValueError) as error:  # numpy refuses an empty array whose other lengths are absurd
-            return Answer("failed", failure=str(error)[:_MAX_FAILURE_LENGTH]), b""
+            return Answer("failed", failure=_SOURCE_LINE.sub("", str(error))[:_MAX_FAILURE_LENGTH]), b""
         if len(output) > request.most_bytes:
             return Answer("too long", trace, len(output)), b""
         return Answer("done", trace, len(output)), output
