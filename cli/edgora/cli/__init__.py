@@ -34,7 +34,7 @@ COMMAND_MODULES = {
     "classify": "use.inference",
     "detect": "use.inference",
     "embed": "use.inference",
-    "model": "use.models",
+    "model": "operate.own_models",  # which adds the operators' verbs to those of use.models
     "verify": "use.tasks",
     "tasks": "use.tasks",
     "kernel": "use.kernel",
@@ -50,7 +50,6 @@ COMMAND_MODULES = {
     "up": "operate.operations",
     "node": "operate.node",
     "runtime": "operate.runtime",
-    "model": "operate.own_models",
     "server": "operate.server",
     "consortium": "operate.consortium",
     "fleet": "operate.fleet",
@@ -91,6 +90,7 @@ _GROUP_OF_COMMAND = {
     **dict.fromkeys(("reproduce", "fleet"), _GROUP_OF_ROOM["research"]),
     **dict.fromkeys(("break", "faults"), _GROUP_OF_ROOM["measure"]),
     "doctor": _GROUP_OF_ROOM["operate"],
+    "model": _GROUP_OF_ROOM["use"],
 }
 """Commands that other people need than those of their room."""
 

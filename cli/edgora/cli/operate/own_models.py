@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.use.models import model_app
 from edgora.wire.errors import Refused, Unavailable
 
 if TYPE_CHECKING:
@@ -13,11 +14,8 @@ if TYPE_CHECKING:
 
 __all__ = ["app_commands"]
 
-model_app = typer.Typer(help="Check ONNX models, and install them on servers.", no_args_is_help=True)
-
 _Folder = Annotated[
-    Path | None,
-    typer.Option(help="The nodes' setting own_models_dir. Default: own_models in the folder of runtimes."),
+    Path | None, typer.Option(help="The nodes' setting own_models_dir. Default: own_models in the folder of runtimes.")
 ]
 _MAX_LENGTH = 2**20
 
@@ -50,7 +48,9 @@ def model_install(
     ] = None,
     length: Annotated[
         list[str] | None,
-        typer.Option(help="NAME=N: a length that the model takes, if it fails on guessed ones. Agree on it with the others."),
+        typer.Option(
+            help="NAME=N: a length that the model takes, if it fails on guessed ones. Agree on it with the others."
+        ),
     ] = None,
     scenario: Annotated[
         Path | None, typer.Option(help="Install the `models` of this scenario, and go on if one fails.")
@@ -114,4 +114,4 @@ def model_remove(
 
 
 def app_commands(app: typer.Typer) -> None:
-    app.add_typer(model_app, name="model")
+    app.add_typer(model_app, name="model", help="Check an ONNX model, save one, or install it on a server.")

@@ -45,6 +45,8 @@ class Card(msgspec.Struct, frozen=True):
     digest: str
     inputs: tuple[Input, ...]
     """In the order of their names."""
+    optional: tuple[str, ...]
+    """The names of further inputs, which have a default."""
     outputs: tuple[str, ...]
     witness: str
     """The inner activation that proves a run."""

@@ -85,6 +85,7 @@ class Graph:
         self.weights = {tensor.name: tuple(tensor.dims) for tensor in graph.initializer}
         inputs = (_input(value) for value in graph.input if value.name not in self.weights)
         self.inputs = tuple(sorted(inputs, key=lambda tensor: tensor.name))
+        self.optional = tuple(value.name for value in graph.input if value.name in self.weights)
         self.outputs = tuple(value.name for value in graph.output)
         varying = {tensor.name for tensor in self.inputs}
         self._computed = set(varying)

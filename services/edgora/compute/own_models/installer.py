@@ -67,7 +67,9 @@ def install(
         if len(ModelClass(b"", bytes(MARK_BYTES), tariff).engine) > MAX_NAME_LENGTH:
             fix = "export it with fewer lengths that vary"
             raise TooLarge("the model's tariff is too long for an advert", field="model", fix=fix)
-        card = Card(name, digest, graph.inputs, graph.outputs, graph.witness(shapes), str(tariff), trials)
+        card = Card(
+            name, digest, graph.inputs, graph.optional, graph.outputs, graph.witness(shapes), str(tariff), trials
+        )
         graph_file.write_bytes(graph.with_output(card.witness))
         (staging / CARD_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(card)))
         report("runs its self-test")

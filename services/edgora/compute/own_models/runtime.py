@@ -146,7 +146,7 @@ class ClassRuntime:
 
 def _checked_shapes(card: "Card", packed: bytes) -> Shapes:
     """Raises Refused or WireError, for the task's owner alone."""
-    given = {tensor.name: tensor for tensor in unpack_tensors(packed)}
+    given = {tensor.name: tensor for tensor in unpack_tensors(packed) if tensor.name not in card.optional}
     names = [wanted.name for wanted in card.inputs]
     if odd := sorted(given.keys() ^ set(names)):
         problem = "is no input of the model" if odd[0] in given else "is missing"

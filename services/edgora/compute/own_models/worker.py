@@ -81,7 +81,7 @@ class _Model:
             output, trace = self._run(inputs, request.outputs)
         except MemoryError:
             return Answer("no memory"), b""
-        except (RunFailed, ValueError) as error:  # numpy refuses an empty array whose other lengths are absurd
+        except (RunFailed, TypeError, ValueError) as error:  # numpy refuses strings, and absurd empty arrays
             return Answer("failed", failure=_SOURCE_LINE.sub("", str(error))[:_MAX_FAILURE_LENGTH]), b""
         if len(output) > request.most_bytes:
             return Answer("too long", trace, len(output)), b""
