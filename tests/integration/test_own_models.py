@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import math
 import threading
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -113,7 +114,7 @@ def test_an_installed_model_runs_natively_for_its_tariff_and_auditors_agree(plat
     assert is_right
     assert (verdict.upheld, verdict.against, verdict.penalties) == (True, (), ())
     (model,) = [runtime["model"] for runtime in platform.get("/v1/info").json()["runtimes"] if runtime["model"]]
-    assert verdict.fuel_used == sum(term["factor"] * 2 ** len(term["axes"]) for term in model["fuel"])
+    assert verdict.fuel_used == sum(math.ceil(t["factor"] * 2 ** len(t["axes"]) / t["divisor"]) for t in model["fuel"])
     assert not platform.get(f"/v1/tasks/0x{task.hex()}").json()["offer"]["long"]["files"]
 
 

@@ -163,7 +163,8 @@ class Graph:
         """Return the inner activation that proves a run. Raises Refused if there is none.
 
         An auditor can open the executor's output, so the witness must not be readable from that, and most of the work
-        must come before it. What enters the last matrix product is best: it is wide, and seldom fused away.
+        must come before it. One that is larger than the output cannot follow from it. What enters a matrix product is
+        seldom fused away.
         """
         revealed = set(self.outputs)
         for node in reversed(self.nodes):
@@ -183,9 +184,14 @@ class Graph:
         }
         if not behind:
             raise Refused("the model has no inner activation that could prove a run", fix=_FIX)
-        entering = (node.input[0] for node in self.nodes if self.products(node, shapes))
-        late = [name for name in entering if 2 * behind.get(name, 0) >= sum(work)]
-        return max(late or behind, key=behind.__getitem__)
+        entering = {node.input[0] for node in self.nodes if self.products(node, shapes)}
+        output_size = sum(prod(shapes[name]) for name in self.outputs)
+
+        def rank(name: str) -> tuple[bool, bool, bool, int]:
+            is_late = 2 * behind[name] >= sum(work)
+            return is_late, is_late and prod(shapes[name]) > output_size, is_late and name in entering, behind[name]
+
+        return max(behind, key=rank)
 
 
 def _input(value: onnx.ValueInfoProto) -> Input:

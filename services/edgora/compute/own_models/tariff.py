@@ -7,6 +7,7 @@ that quadruples to its square. No clock is read, so every machine finds the same
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from fractions import Fraction
 from math import log2, prod
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -195,8 +196,17 @@ class _Fitting:
         for powers, amount in sorted(amounts.items()):
             axes = tuple(axis for axis, power in zip(self._axes, powers, strict=True) for _ in range(power))
             if amount:
-                terms.append(Term(ceil_div(amount, divisor * prod(map(pow, lengths, powers))), axes))
+                terms.append(_term(amount, divisor * prod(map(pow, lengths, powers)), axes))
         return Formula(tuple(terms))
+
+
+def _term(amount: int, unit: int, axes: tuple[Axis, ...]) -> Term:
+    """Round `amount / unit` up by less than 1 %, to a fraction that is short to write."""
+    scale = 1
+    while amount * scale < 128 * unit:
+        scale *= 2
+    fraction = Fraction(ceil_div(amount * scale, unit), scale)
+    return Term(fraction.numerator, axes, fraction.denominator)
 
 
 def _peak(changes: Mapping[int, int]) -> int:

@@ -121,11 +121,12 @@ class TaskLimits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TariffTerm:
-    """`factor` times the lengths of `axes`."""
+    """`factor` times the lengths of `axes`, over `divisor`, rounded up."""
 
     factor: int
     axes: list[list[int]]
     """Each is [input, axis]. Inputs are counted in the order of their names."""
+    divisor: int = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

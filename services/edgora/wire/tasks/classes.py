@@ -3,7 +3,7 @@
 A class is one model on the servers that compute the same bits for it. Adverts list it like any runtime:
 
     runtime   native/DIGEST/MARK       the model's digest, and what the self-test gave
-    engine    MARK fuel=5000+31*0.0*0.1 memory=... output=...
+    engine    MARK fuel=5000+31/8*0.0*0.1 memory=... output=...
 
 The engine holds the model's tariff, so 2f + 1 validators agree on it, and a client needs no model to price a task. In a
 formula, 0.1 is the length of axis 1 of input 0, with the inputs in the order of their names.
@@ -37,7 +37,7 @@ MARK_BYTES: Final = 8
 """Enough that two honest classes never meet by chance. A liar gains nothing by a collision: it can list any name."""
 _PREFIX: Final = "native/"
 _RUNTIME: Final = re.compile(rf"{_PREFIX}([0-9a-f]{{64}})/([0-9a-f]{{{2 * MARK_BYTES}}})")
-_TERM: Final = r"[0-9]{1,18}(?:\*[0-9]{1,3}\.[0-9]{1,2})*"
+_TERM: Final = r"[0-9]{1,18}(?:/[1-9][0-9]{0,17})?(?:\*[0-9]{1,3}\.[0-9]{1,2})*"
 _FORMULA: Final = rf"({_TERM}(?:\+{_TERM})*)"
 _TARIFF: Final = re.compile(rf"fuel={_FORMULA} memory={_FORMULA} output={_FORMULA}")
 
@@ -70,10 +70,21 @@ class Axis(NamedTuple):
 
 
 class Term(NamedTuple):
-    """`factor` times the lengths of `axes`. An axis that stands twice counts squared."""
+    """`factor` times the lengths of `axes`, over `divisor`, rounded up. An axis that stands twice counts squared."""
 
     factor: int
     axes: tuple[Axis, ...] = ()
+    divisor: int = 1
+
+    @classmethod
+    def parse(cls, text: str) -> "Term":
+        fraction, *axes = text.split("*")
+        factor, _, divisor = fraction.partition("/")
+        return cls(int(factor), tuple(Axis(*map(int, axis.split("."))) for axis in axes), int(divisor or 1))
+
+    def __str__(self) -> str:
+        fraction = str(self.factor) if self.divisor == 1 else f"{self.factor}/{self.divisor}"
+        return "*".join([fraction, *(f"{index}.{axis}" for index, axis in self.axes)])
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,16 +95,15 @@ class Formula:
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        terms = (term.split("*") for term in text.split("+"))
-        return cls(tuple(Term(int(f), tuple(Axis(*map(int, a.split("."))) for a in axes)) for f, *axes in terms))
+        return cls(tuple(map(Term.parse, text.split("+"))))
 
     def __str__(self) -> str:
-        return "+".join("*".join([str(factor), *(f"{i}.{axis}" for i, axis in axes)]) for factor, axes in self.terms)
+        return "+".join(map(str, self.terms))
 
     def at(self, shapes: Shapes) -> int:
         """Raises IndexError if the shapes lack an input or an axis, so check them against the model first."""
         ordered = [shapes[name] for name in sorted(shapes)]
-        return sum(factor * prod(ordered[i][axis] for i, axis in axes) for factor, axes in self.terms)
+        return sum(ceil_div(t.factor * prod(ordered[i][axis] for i, axis in t.axes), t.divisor) for t in self.terms)
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,6 +66,19 @@ def test_fuel_of_attention_grows_with_the_square_of_the_tokens(tmp_path, names):
     assert some - none == 5 * (300**2 * (2 * 64 // 8 + 1) + 300 * 5 * 64)
 
 
+def test_attention_over_patches_is_not_priced_as_attention_over_pixels(tmp_path):
+    nodes = [
+        helper.make_node("MaxPool", ["x"], ["patches"], kernel_shape=[32, 32], strides=[32, 32]),
+        helper.make_node("Flatten", ["patches"], ["column"], axis=4),
+        helper.make_node("Transpose", ["column"], ["row"]),
+        helper.make_node("MatMul", ["column", "row"], ["y"]),
+    ]
+    fuel = fuel_of(model_of(nodes, [("x", FLOAT, [1, 3, "h", "w"])], [("y", FLOAT, ["n", "n"])]), tmp_path)
+    patches = 3 * 20 * 30
+    grown = fuel({"x": (1, 3, 640, 960)}) - fuel({"x": (1, 3, 0, 0)})
+    assert grown == pytest.approx(patches**2 * (1 + 1 / 8) + 2 * patches, rel=0.01)
+
+
 def test_a_model_that_fails_on_guessed_lengths_asks_for_them(tmp_path):
     with pytest.raises(Refused, match="made-up inputs") as caught:
         fuel_of(only_sevens(), tmp_path)
@@ -129,11 +142,11 @@ def test_a_scenario_finds_models_beside_it_and_goes_on_without_one_that_fails(tm
 
 
 def test_an_advert_names_a_class_with_its_tariff():
-    runtime, engine = f"native/{'ab' * 32}/{'01' * 8}", f"{'01' * 8} fuel=7+3*1.0*0.1*0.1 memory=65537 output=4*1.0"
+    runtime, engine = f"native/{'ab' * 32}/{'01' * 8}", f"{'01' * 8} fuel=7+3/7*1.0*0.1*0.1 memory=65537 output=4*1.0"
     named = ModelClass.parse(runtime, engine)
     assert (named.runtime, named.engine) == (runtime, engine)
     shapes = {"z": (2,), "a": (9, 10)}
-    assert (named.tariff.fuel.at(shapes), named.tariff.memory_pages(shapes)) == (607, 2)
+    assert (named.tariff.fuel.at(shapes), named.tariff.memory_pages(shapes)) == (93, 2)
     assert Tariff.parse(str(named.tariff)) == named.tariff
-    for wrong in (None, "", engine.replace("01", "02", 1), engine + "+", engine.replace("7", "-7")):
+    for wrong in (None, "", engine.replace("01", "02", 1), engine + "+", engine.replace("/7", "/0")):
         assert ModelClass.parse(runtime, wrong) is None

@@ -4,6 +4,7 @@ import shutil
 import threading
 from contextlib import contextmanager
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 import onnx
@@ -172,10 +173,7 @@ def test_a_model_among_a_tasks_files_is_never_loaded(server):
 def test_the_process_is_filtered_and_has_nothing_of_its_node(server, installed):
     server.run(inputs(1))
     (process,) = [child for child in psutil.Process().children() if str(installed[0]) in child.cmdline()]
-    status = dict(
-        line.split(":\t", 1) for line in open(f"/proc/{process.pid}/status").read().splitlines() if ":\t" in line
-    )
-    assert (status["Seccomp"], status["NoNewPrivs"]) == ("2", "1")
+    assert {"Seccomp:\t2", "NoNewPrivs:\t1"} <= set(Path(f"/proc/{process.pid}/status").read_text().splitlines())
     assert process.num_fds() == 4, "three for /dev/null, and the socket to the node"
     assert process.environ()["ORT_DISABLE_TELEMETRY"] == "1"
     assert not [name for name in process.environ() if name.startswith("EDGORA")]

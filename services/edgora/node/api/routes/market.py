@@ -281,7 +281,10 @@ def _own_model(model_class: ModelClass | None) -> rest.OwnModel | None:
         return None
     tariff = model_class.tariff
     fuel, memory, output = (
-        [rest.TariffTerm(factor=factor, axes=[list(axis) for axis in axes]) for factor, axes in formula.terms]
+        [
+            rest.TariffTerm(factor=t.factor, axes=[list(axis) for axis in t.axes], divisor=t.divisor)
+            for t in formula.terms
+        ]
         for formula in (tariff.fuel, tariff.memory, tariff.output)
     )
     return rest.OwnModel(digest=f"0x{model_class.model.hex()}", fuel=fuel, memory_bytes=memory, output_bytes=output)
