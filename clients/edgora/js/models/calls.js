@@ -41,8 +41,9 @@ export async function modelProgram(session, model, tensors, options) {
     });
   }
   const shapes = Object.keys(tensors).sort().map((name) => tensors[name].shape);
-  const sum = (/** @type {{factor: number, axes: number[][]}[]} */ terms) =>
-    terms.reduce((total, { factor, axes }) => total + axes.reduce((product, [input, axis]) => product * shapes[input][axis], factor), 0);
+  const sum = (/** @type {{factor: number, axes: number[][], divisor?: number}[]} */ terms) =>
+    terms.reduce((total, { factor, axes, divisor = 1 }) =>
+      total + Math.ceil(axes.reduce((product, [input, axis]) => product * shapes[input][axis], factor) / divisor), 0);
   const expectedFuel = native ? sum(native.model.fuel) : model.sandboxFuel.get(String(shapes));
   const [fuel, memory, output] = native
     ? [expectedFuel, sum(native.model.memory_bytes), 2 * sum(native.model.output_bytes)]

@@ -24,6 +24,6 @@ def test_a_class_counts_from_2f_plus_1_validators_and_runs_and_audits_stay_in_it
     join(w, OURS, 3)
     executor = w.until_state(task, TaskState.ASSIGNED).executor
     w.file(task)
-    w.run(5_000)
+    w.draw(task)
     assert {executor, *w.auditors(task)} == {1, 2, 3}
     assert THEIRS.runtime not in w.market.engines()
