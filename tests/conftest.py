@@ -51,7 +51,7 @@ os.environ.setdefault("EDGORA_MEASURED_SPEED", str(10**9))
 
 # Only tests that ask for it (`python_runtime.py`) pay for building Python, or depend on whether this machine has it.
 os.environ.setdefault("EDGORA_RUNTIMES", "none")
-os.environ.setdefault("EDGORA_OWN_MODELS_DIR", os.devnull)  # nor do they serve the models that a developer has installed
+os.environ.setdefault("EDGORA_OWN_MODELS_DIR", os.devnull)  # nor any model that the developer has installed
 
 # Every new HTTP client reads the machine's certificates, which takes longer than most requests of tests.
 httpcore2.default_ssl_context = cache(httpcore2.default_ssl_context)
