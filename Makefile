@@ -17,7 +17,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo test test-all test-processes test-programs test-maps test-functions test-door test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
+.PHONY: help demo vision pictures test test-all test-processes test-programs test-maps test-functions test-door test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -63,6 +63,16 @@ test: $(VENV)/.collected node_modules/.ready ## the quick tests; they need no co
 	  && { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq redis-server >/dev/null; }; } \
 	  || echo "redis-server is not installed: the Redis tests will be skipped" >&2
 	$(PYTEST) -m 'not slow and not docker and not ray'
+
+$(VENV)/.vision: $(VENV)/.lab
+	$(INSTALL) -e '.[models,native]'
+	@touch $@
+
+vision: $(VENV)/.vision ## "What is this?" on the page: servers run ResNet-50, DETR and MiniLM; downloads 360 MB once
+	$(BIN)/edgora demo --serve --scenario vision $(DEMO_ARGS)
+
+pictures: $(VENV)/.dev node_modules/.ready ## the screenshots of the README and the manual, from today's page
+	PYTHONPATH=tests $(BIN)/python -m browser.pictures docs/images/board
 
 test-all: $(VENV)/.references node_modules/.ready ## the slow ones too, with examples that nobody has seen
 	$(PYTEST) --hypothesis-profile random -m 'not docker and not ray'
