@@ -1,7 +1,7 @@
-"""Take the pictures of docs/board.md anew: `PYTHONPATH=tests python -m browser.pictures docs/images/board`.
+"""Take the pictures of the README and the manual anew: `make pictures`.
 
-A platform of its own with the demo's city and thirty tasks; light theme, 1280 x 800, reduced to 256 colours so that a page
-of documents stays light.
+Each group of them has a platform of its own. The theme is light, and a picture is reduced to 256 colours so that a page of
+documents stays light.
 """
 
 import argparse
@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import Any
 
 from PIL import Image
-from playwright.sync_api import Page, expect, sync_playwright
+from playwright.sync_api import Browser, Page, expect, sync_playwright
 
-from board_platform import BoardPlatform
+from board_platform import BoardPlatform, wait_for_classes
 from browser import chromium
+from browser.served import served
 from embedded import spin
 
 SETTINGS = (
@@ -30,6 +31,13 @@ SETTINGS = (
     "market.solve_ms=600",
 )
 """Time for proposals beside a browser that draws."""
+PHOTO = Path(__file__).parents[1] / "photos" / "espresso.jpg"
+RUSH_ROUNDS = 25
+
+
+def _new_page(browser: Browser, width: int = 1280, height: int = 800, *, is_phone: bool = False) -> Page:
+    size: Any = {"width": width, "height": height}
+    return browser.new_page(viewport=size, color_scheme="light", locale="en-GB", is_mobile=is_phone, has_touch=is_phone)
 
 
 def _keep(page: Page, path: Path) -> None:
@@ -65,13 +73,9 @@ def _try(page: Page, platform: BoardPlatform, folder: Path) -> None:
     _keep(page, folder / "try.png")
 
 
-def take(folder: Path) -> None:
-    """All of them."""
-    folder.mkdir(parents=True, exist_ok=True)
-    with BoardPlatform(*SETTINGS) as platform, sync_playwright() as play:
-        browser = chromium.launch(play.chromium)
-        context = browser.new_context(viewport={"width": 1280, "height": 800}, color_scheme="light", locale="en-GB")
-        page = context.new_page()
+def _city(browser: Browser, folder: Path) -> None:
+    """The demo's city with thirty tasks."""
+    with BoardPlatform(*SETTINGS) as platform, _new_page(browser) as page:
         platform.play()
         tasks = platform.json("/v1/tasks?limit=200")["items"]
         _show(page, f"{platform.url}/#/city")
@@ -93,9 +97,7 @@ def take(folder: Path) -> None:
         for name, tail, wait in (
             ("task", f"task/{forwarded[0]['id']}", "text=Why this server"),
             ("round", f"round/{busy['round']}", "text=proven bound"),
-            ("market", "market", "main a[href^='#/round/']"),
             ("ledger", "ledger", "main a[href^='#/block/']"),
-            ("servers", "servers", "main .plot-canvas canvas"),
         ):
             _show(page, f"{platform.url}/#/{tail}")
             expect(page.locator(wait).first).to_be_visible(timeout=30_000)
@@ -114,13 +116,40 @@ def take(folder: Path) -> None:
         _keep(page, folder / "no-quorum.png")
         for index in (1, 2):
             platform.break_node(index, "heal")
-        browser.close()
+
+
+def _rush(browser: Browser, folder: Path) -> None:
+    with served("rush") as platform, _new_page(browser) as page:
+        _show(page, f"{platform.url}/#/market")
+        expect(page.locator(".rounds tr[data-round]").nth(RUSH_ROUNDS)).to_be_attached()
+        _keep(page, folder / "market.png")
+
+
+def _vision(browser: Browser, folder: Path) -> None:
+    with served("vision") as platform, _new_page(browser, 390, 844, is_phone=True) as page:
+        wait_for_classes(platform.urls, 3)
+        _show(page, platform.url)
+        page.locator("#try-file").set_input_files(PHOTO)
+        page.get_by_role("button", name="Compute it").click()
+        card = page.locator(".slip")
+        expect(card).to_have_attribute("data-state", "settled")
+        card.evaluate("card => card.scrollIntoView()")
+        _keep(page, folder / "vision.png")
+
+
+GROUPS = {"city": _city, "rush": _rush, "vision": _vision}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description="Take the board's pictures.")
     parser.add_argument("folder", type=Path)
-    take(parser.parse_args().folder)
+    parser.add_argument("--only", action="append", choices=list(GROUPS), help="a group of pictures; may be repeated")
+    asked = parser.parse_args()
+    asked.folder.mkdir(parents=True, exist_ok=True)
+    expect.set_options(timeout=180_000)
+    with sync_playwright() as play, chromium.launch(play.chromium) as browser:
+        for name in asked.only or GROUPS:
+            GROUPS[name](browser, asked.folder)
 
 
 if __name__ == "__main__":
