@@ -182,7 +182,7 @@ def ready(task, folder):
     if task == "embed":
         from tokenizers import Tokenizer, models, pre_tokenizers
 
-        tokenizer = Tokenizer(models.WordLevel({word: id_ for id_, word in enumerate(("?", *COLOURS))}, "?"))
+        tokenizer = Tokenizer(models.WordPiece({word: id_ for id_, word in enumerate(("?", *COLOURS))}, unk_token="?"))
         tokenizer.pre_tokenizer = pre_tokenizers.Whitespace()
         tokenizer.save(str(folder / "tokenizer.json"))
     return folder

@@ -25,13 +25,13 @@ from starlette.routing import Route
 from edgora.board.faults import HEADER, require_same_origin
 from edgora.client.amounts import format_bytes
 from edgora.client.models import require_libraries
-from edgora.client.models.cards import CARD, DEFAULTS, GRAPH, TOKENIZER, cache_folder, cached_folder, read_card
+from edgora.client.models.cards import DEFAULTS, GRAPH, TOKENIZER, cache_folder, cached_folder, read_card
 from edgora.client.models.limits import first_offer
 from edgora.client.models.sources import ready_folder
 from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest
 
-__all__ = ["BoardModel", "ModelShelf", "model_routes", "ready_models"]
+__all__ = ["BoardModel", "ModelShelf", "model_routes"]
 
 _INPUT_BYTES: Final = 2**21
 """Enough for one photo as a detector takes it."""
@@ -46,11 +46,6 @@ class BoardModel:
     licence: str
     featured: bool
     """Whether the board was started with it, and has it. The page then begins with it."""
-
-
-def ready_models(sources: Iterable[str]) -> tuple[str, ...]:
-    """Return those of a scenario's models that the page can use: the defaults' tasks, and folders with a card."""
-    return tuple(source for source in sources if source in DEFAULTS or (Path(source) / CARD).is_file())
 
 
 class ModelShelf:

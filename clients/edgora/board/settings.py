@@ -1,13 +1,15 @@
 """The startup settings of the board, the live web page of a platform."""
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from edgora.client.models.cards import CARD, DEFAULTS
 from edgora.wire.errors import Refused
 from edgora.wire.urls import shown_url
 
-__all__ = ["CLIENT_HEADER", "BoardSettings", "board_origins", "origin_of"]
+__all__ = ["CLIENT_HEADER", "BoardSettings", "board_origins", "origin_of", "ready_models"]
 
 CLIENT_HEADER = "X-Real-IP"
 """The header that passes a phone's address to the nodes, for per-client limits (node.settings, client_header)."""
@@ -35,6 +37,11 @@ def board_origins(host: str, port: int) -> tuple[str, ...]:
     """Return the origins of a board served at this address. Nodes must allow them (node.settings, cors_origins)."""
     hosts = ("127.0.0.1", "localhost") if host in {"127.0.0.1", "localhost", "0.0.0.0", "::"} else (host,)
     return tuple(f"http://[{name}]:{port}" if ":" in name else f"http://{name}:{port}" for name in hosts)
+
+
+def ready_models(sources: Iterable[str]) -> tuple[str, ...]:
+    """Return those of a scenario's models that the page can use: the defaults' tasks, and folders with a card."""
+    return tuple(source for source in sources if source in DEFAULTS or (Path(source) / CARD).is_file())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -30,6 +30,9 @@ export async function textReader(description, maxTokens) {
     });
     if (texts.length > MAX_BATCH_TOKENS) throw tooMany();
     const rows = texts.map((text) => encode(text.slice(0, CHARACTERS_PER_TOKEN * maxTokens)));
+    if (rows.some((row) => !row.every(Number.isInteger))) {
+      throw refused("the model's tokenizer gives no number for one of these words", { field: "model", fix: "use a model with WordPiece, BPE or Unigram" });
+    }
     for (const row of rows) if (row.length > maxTokens) row.splice(maxTokens - closing, row.length - maxTokens);
     const shape = [rows.length, Math.max(1, ...rows.map(({ length }) => length))];
     if (shape[0] > 1 && shape[0] * shape[1] > MAX_BATCH_TOKENS) throw tooMany();

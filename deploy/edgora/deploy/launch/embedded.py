@@ -10,6 +10,7 @@ import shutil
 import tempfile
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
@@ -31,7 +32,7 @@ from edgora.allocator.sole import SolePolicy
 from edgora.board.app import build_board
 from edgora.board.faults import fault_routes
 from edgora.board.nodes import BoardNodes
-from edgora.board.settings import CLIENT_HEADER, BoardSettings, board_origins
+from edgora.board.settings import CLIENT_HEADER, BoardSettings, board_origins, ready_models
 from edgora.client import Done
 from edgora.compute.installed.in_use import BuildsInUse
 from edgora.compute.own_models.runtime import ClassesInUse
@@ -281,13 +282,14 @@ class Cluster:
         """Serve the web page on loopback, and over TLS on the address for phones if there is one."""
         nodes = tuple(self.urls.values())
         name = self.scenario.name
+        common = BoardSettings(nodes=nodes, scenario=name, models=ready_models(self.scenario.models))
         if self._phone_address:
             certificate = await asyncio.to_thread(ensure_certificate, self.folder, self._phone_address)
-            settings = BoardSettings(nodes=nodes, host=self._phone_address, scenario=name, certificate=certificate)
+            settings = replace(common, host=self._phone_address, certificate=certificate)
             board = build_board(settings, BoardNodes(settings))
             page = await WebServer.start(port, board, lifespan="on", host=self._phone_address, certificate=certificate)
             self._cleanup.push_async_callback(page.stop, at_once=True)  # the phones' event streams never end
-        settings = BoardSettings(nodes=nodes, port=port, scenario=name, phones_url=self.phones_url)
+        settings = replace(common, port=port, phones_url=self.phones_url)
         fault_panel = () if self.faults is None else fault_routes(self.faults)
         page = await WebServer.start(port, build_board(settings, BoardNodes(settings), fault_panel), lifespan="on")
         self._cleanup.push_async_callback(page.stop, at_once=True)

@@ -25,7 +25,7 @@ from edgora.adapters.chain.anvil_chain import find_anvil, install_anvil, start_a
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
-from edgora.board.settings import CLIENT_HEADER, board_origins
+from edgora.board.settings import CLIENT_HEADER, board_origins, ready_models
 from edgora.deploy.launch.folder_lock import FolderLock
 from edgora.deploy.launch.phones import (
     choose_address,
@@ -312,6 +312,7 @@ def run_platform(
             setup, folder, stack, chain_port=chain_port, cors_origins=origins, accept_jobs=True, group=lock.group
         )
         board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in node_urls)]
+        board_args += [f"--model={model}" for model in ready_models(setup.scenario.models)]
         local_args = [*board_args, "--listen", f"127.0.0.1:{board_port}", "--phones", phones]
         parts = {
             **services.child_factories,

@@ -14,7 +14,8 @@ function evaluatePair(task, server, source) {
   const [fuelLimit, inputOctets, fileBytes, outputOctets] = [task.fuel_limit, task.input_octets, task.file_bytes ?? 0, task.output_octets].map(BigInt);
   const isLocal = server.id === task.source;
   const forwardingWei = isLocal ? 0n : BigInt(source.forward) * ceilDiv(inputOctets, 1024n);
-  const forwardingMs = isLocal ? 0n : ceilDiv(1000n * (inputOctets + fileBytes), BigInt(source.uplink));
+  const keptBytes = BigInt(new Map(task.kept).get(server.id) ?? 0); // of models that the server has already
+  const forwardingMs = isLocal ? 0n : ceilDiv(1000n * (inputOctets + fileBytes - keptBytes), BigInt(source.uplink));
   const runningMs = Math.min(Number(ceilDiv(1000n * fuelLimit, BigInt(server.speed))), (server.cores && task.run_ms) || Infinity);
   const timeMs = BigInt(runningMs) + ceilDiv(1000n * outputOctets, BigInt(server.uplink)) + forwardingMs;
   return { timeMs: Number(timeMs), value: fuelLimit * (finePrice(task) - fineAsk(server)) - forwardingWei };
