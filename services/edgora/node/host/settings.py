@@ -232,7 +232,7 @@ class NodeSettings(BaseSettings):
     """
     runtimes: str = ",".join(INSTALLED)
     """The installed runtimes that the node offers, with commas between them, or `none`. It takes them from
-    `runtimes_dir`, or else from other members. `edgora up` and `edgora demo` install these.
+    `runtimes_dir`, or else from other members. `edgora up` and `edgora demo --serve` install these.
     """
     runtimes_dir: Path | None = None
     """Folder of installed runtimes, which all nodes of a machine may share. If unset, edgora/runtimes in

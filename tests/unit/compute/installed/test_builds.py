@@ -7,8 +7,11 @@ import re
 import subprocess
 import sys
 import sysconfig
+import threading
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import pytest
@@ -16,12 +19,13 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.compute.engine import assemble
-from edgora.compute.installed.builds import Build, Recipe, Wheel, preferred_build
+from edgora.compute.installed.builds import Build, NpmPackage, Recipe, Wheel, preferred_build
 from edgora.compute.installed.folder import RuntimeFolder
 from edgora.compute.installed.installer import install
 from edgora.compute.installed.recipes import RECIPES
 from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
+from edgora.compute.stop import Stop
 from edgora.deploy.setup.runtimes import install_offered
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
@@ -46,6 +50,24 @@ def index(tmp_path, monkeypatch):
     monkeypatch.setenv("PIP_FIND_LINKS", str(tmp_path))
     monkeypatch.setenv("EDGORA_RUNTIMES_DIR", str(tmp_path / "runtimes"))
     return wheel, built
+
+
+@pytest.fixture
+def registry(tmp_path, monkeypatch):
+    """Yield the package that the recipe of `onnx` pins, in a registry that only ~/.npmrc names."""
+    (package := tmp_path / "tiny" / "-" / "tiny-1.tgz").parent.mkdir(parents=True)
+    package.write_bytes(TINY)
+    pin = NpmPackage("tiny", "1", hashlib.sha256(TINY).hexdigest())
+    monkeypatch.setitem(RECIPES, ONNX, Recipe("Tiny 1", 1, "tiny", [pin], lambda paths, _: paths[0].read_bytes()))
+    for name in ("npm_config_registry", "NPM_CONFIG_REGISTRY"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("EDGORA_RUNTIMES_DIR", str(tmp_path / "runtimes"))
+    with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as server:
+        (tmp_path / ".npmrc").write_text(f"fund=false\r\nregistry = http://127.0.0.1:{server.server_port}/\r\n")
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        yield package
+        server.shutdown()
 
 
 def run():
@@ -74,6 +96,33 @@ def test_a_wheel_other_than_the_pinned_one_is_not_built(index):
     assert (built, RuntimeFolder().installed(PYTHON)) == ([], None)
 
 
+def test_a_package_comes_from_the_npm_registry_only_as_it_is_pinned(registry):
+    registry.write_bytes(TINY + b"\0")
+    with pytest.raises(Unavailable, match="not the pinned one"):
+        install(ONNX)
+    registry.unlink()
+    with pytest.raises(Unavailable, match="tiny 1 cannot be downloaded: the registry answers HTTP 404"):
+        install(ONNX)
+    registry.write_bytes(TINY)
+    assert (install(ONNX), RuntimeFolder().is_ready(ONNX)) == (Build.of(1, TINY), True)
+
+
+@pytest.mark.usefixtures("registry")
+def test_a_platform_starts_while_onnx_is_installed_and_hears_how_that_ends(monkeypatch, capfd):
+    from edgora.cli.output import progress
+
+    children = []
+    monkeypatch.setattr("atexit.register", lambda _, child: children.append(child))
+    monkeypatch.setenv("EDGORA_RUNTIMES", ONNX)
+    install_offered(progress, lasts=False)
+    assert not children
+    with RuntimeFolder().lock(ONNX, Stop()):  # so it cannot have ended
+        install_offered(progress)
+        assert children[0].poll() is None
+    children[0].wait()
+    assert re.search("going on without the runtime onnx: onnxruntime-web .* HTTP 404", capfd.readouterr().err)
+
+
 def test_a_platform_without_an_index_goes_on_and_says_what_it_lacks(index, monkeypatch, capsys):
     from edgora.cli.output import progress
 
@@ -99,7 +148,7 @@ def test_damaged_machine_code_is_made_again_and_a_damaged_build_is_never_run():
 def test_the_commands_list_and_install_a_build_from_a_file(index, tmp_path):
     states = lambda: {row["name"]: row["state"] for row in command("list")[1]["runtimes"]}
     assert states() == {"classic": "built in", "wasi": "built in", PYTHON: "not installed", ONNX: "not installed"}
-    assert command("install", "ruby")[1]["error"]["fix"] == "name one of: python"
+    assert command("install", "ruby")[1]["error"]["fix"] == "name one of: python, onnx"
     assert command("install", PYTHON, "--from", str(index[0]))[0] == 2
     (file := tmp_path / "tiny.wasm").write_bytes(TINY)
     assert command("install", PYTHON, "--from", str(file)) == (0, {"installed": {PYTHON: Build.of(1, TINY).engine}})

@@ -2,6 +2,7 @@
 
 build      the recipe, with the pinned package
 linker     makes the package's module stand alone
+sgemm      a faster inner loop for matrix products
 runtime    the entry point: finds or loads a model's snapshot, and runs a task from it
 snapshots  the snapshots that a server keeps
 session    loads a model, and runs it; both in a worker process

@@ -29,7 +29,7 @@ def _build(packages: Sequence[Path], report: Callable[[str], None]) -> bytes:
 
 
 def _fingerprint() -> str:
-    sources = (files(__package__).joinpath(name).read_bytes() for name in ("build.py", "linker.py"))
+    sources = (files(__package__).joinpath(name).read_bytes() for name in ("build.py", "linker.py", "sgemm.py"))
     return hashlib.sha256(b"".join(sources)).hexdigest()[:16]
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from edgora.compute.engine import assemble
+from edgora.compute.installed.onnx import sgemm
 from edgora.compute.wasi_runtime.instrument import code_section, function_bodies, leb, rewrite, sized
 from edgora.wire.tasks.module import Reader, Section, sections
 
@@ -70,6 +71,9 @@ _IDLE: Final = frozenset(
 All imports that remain are Emscripten's `invoke_*`, which call through the table.
 """
 
+_REPLACED: Final = {1459: sgemm.kernel(adds=False), 2504: sgemm.kernel(adds=True)}
+"""MlasSgemmKernelZero and MlasSgemmKernelAdd, by their index. They are the top two in a profile of any model."""
+
 _ATOMIC: Final = 0xFE
 _MAYBE_ATOMIC: Final = re.compile(rb"\xfe[\x00-\x4e][\x00-\x03]")
 _NOTIFY, _FENCE, _FIRST_LOAD, _FIRST_UPDATE = 0x00, 0x03, 0x10, 0x1E
@@ -97,7 +101,7 @@ def link(original: bytes) -> bytes:
         f'(global $thrown (export "{THROWN}") (mut i32) (i32.const 0))',
         *(f"(func (type {kind}) {_import_body(name, types[kind])})" for name, kind in imports),
         *(
-            f"(func {f'${names[index]}' if index in names else ''} (type {kind}))"
+            f"(func {f'${names[index]}' if index in names else ''} (type {kind}) {_REPLACED.get(index, '')})"
             for index, kind in enumerate(functions, len(imports))
         ),
         *(_update(operation, kind, bits) for operation in _UPDATES for kind, bits in _WIDTHS),
@@ -110,7 +114,9 @@ def link(original: bytes) -> bytes:
         return rewrite(body, _ATOMIC, lambda rest: _plain(rest, first_update)) if _MAYBE_ATOMIC.search(body) else body
 
     bodies = function_bodies(frame[Section.CODE])
-    bodies[len(imports) : first_update] = map(without_atomics, function_bodies(content[Section.CODE]))
+    for index, body in enumerate(function_bodies(content[Section.CODE]), len(imports)):
+        if index not in _REPLACED:
+            bodies[index] = without_atomics(body)
     linked = content | frame | {Section.CODE: code_section(bodies)}
     del linked[Section.IMPORT]
     return original[:8] + b"".join(bytes([kind]) + sized(linked[kind]) for kind in Section if kind in linked)

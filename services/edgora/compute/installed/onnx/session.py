@@ -149,7 +149,7 @@ class _Session(Run):
         return self._host.memory[address : address + size]
 
     def _words(self, address: int, count: int) -> Sequence[int]:
-        return self._span(address, 4 * count).cast("I")
+        return self._span(address, 4 * count).cast("I") if count else ()
 
     def _text(self, address: int) -> str:
         return bytes(self._host.memory[address : address + _LONGEST_TEXT]).partition(b"\0")[0].decode(errors="replace")
@@ -274,9 +274,10 @@ class _Inference(_Session):
             count = math.prod(tensor.shape)
             self.charge(costs.STEP * count)
             start, data, size = data, self._allocate(4 * count), 4 * count
-            addresses, offset = self._span(data, size).cast("I"), 0
+            addresses, offset = self._span(data, size), 0
             for index, end in enumerate(_NUL.finditer(tensor.data)):
-                addresses[index], offset = start + offset, end.end()
+                struct.pack_into("<I", addresses, 4 * index, start + offset)
+                offset = end.end()
         shape = self._put_words(tensor.shape)
         return self._make("OrtCreateTensor", tensor.type, data, size, shape, len(tensor.shape), _ON_THE_CPU)
 
