@@ -90,6 +90,10 @@ test-maps: $(VENV)/.dev node_modules/.ready ## maps of functions, the executor w
 test-functions: $(VENV)/.dev node_modules/.ready ## calls and scripts on a platform, with packages and files; members that share a build of Python
 	$(BIN)/pytest -q -m slow tests/integration/test_functions.py tests/integration/test_python_runtime.py
 
+test-models: $(VENV)/.dev node_modules/.ready ## ONNX models in the sandbox and natively; the first time, it compiles the runtime
+	$(BIN)/edgora runtime install onnx
+	$(BIN)/pytest -q -m slow tests/unit/compute/installed/test_onnx.py tests/integration/test_onnx_runtime.py
+
 test-door: $(VENV)/.dev node_modules/.ready ## scripts and models behind the gateway, with Triton's and OpenAI's clients; examples/
 	$(BIN)/pytest -q -m slow tests/integration/test_front_door.py
 

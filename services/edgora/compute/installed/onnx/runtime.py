@@ -60,11 +60,14 @@ class OnnxRuntime(InstalledRuntime):
             return RunResult(ResultCode.BAD_INPUT, reason=f"its {error.field} cannot be used", log=RunLog(error.detail))
         code = folder.wasi.code_path(build.digest)
         with self._snapshots.use(_key(build.digest, model, files)) as snapshot:
+            failure = None
             with snapshot.turn(stop, end_s):
-                # With too little memory it is loaded all the same, in order to fail just as on any other server.
-                is_warm = snapshot.file is not None and snapshot.memory_pages <= limits.memory_pages
-                if not is_warm and (failure := _load(snapshot, code, model, files, _until(end_s, limits), stop)):
-                    return failure
+                if snapshot.file is None:
+                    failure = _load(snapshot, code, model, files, _until(end_s, limits), stop)
+            if snapshot.memory_pages > limits.memory_pages:  # it must fail just as on a server without the snapshot
+                failure = failure or _load(Snapshot(), code, model, files, _until(end_s, limits), stop)
+            if failure is not None:
+                return failure
             assert snapshot.file is not None
             progress.stage = "running"
             entry = Entry(f"{_SESSION}:infer", snapshot.file.fileno())

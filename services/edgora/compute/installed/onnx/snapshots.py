@@ -5,6 +5,7 @@ import sys
 import tempfile
 import threading
 import time
+import weakref
 from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -22,7 +23,7 @@ _MOST_SNAPSHOTS: Final = 64
 _BLOCK_BYTES: Final = 512
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(eq=False)
 class Snapshot:
     file: IO[bytes] | None = None
     """Has the Image, once the model is loaded."""
@@ -49,6 +50,7 @@ class Snapshot:
         """Take a handle of its own on a file that has an Image."""
         self.memory_pages, self.kept_bytes = memory_pages, os.fstat(file.fileno()).st_blocks * _BLOCK_BYTES
         self.file = os.fdopen(os.dup(file.fileno()), "rb", buffering=0)
+        weakref.finalize(self, self.file.close)
 
     @staticmethod
     def new_file(*, is_sealed: bool) -> IO[bytes]:
