@@ -23,6 +23,7 @@ ENV_CLASSES = {
     "edgora/BaaSFlat-v0": "edgora.allocator.baas.flat_env:BaaSFlatEnv",
     "edgora/BaaS-v0": "edgora.allocator.baas.env:BaaSEnv",
     "edgora/Privacy-v0": "edgora.allocator.privacy.env:PrivacyEnv",
+    "edgora/City-v0": "edgora.deploy.virtual.env:CityEnv",
 }
 """The environment class for each Gymnasium id."""
 

@@ -295,6 +295,24 @@ def bench_calls(
     )
 
 
+@bench_app.command("virtual")
+@cli_command(needs_extra="solve")
+def bench_virtual(
+    large: Annotated[
+        bool, typer.Option("--large", help="Also run 1,000 phones and 64 servers for ten virtual minutes.")
+    ] = False,
+) -> CommandResult:
+    """Measure the speed and memory of runs in virtual time."""
+    from edgora.deploy.benchmarks.virtual import bench_virtual as measure
+
+    results = []
+    for case in ("sparse", "busy", "large") if large else ("sparse", "busy"):
+        with progress.status(f"running the case {case}"):
+            results.append(measure(case))
+    columns = "case | servers | phones | virtual s | tasks | missed | processor s | tasks/s | peak MiB"
+    return CommandResult(results, build_table("virtual time, policy greedy", columns, map(astuple, results)))
+
+
 @bench_app.command("history")
 @cli_command(needs_extra="lab")
 def bench_history(

@@ -14,6 +14,7 @@ recovery          the outage after the primary is killed, and how fast a node ca
 history           the CPU time and storage that a node needs after many tasks
 retention         whether an idle platform grows, and a busy one stays within its limit
 growth            scaling with servers and phones, live and simulated
+virtual           the tasks a second and the memory of runs in virtual time
 
 The parts of `programs`:
 
