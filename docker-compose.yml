@@ -32,7 +32,7 @@ x-direct: &direct # the engine may hand its proxy to every container, and no pro
 
 x-node: &node
   <<: *hardened
-  image: edgora-node
+  image: ${EDGORA_NODE_IMAGE:-edgora-node}
   restart: unless-stopped
   stop_grace_period: 20s # both processes of a node end in order
   depends_on:
@@ -171,7 +171,7 @@ services:
 
   board: # the live page; it holds no key, and all it shows comes from the nodes' public REST
     <<: *hardened
-    image: edgora-node
+    image: ${EDGORA_NODE_IMAGE:-edgora-node}
     command: [board, --inside, --model=classify, --listen=0.0.0.0:8080, "--scenario=${EDGORA_SCENARIO:-compose}", "--faults=${EDGORA_FAULTS_URL:-}", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
     ports: ["127.0.0.1:${EDGORA_BOARD_PORT:-8080}:8080"]
     environment: { <<: *direct, EDGORA_MODEL_CACHE: /models/converted }
@@ -207,7 +207,8 @@ services:
 
   models: # profile `vision` (deploy/vision.env), one shot: downloads the scenario's models, which running nodes then take
     <<: *hardened
-    image: edgora-node
+    image: edgora-native
+    build: { <<: *build, target: native }
     profiles: [vision]
     command: [model, install, --scenario=/scenario.toml, --folder=/models/own]
     environment: { HF_HOME: /models/hub, EDGORA_MODEL_CACHE: /models/converted }

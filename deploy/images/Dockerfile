@@ -1,4 +1,5 @@
-# Three images: node (API and consensus processes), fleet (UEs), allocator (the only one with solvers).
+# Three images: node (API and consensus processes), fleet (UEs), allocator (the only one with solvers). A fourth, native,
+# is built only on request: a node with onnxruntime, for models that its operator installs.
 # Classic instructions only, so that an engine without BuildKit builds them too. What changes seldom comes first: other
 # people's packages are a layer of their own, made from nothing but their pins; ours is one small wheel on top.
 # Everything runs as uid 10001, and nothing needs a writable root.
@@ -16,7 +17,7 @@ COPY pyproject.toml constraints.txt deploy/images/install.sh ./
 ARG EXTRAS=""
 RUN python -c "import os, tomllib; p = tomllib.load(open('pyproject.toml', 'rb'))['project']; x = p['optional-dependencies']; d = p['dependencies']; e = [r for n in os.environ.get('EXTRAS', '').split() for r in x[n]]; \
   [open('/src/' + n + '.txt', 'w').write('\n'.join(r)) for n, r in {'node': d + x['node'] + x['chain'] + e, 'fleet': d + e + ['numpy', *(n for n in x['node'] if n.startswith('wasmtime'))], \
-  'solve': x['solve'], 'build': tomllib.load(open('pyproject.toml', 'rb'))['build-system']['requires']}.items()]"
+  'native': [r for r in x['models'] + x['native'] if not r.startswith('edgora')], 'solve': x['solve'], 'build': tomllib.load(open('pyproject.toml', 'rb'))['build-system']['requires']}.items()]"
 
 FROM base AS wheel
 COPY --from=lists /src/constraints.txt /src/build.txt /lists/
@@ -58,6 +59,13 @@ COPY --from=wheel /dist /dist
 RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10001:10001
 ENTRYPOINT ["edgora"]
+
+FROM node AS native
+USER 0:0
+COPY --from=lists /src/native.txt /lists/
+RUN HOME=/root sh /lists/install.sh native
+ENV ORT_DISABLE_TELEMETRY=1
+USER 10001:10001
 
 FROM base AS fleet
 COPY --from=lists /src/constraints.txt /src/install.sh /src/fleet.txt /lists/

@@ -18,7 +18,7 @@ from edgora.compute.own_models.installer import install
 from edgora.node.lies import FalsifyingRunner
 from edgora.ports.faults import Lie
 from edgora.wire.encoding.codec import from_u96
-from edgora.wire.market.events import AuditFiled, Verdict
+from edgora.wire.market.events import AuditFiled, TermsFiled, Verdict
 from edgora.wire.tasks.classes import is_class
 from embedded import Embedded
 from onnx_runtime import INSTALL_S, onnx_offered
@@ -45,8 +45,8 @@ class Platform(Embedded):
             node.api.follower.listen(on_block)
 
     def until(self, found):
-        with self._changed:
-            while not (value := found()):
+        while not (value := found()):
+            with self._changed:
                 self._changed.wait(1)
         return value
 
@@ -132,6 +132,15 @@ def test_a_model_is_offered_and_withdrawn_without_a_restart(platform, tmp_path):
     platform.until(lambda: platform.classes() == before | {card.model_class(mark).runtime})
     folder.discard(card.digest)
     platform.until(lambda: platform.classes() == before)
+
+
+def test_a_server_stays_in_its_class_over_a_restart(platform):
+    (runtime,), since, cluster = platform.classes(), len(platform.events), platform.cluster
+    platform.run(cluster.nodes[1].stop())
+    cluster.nodes[1] = platform.run(cluster.start_node(1))
+    platform.until(lambda: platform.get("/v1/status", 1).json()["duties"]["adverts"].startswith("live until"))
+    assert "which counts" in platform.get("/v1/status", 1).json()["duties"]["models"]
+    assert all(event.terms.engine(runtime) for event in platform.events[since:] if isinstance(event, TermsFiled))
 
 
 @BOTH

@@ -34,7 +34,7 @@ def _described(card: "Card") -> dict[str, object]:
         "digest": f"0x{card.digest}",
         "inputs": {tensor.name: tensor.signature for tensor in card.inputs},
         "outputs": list(card.outputs),
-        "witness": card.witness,
+        "activation": card.activation,
         "tariff": card.tariff,
     }
 

@@ -1,7 +1,7 @@
 """The folder of the models that a machine's operator has installed. Nodes run natively what is here, and nothing else.
 
 DIGEST/card.json            what the installer found out
-DIGEST/files/edgora.onnx    the graph, with the witness as a further output. Its external weights are beside it
+DIGEST/files/edgora.onnx    the graph, with the proving activation as a further output. Its external weights are beside it
 """
 
 import os
@@ -48,7 +48,7 @@ class Card(msgspec.Struct, frozen=True):
     optional: tuple[str, ...]
     """The names of further inputs, which have a default."""
     outputs: tuple[str, ...]
-    witness: str
+    activation: str
     """The inner activation that proves a run."""
     tariff: str
     trials: tuple[dict[str, int], ...]

@@ -1,4 +1,4 @@
-"""What the installer reads from a model's graph: its inputs, the work of each operator, and the witness."""
+"""What the installer reads from a model's graph: its inputs, the work of each operator, and what proves a run."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from math import prod
@@ -159,10 +159,10 @@ class Graph:
             return prod(lengths.values())
         return 0
 
-    def witness(self, shapes: ValueShapes) -> str:
+    def proving_activation(self, shapes: ValueShapes) -> str:
         """Return the inner activation that proves a run. Raises Refused if there is none.
 
-        An auditor can open the executor's output, so the witness must not be readable from that, and most of the work
+        An auditor can open the executor's output, so it must not be readable from that, and most of the work
         must come before it. One that is larger than the output cannot follow from it. What enters a matrix product is
         seldom fused away.
         """

@@ -68,9 +68,16 @@ def install(
             fix = "export it with fewer lengths that vary"
             raise TooLarge("the model's tariff is too long for an advert", field="model", fix=fix)
         card = Card(
-            name, digest, graph.inputs, graph.optional, graph.outputs, graph.witness(shapes), str(tariff), trials
+            name,
+            digest,
+            graph.inputs,
+            graph.optional,
+            graph.outputs,
+            graph.proving_activation(shapes),
+            str(tariff),
+            trials,
         )
-        graph_file.write_bytes(graph.with_output(card.witness))
+        graph_file.write_bytes(graph.with_output(card.activation))
         (staging / CARD_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(card)))
         report("runs its self-test")
         worker = Worker(staging, Stop())

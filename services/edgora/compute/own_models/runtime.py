@@ -162,7 +162,7 @@ def _checked_shapes(card: "Card", packed: bytes) -> Shapes:
 
 
 def _checked_outputs(card: "Card", wanted: Sequence[str]) -> tuple[str, ...]:
-    """The witness is not among those that can be asked for."""
+    """The proving activation is not among those that can be asked for."""
     if unknown := [name for name in wanted if name not in card.outputs]:
         raise Refused(f"{unknown[0][:_MAX_SHOWN_NAME]!r} is no output of the model; it has {', '.join(card.outputs)}")
     if len(set(wanted)) < len(wanted):

@@ -56,12 +56,12 @@ class _Model:
 
     def _run(self, inputs: Mapping[str, Array], outputs: Sequence[str]) -> tuple[bytes, bytes]:
         """Return the task's output, and the trace that proves the run."""
-        witness, *arrays = self._session.run(inputs, [self._card.witness, *outputs])
+        activation, *arrays = self._session.run(inputs, [self._card.activation, *outputs])
         tensors = (
             Tensor(name, _TYPE_NUMBERS[array.dtype.name], array.shape, array.tobytes())
             for name, array in zip(outputs, arrays, strict=True)
         )
-        return ProgramOutput(pack_tensors(tensors)).pack(), sha256(witness.tobytes()).digest()
+        return ProgramOutput(pack_tensors(tensors)).pack(), sha256(activation.tobytes()).digest()
 
     def self_test(self, machine: bytes) -> bytes:
         """Return the mark of this server's class. Raises RunFailed."""

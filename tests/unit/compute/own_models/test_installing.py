@@ -1,4 +1,4 @@
-"""`edgora model install`, and the tariff and the witness that it finds."""
+"""`edgora model install`, and the tariff and the proving activation that it finds."""
 
 import hashlib
 import json
@@ -88,12 +88,12 @@ def test_a_model_that_fails_on_guessed_lengths_asks_for_them(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("model", "witness"),
+    ("model", "activation"),
     [(small_models.dense, "hidden"), (small_models.convolutional, "features"), (small_models.tokens, "mixed")],
 )
-def test_the_witness_is_inner_and_comes_after_most_of_the_work(tmp_path, model, witness):
+def test_the_proving_activation_is_inner_and_comes_after_most_of_the_work(tmp_path, model, activation):
     graph = Graph(model())
-    assert graph.witness(fit(graph, tmp_path / "scratch.onnx", {}).shapes) == witness
+    assert graph.proving_activation(fit(graph, tmp_path / "scratch.onnx", {}).shapes) == activation
 
 
 def command(folder, *words):
