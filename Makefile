@@ -92,7 +92,8 @@ test-functions: $(VENV)/.dev node_modules/.ready ## calls and scripts on a platf
 
 test-models: $(VENV)/.dev node_modules/.ready ## ONNX models in the sandbox and natively; the first time, it compiles the runtime
 	$(BIN)/edgora runtime install onnx
-	$(BIN)/pytest -q -m slow tests/unit/compute/installed/test_onnx.py tests/integration/test_onnx_runtime.py
+	$(BIN)/pytest -q -m slow tests/unit/compute/installed/test_onnx.py tests/integration/test_onnx_runtime.py \
+	  tests/unit/compute/own_models tests/integration/test_own_models.py
 
 test-door: $(VENV)/.dev node_modules/.ready ## scripts and models behind the gateway, with Triton's and OpenAI's clients; examples/
 	$(BIN)/pytest -q -m slow tests/integration/test_front_door.py

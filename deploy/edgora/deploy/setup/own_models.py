@@ -22,6 +22,7 @@ def install_model(
     from edgora.compute.own_models.installer import install
 
     path, name, _ = locate(source)
+    name = name.encode(errors="replace").decode()  # a file's name need not be UTF-8
 
     def report(step: str) -> None:
         progress.print(f"installing {name}: {step}", highlight=False, markup=False, soft_wrap=True)

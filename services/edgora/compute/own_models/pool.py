@@ -163,8 +163,15 @@ class Pool:
         self._starter: threading.Thread | None = None
         self._failed_s = -float(_RETRY_S)
         self._closing = Stop()
-        self.failure: Unavailable | None = None
+        self._failure: Unavailable | None = None
         """Why the newest worker cannot serve this class."""
+        self._has_other_mark = False
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the server has left this class. A further worker that fails to start does not mean that."""
+        with self._changed:
+            return self._has_other_mark or (self._failure is not None and not self._idle and not self._busy)
 
     @contextmanager
     def lend(self, stop: Stop, end_s: float) -> Iterator[Worker]:
@@ -177,8 +184,8 @@ class Pool:
                     raise Unavailable("no process of the model became free in time")
                 if self._has_room():
                     self._start()
-                if self.failure is not None and not self._busy and self._starter is None:
-                    raise Unavailable(self.failure.detail)
+                if self._failure is not None and not self._busy and self._starter is None:
+                    raise Unavailable(self._failure.detail)
                 self._changed.wait(_LOOK_S)
             worker = self._idle.pop()
             worker.since_s = time.monotonic()
@@ -225,12 +232,13 @@ class Pool:
                 worker = Worker(self._home, self._closing)
             if worker is not None and worker.mark != self._mark:
                 worker.end()
+                self._has_other_mark = True
                 raise Unavailable("its self-test gives other bits than before")
         except Unavailable as error:
             worker, failure, self._failed_s = None, error, time.monotonic()
         finally:
             with self._changed:
-                self._starter, self.failure = None, failure
+                self._starter, self._failure = None, failure
                 if worker is not None:
                     self._put(worker)
 

@@ -18,6 +18,8 @@ __all__ = ["Array", "RunFailed", "Session", "aligned", "trial_inputs", "version"
 
 Array = NDArray[Any]
 _ALIGNMENT: Final = 64
+_MAX_TRIAL_NUMBERS: Final = 2**26
+"""Of one input. Every start of a worker repeats the trials."""
 _ONLY_FATAL: Final = 4
 """Lesser messages may quote an input."""
 
@@ -77,10 +79,15 @@ def aligned(data: bytes | memoryview, dtype: str, shape: Sequence[int]) -> Array
 
 
 def trial_inputs(inputs: Iterable[Input], lengths: Mapping[str, int]) -> dict[str, Array]:
-    """Return the same noise on every machine. Wide integers are 0 or 1, which is a valid index, mask or token."""
+    """Return the same noise on every machine. Wide integers are 0 or 1, which is a valid index, mask or token.
+
+    Raises RunFailed.
+    """
     arrays = {}
     for tensor in inputs:
         shape = [lengths[length] if isinstance(length, str) else length for length in tensor.shape]
+        if prod(shape) > _MAX_TRIAL_NUMBERS:
+            raise RunFailed(f"{tensor.name!r} would have more than {_MAX_TRIAL_NUMBERS:,} numbers")
         dtype = np.dtype(tensor.dtype)
         noise: Array = np.frombuffer(shake_128(tensor.name.encode()).digest(prod(shape)), np.uint8)
         if dtype.kind == "f":

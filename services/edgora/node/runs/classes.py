@@ -58,15 +58,16 @@ class Classes:
 
     def _resume(self) -> None:
         """Go on listing the classes of before a restart, so that they keep counting. Their first workers check them."""
-        terms = self._member.market.terms(self._member.index)
-        for card in self._cards() if terms else ():
-            for listed in classes_of(bytes.fromhex(card.digest), terms.runtimes if terms else ())[:1]:
-                self._serve(card, listed.mark)
+        if (terms := self._member.market.terms(self._member.index)) is None:
+            return
+        for card in self._cards():
+            if listed := classes_of(bytes.fromhex(card.digest), terms.runtimes):
+                self._serve(card, listed[0].mark)
 
     async def _follow_folder(self) -> None:
         cards = self._cards()
         for model in list(self._served.values()):
-            if model.card not in cards or model.pool.failure is not None:
+            if model.card not in cards or model.pool.is_lost:
                 self._withdraw(model)
             else:
                 model.pool.keep_warm()
@@ -102,8 +103,8 @@ class Classes:
     def _list(self, model: ServedModel) -> None:
         """The ledger refuses a whole advert for an engine that the server has dropped in the middle of work."""
         dropped = self._member.market.execution.state.dropped_engines.get(self._member.index)
-        is_barred = dropped is not None and dropped.until_ms > self._member.ledger_ms()
-        if dropped is not None and is_barred and model.model_class.engine in dropped.engines:
+        barred = dropped.engines if dropped is not None and dropped.until_ms > self._member.ledger_ms() else ()
+        if model.model_class.engine in barred:
             self._in_use.drop(model)
         else:
             self._in_use.add(model)

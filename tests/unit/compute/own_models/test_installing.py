@@ -83,6 +83,8 @@ def test_a_model_that_fails_on_guessed_lengths_asks_for_them(tmp_path):
     with pytest.raises(Refused, match="made-up inputs") as caught:
         fuel_of(only_sevens(), tmp_path)
     assert "--length n=N" in caught.value.fix
+    with pytest.raises(Refused, match="more than 67,108,864 numbers"):
+        fuel_of(small_models.convolutional(), tmp_path, height=2**20, width=2**20)
     fuel = fuel_of(only_sevens(), tmp_path, n=14)
     assert fuel({"x": (700,)}) > fuel({"x": (7,)})
 

@@ -222,4 +222,5 @@ def test_a_process_that_computes_other_bits_serves_nothing_in_the_class(installe
     onnx.save(model, damaged / GRAPH_FILE)
     with serving(damaged, card, mark) as server:
         result = server.run(inputs(1))
+    assert server.pool.is_lost
     assert (result.code, result.reason) == (ResultCode.UNAVAILABLE, "its self-test gives other bits than before")
