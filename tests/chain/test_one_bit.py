@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+import pytest
+
 from chain.evm_world import Refused, World
 from edgora.wire.chain.settlement import CertificateArguments, Line, Payload, Penalty, ServerRow, certificate_arguments
 
@@ -27,6 +29,7 @@ def _neighbours(c: CertificateArguments) -> Iterator[CertificateArguments]:
             yield c._replace(path=[*c.path[:place], changed, *c.path[place + 1 :]])
 
 
+@pytest.mark.slow
 def test_no_neighbour_of_a_certified_batch_settles() -> None:
     world = World()
     payload = Payload(

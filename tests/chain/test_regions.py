@@ -113,7 +113,7 @@ RegionMachine.TestCase.settings = settings(
     phases=PHASES,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large, HealthCheck.filter_too_much],
 )
-test_no_call_changes_another_region = RegionMachine.TestCase
+test_no_call_changes_another_region = pytest.mark.slow(RegionMachine.TestCase)
 
 
 def test_lying_quorum_cannot_spend_in_another_region(world: World, neighbour: World) -> None:

@@ -1,12 +1,14 @@
 """`edgora bench growth` runs a live consortium, simulates the same one and larger ones, and says all of it as JSON."""
 
 import msgspec
+import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.deploy.benchmarks.growth import GrowthResult
 
 
+@pytest.mark.slow
 def test_the_short_form_has_every_part() -> None:
     said = CliRunner().invoke(app, ["bench", "growth", "--quick", "--phones", "6", "--json"])
     assert said.exit_code == 0, said.output

@@ -142,7 +142,7 @@ def has_room(allocation: dict[str, Any], record: TaskRecord) -> bool:
     return False
 
 
-@pytest.mark.parametrize(("policy", "seed"), [("tcr:gucaa", 3), ("dpe:gucro", 4)])
+@pytest.mark.parametrize(("policy", "seed"), [("tcr:gucaa", 3), pytest.param("dpe:gucro", 4, marks=pytest.mark.slow)])
 def test_a_plan_is_followed_by_ues_links_servers_and_runners(platform: Embedded, policy: str, seed: int) -> None:
     run = play(platform, policy, seed)
     paces = platform.cluster.paces()

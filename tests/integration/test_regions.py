@@ -76,6 +76,7 @@ def deposit_in(region: Embedded, keys: Wallet) -> int:
     return int(region.run(region.chain.account(keys.address)).balance)
 
 
+@pytest.mark.slow
 def test_deposits_move_between_regions_that_share_nothing_else(
     north: Embedded, south: Embedded, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
