@@ -77,6 +77,7 @@ def deposit_in(region: Embedded, keys: Wallet) -> int:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_deposits_move_between_regions_that_share_nothing_else(
     north: Embedded, south: Embedded, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

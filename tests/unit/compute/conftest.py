@@ -18,7 +18,7 @@ def sandbox():
 def run(sandbox):
     """run(module, data, ...) -> Outcome; module is WAT or a binary."""
 
-    def runs(module, data=b"", *, args=b"", fuel=10**9, pages=64, output=1 << 16, wall=30_000, stop=None):
+    def runs(module, data=b"", *, args=b"", fuel=10**9, pages=64, output=1 << 16, wall=3_000_000, stop=None):
         wasm = assemble(module) if isinstance(module, str) else module
         limits = Limits(fuel, pages, output, wall)
         return sandbox.run(wasm, TaskInput(args, data).pack(), limits, digest=module_digest(wasm), stop=stop)

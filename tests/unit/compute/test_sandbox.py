@@ -155,14 +155,15 @@ def test_unreachable_is_a_trap_charged_exactly(run):
         ("(call_indirect (type $t) (i32.const 9)) (i64.const 0)", "table out of bounds"),
         ("(call_indirect (type $t) (i32.const 1)) (i64.const 0)", "bad signature"),
         ("(memory.fill (i32.const 0) (i32.const 0) (i32.const -1)) (i64.const 0)", "memory out of bounds"),
-        ("(call $run (local.get 0) (local.get 1))", "stack overflow"),
+        ("(call $deep)", "stack overflow"),
     ],
 )
 def test_other_faults_are_charged_the_whole_limit(run, fault, reason):
     """The engine forgets its counter at a fault (wasmtime#13802): work before it must not become free."""
     wat = module(
         f"{COUNT} {fault}",
-        head="(type $t (func)) (func $other (result i32) (i32.const 0)) (table 2 funcref) (elem (i32.const 1) $other)",
+        head="(type $t (func)) (func $other (result i32) (i32.const 0)) (table 2 funcref) (elem (i32.const 1) $other)"
+        "(func $deep (result i64) (call $deep))",
     )
     outcome = run(wat, fuel=10**10)
     assert (outcome.code, outcome.reason, outcome.fuel_used, outcome.output) == (R.TRAP, reason, 10**10, b"")

@@ -361,7 +361,8 @@ class Anytime:
         if worth > self.worth or self._search.best is None:
             self.plan, self.worth = plan, worth
             self.bound = max(self.bound, worth)
-            self._search.keep(Found(plan, self.bound, "interrupted"), worth)  # returned only after an interrupt
+            if self._search.best is None or self._search.best.plan is not plan:  # HiGHS's are kept as it finds them
+                self._search.keep(Found(plan, self.bound, "interrupted"), worth)  # returned only after an interrupt
 
     def adopt_bound(self, bound: float) -> None:
         """Tighten the upper bound.

@@ -258,7 +258,12 @@ def test_exact_stops_when_told_and_keeps_the_best() -> None:
     assert found.bound >= found.objective
 
 
-def test_exact_reports_improvements() -> None:
+@pytest.mark.parametrize("first_plan_only", [False, True])
+def test_exact_reports_improvements(monkeypatch: pytest.MonkeyPatch, *, first_plan_only: bool) -> None:
+    if first_plan_only:  # as on a busy machine, HiGHS finds the better plans
+        monkeypatch.setattr(
+            "edgora.allocator.mta.solvers.exact.Exact._prepare", lambda _, anytime: anytime.build_first_plan()
+        )
     heard: list[tuple[float, float | None]] = []
     found = solve("mta", "exact", draw(2, {"n": 6, "m": 20}), report=lambda worth, bound: heard.append((worth, bound)))
     assert [worth for worth, _ in heard] == sorted({worth for worth, _ in heard})
