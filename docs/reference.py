@@ -52,6 +52,7 @@ ALLOCATOR_INTERFACES = {
     "edgora.allocator.solvers": "Solver Search Found",
     "edgora.allocator.table": "Table",
     "edgora.allocator.live": "LiveRound LivePolicy",
+    "edgora.allocator.view": "RoundView",
     "edgora.allocator.learn.problem": "Learning Trained",
     "edgora.allocator.experiment": "sweep Results",
     "edgora.allocator.papers": "Paper",

@@ -24,7 +24,8 @@ def blocks(kind: str) -> list[str]:
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The page's files, in the working directory."""
     made = tmp_path_factory.mktemp("own")
-    [policies], [scenario] = blocks("python"), blocks("toml")
+    [mine, policies], [scenario] = blocks("python"), blocks("toml")
+    (made / "mine.py").write_text(mine)
     (made / "my_policies.py").write_text(policies)
     (made / "mine.toml").write_text(scenario)
     with pytest.MonkeyPatch.context() as here:
@@ -36,7 +37,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 def fresh(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each verb begins as in a process of its own, and has to put the working directory in the path itself."""
     monkeypatch.setattr(sys, "path", [place for place in sys.path if place])
-    monkeypatch.delitem(sys.modules, "my_policies", raising=False)
+    for module in ("mine", "my_policies"):
+        monkeypatch.delitem(sys.modules, module, raising=False)
 
 
 def run(command: str) -> str:
@@ -47,14 +49,16 @@ def run(command: str) -> str:
     return done.stdout
 
 
-def test_the_example_is_as_short_as_it_says() -> None:
-    [policies] = blocks("python")
-    code = [line for line in policies.splitlines() if line.strip() and not line.strip().startswith(('"""', "#"))]
-    assert len(code) <= 20
+@pytest.mark.usefixtures("folder")
+def test_twenty_lines_miss_fewer_deadlines_than_the_best_plan_of_each_round() -> None:
+    assert len(blocks("python")[0].splitlines()) <= 20
+    command = blocks("sh")[0].splitlines()[0].replace("1..30", "1..2")
+    told = msgspec.json.decode(run(f"{command} --show missed_share --json"))
+    assert told["order"]["missed_share"].endswith("mine:Edf")
 
 
 def test_on_instances(folder: Path) -> None:
-    for command in blocks("sh")[0].strip().splitlines():
+    for command in blocks("sh")[2].strip().splitlines():
         run(command)
     for problem, policy in (("mta", "my_policies:LeastChoice"), ("tcr", "my_policies:Strongest")):
         solved = msgspec.json.decode((folder / f"{problem}-solved.json").read_bytes())
@@ -64,7 +68,7 @@ def test_on_instances(folder: Path) -> None:
 
 @pytest.mark.usefixtures("folder")
 def test_on_the_live_platform() -> None:
-    command = " ".join([blocks("sh")[1].strip(), *unhurried("my_policies:LeastChoice")])
+    command = " ".join([blocks("sh")[3].strip(), *unhurried("my_policies:LeastChoice")])
     report: dict[str, Any] = msgspec.json.decode(run(command))
     assert (report["good"], report["settled"]) == (True, 6)
     assert {wave["policy"] for wave in report["waves"]} == {"tcr:my_policies:Strongest"}

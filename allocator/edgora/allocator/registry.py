@@ -5,7 +5,7 @@ must have the method
 
     propose(instance, budget_s) -> solution
 
-A solution is a plan, or anything with `plan` and optionally `bound`. A policy that reads only `view.FIELDS` runs
+A solution is a plan, or anything with `plan` and optionally `bound`. A policy that reads only a `view.RoundView` runs
 unchanged on instances of the problem `mta` and in live rounds, which allocate a running platform's tasks (`policies`).
 Each problem comes from a research paper and has that paper's short name, such as `mta` or `baas`.
 """

@@ -8,6 +8,7 @@ failure ends the run.
 import time
 import traceback
 from collections.abc import Callable
+from dataclasses import replace
 
 import numpy as np
 
@@ -52,6 +53,7 @@ class SolePolicy:
         """
         started = self._clock()
         live = LiveRound(instance, self.survey)
+        table = replace(live.table, room=live.table.room.copy())  # a policy may count its own room down
         # With one seed for all rounds, `random` would send the first task of every round to the same server.
         seed = (self._seed * 1_000_003 + instance.round) % 2**63
         deadline = None if budget_s is None else started + _THINKING_SHARE * budget_s
@@ -59,7 +61,7 @@ class SolePolicy:
             found = self._runner.search(live, Search(seed, deadline, clock=self._clock))
         except Exception as error:  # a user's code may raise anything
             raise self._failure(instance, _described(error)) from error
-        if fault := _fault_of(found.plan, live.table):
+        if fault := _fault_of(found.plan, table):
             raise self._failure(instance, fault)
         return live.allocation(found.plan, found.bound, self.name, int(1000 * (self._clock() - started)))
 

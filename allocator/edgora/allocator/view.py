@@ -2,6 +2,7 @@
 
 There are n servers (index i) and m tasks (index j, in order of arrival). On a platform, virtual or live, times are in
 seconds, work in fuel, sizes in bytes, positions in metres and energy in joules. A paper's instance keeps its own units.
+What nobody knows is NaN. A subclass adds `deadline`, `time`, `size`, `price`, `origin` and `speed` (own_policy.md).
 """
 
 from abc import ABC, abstractmethod
@@ -12,27 +13,7 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.table import Table
 
-__all__ = ["FIELDS", "RoundView", "Surroundings"]
-
-FIELDS = {
-    "table": "the value and weight of each pair, each server's room, and which pairs are feasible",
-    "n": "the number of servers",
-    "m": "the number of tasks",
-    "now": "the time since the run began, at which the plan takes effect",
-    "deadline": "(m,) the time from `now` to the task's deadline",
-    "time": "(n,m) how long the pair takes: forwarding the input, computing, and sending the output",
-    "work": "(m,) the most that the task computes",
-    "size": "(m,) the size of its input",
-    "price": "(m,) what it bids for a unit of work",
-    "origin": "(m,) the server that holds its input; -1 if that server is not in the round",
-    "speed": "(n,) the work that a server does for one task in a unit of time",
-    "queue": "(n,) the room that the server's unfinished tasks take",
-    "energy": "(n,m) the energy with which the server computes the task",
-    "server_position": "(n,2) x and y of each server",
-    "user_position": "(m,2) x and y of the task's user",
-    "battery": "(m,) the share of that user's battery that is left",
-}
-"""The fields of a `RoundView`. What nobody knows is NaN, such as positions in a paper's instance."""
+__all__ = ["RoundView", "Surroundings"]
 
 
 class Surroundings(NamedTuple):
@@ -51,7 +32,7 @@ class Surroundings(NamedTuple):
 
 
 class RoundView(ABC):
-    """The base of everything that a policy for rounds is given. `FIELDS` says what each field means."""
+    """The base of everything that a policy for rounds is given. [Own policy](../allocators/own_policy.md) lists its fields."""
 
     @property
     @abstractmethod

@@ -166,11 +166,13 @@ class Equipment:
         record: TaskRecord,
         planned: tuple[int, UeShare] | None,
         changed: Callable[[TaskRecord], None],
+        *,
+        awaits_end: bool = True,
     ) -> None:
         """Send one task and follow it to its end. An EdgoraError is written into `record` instead of being raised.
 
         `planned` is the number of the current plan and this UE's share in that plan, or None without a plan. `changed`
-        is called whenever the record changes.
+        is called whenever the record changes. Without `awaits_end`, the record is whole only after `learn_end`.
         """
         active = self._begin(record, changed)
         split_task: SplitTask | None = None
@@ -200,17 +202,15 @@ class Equipment:
                     output = await split_task.merge(output)
                 active.record_stage("delivered", "DONE")
                 record.verified = await asyncio.to_thread(drawn.check, output)
-            await self._await_end(active, ticket.task)
-            active.record_stage("ended")
+            if awaits_end:
+                await self._await_end(active, ticket.task)
+                active.record_stage("ended")
         except EdgoraError as error:
             record.error = error.detail
             if record.task is None and arrival.job is not None and isinstance(error, Refused):
                 record.state = "DROPPED"
-            if record.task is not None:  # the ledger has accepted the task, so follow it to its end anyway
-                try:
-                    await self._await_end(active, unhex(record.task))
-                except EdgoraError as finish_error:
-                    record.error += f"; {finish_error.detail}"
+            if awaits_end:  # if the ledger has accepted the task, follow it to its end anyway
+                await self.learn_end(record)
         finally:
             if split_task is not None:
                 await split_task.cancel_local()
@@ -218,6 +218,20 @@ class Equipment:
             self._task_cache.forget(record.number)
             record.done = True
             changed(record)
+
+    async def learn_end(self, record: TaskRecord) -> None:
+        """Wait until the task is paid or refunded, if it is on the ledger. An EdgoraError is written into `record`."""
+        if record.task is None:
+            return
+        try:
+            await self._await_end(_active_task.get(None) or self._begin(record), unhex(record.task))
+        except EdgoraError as error:
+            record.error = error.detail if record.error is None else f"{record.error}; {error.detail}"
+
+    async def get_ready(self) -> None:
+        """Call this once the UE has funds. Its first task then takes no longer than a later one."""
+        await self.client.servers()
+        self.client.session.last_accepted_ms = time.time_ns() // 1_000_000  # the deposit has shown a quorum and funds
 
     async def _receive(self, ticket: Ticket, arrival: Arrival) -> Delivery:
         """Wait until the task's result has reached this UE."""

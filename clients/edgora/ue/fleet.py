@@ -134,10 +134,12 @@ async def run_fleet(
         roaming=roaming,
     )
     reporter = asyncio.create_task(report())
+    changed = on_change or (lambda _: None)
+    awaits_end = roaming is None or not roaming.is_measured
     try:
         await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * _WEI_PER_GWEI) for ue in ues))
-        if roaming is not None:  # a first task must not take longer because its phone does not know the servers yet
-            await asyncio.gather(*(ue.client.servers() for ue in ues))
+        if roaming is not None:
+            await asyncio.gather(*(ue.get_ready() for ue in ues))
         if waves is not None:
             await waves.begin()
         if roaming is not None:
@@ -160,7 +162,9 @@ async def run_fleet(
                 at_ms = int(1000 * (time.monotonic() - start))
                 record = TaskRecord(number=number, ue=arrival.ue, kernel=arrival.kernel, fate=arrival.fate, at_ms=at_ms)
                 records.append(record)
-                group.create_task(ues[arrival.ue].play(arrival, record, planned, on_change or (lambda _: None)))
+                group.create_task(ues[arrival.ue].play(arrival, record, planned, changed, awaits_end=awaits_end))
+        if not awaits_end:
+            await asyncio.gather(*(ues[record.ue].learn_end(record) for record in records))
         if waves is not None or mined_slots:
             await report(once=True)  # report the final totals
     finally:

@@ -35,6 +35,8 @@ class Roaming:
         self._batteries = batteries
         self.ue_of: dict[bytes, int] = {}
         """Each phone's number, by its address."""
+        self.is_measured = False
+        """Whether nobody watches the run, and its times count. Phones then make no request that a task does not need."""
         self._start: float | None = None
         self.start_unix_ms = 0
 

@@ -27,6 +27,7 @@ from edgora.deploy.reports.outcome import outcome_of
 from edgora.deploy.reports.run import CallLine, Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.runtimes import install_offered
+from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES
 from edgora.ue.records import FleetRun, TaskRecord
@@ -160,10 +161,12 @@ async def run_scenario(
     """
     began = time.monotonic()
     tasks = Load(scenario)
+    if tasks.roaming is not None:
+        tasks.roaming.is_measured = bool(scenario.workloads)
     async with Cluster(scenario, keep) as cluster:
         await _announce_when_live(cluster, progress, with_urls=verbose)
         display = _Progress(progress, len(tasks.arrivals), verbose=verbose)
-        with display.status:
+        with display.status, short_gc_pauses():
             run = await _run_load(cluster, tasks, display.update)
         call = await _call_function(cluster) if with_call else None
         report = await report_run(

@@ -49,3 +49,11 @@ class Even:
 def test_a_users_policy_is_asked_as_in_solve():
     proposal = propose_grants(INSTANCE, live_policy(f"baas:{__name__}:Even"), 5.0)
     assert proposal.grants == ((0, 40), (2, 40), (3, 40), (7, 40))
+
+
+@pytest.mark.parametrize("name", ["baas:exact", "baas:priced", "baas:random"])
+def test_equal_reputations_get_equal_grants(name):
+    trusted = ((0, 1_000_000), (1, 600_000), (2, 1_000_000), (3, 1_000_000))
+    powers = dict(propose_grants(GrantsInstance(1, WorkParams(), trusted), live_policy(name), 5.0).grants)
+    assert powers[0] == powers[2] == powers[3]
+    assert name == "baas:random" or powers[1] < powers[0]

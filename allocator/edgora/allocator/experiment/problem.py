@@ -11,8 +11,10 @@ import msgspec
 
 from edgora.allocator import registry
 from edgora.allocator.experiment.pieces import Cell, Settings, input_digest
+from edgora.allocator.formats.files import MAX_FILE_BYTES
 from edgora.allocator.learn.problem import ignore_progress, never_stop
 from edgora.allocator.neighbourhoods import TracePositions
+from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 
 __all__ = ["EVALUATION_SEEDS", "ProblemWork", "TrainingWork"]
@@ -51,10 +53,7 @@ class ProblemWork:
         path = Path(str(rest.pop("instance")))
         if rest:
             raise Refused(f"{path} is read, so nothing is drawn", field=min(rest), fix=f"leave out {min(rest)}")
-        try:
-            return registry.read_instance(self._problem, path.read_bytes(), options)
-        except OSError as error:
-            raise Refused(f"instance {path} cannot be read: {error.strerror}", field="instance") from None
+        return registry.read_instance(self._problem, read_file(path, MAX_FILE_BYTES, "instance"), options)
 
     def checked_inputs(self, settings: Settings) -> object:
         """Validate the settings before any long work, by building the solver and drawing one instance.

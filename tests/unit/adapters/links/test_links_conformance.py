@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import pytest
 
 from consortium import Consortium, Wires
+from edgora.adapters.links.delayed import DelayedLinks
 from edgora.adapters.links.frames import HEADER, EgressQueue, Kind, Pacer, frame, parse_header
 from edgora.adapters.links.tls_links import TlsCarrier, tls_links
 from edgora.adapters.links.transport import Identity, LinkLimits, Links
@@ -456,3 +457,16 @@ def test_the_pacer_allows_a_burst_and_then_the_rate() -> None:
     assert pacer.take(0) == 0
     now = 100.0
     assert pacer.take(1001) == pytest.approx(0.001)
+
+
+async def test_delayed_links_keep_the_order_and_take_their_time(world: World) -> None:
+    a, _, _, ear = await world.pair()
+    far, now = DelayedLinks(a, [0, 30]), asyncio.get_running_loop().time
+    began = now()
+    for number in range(50):
+        far.send(1, TrafficClass(0), bytes([number]))
+    await ear.until(lambda: len(ear.heard) == 50)
+    assert ([data[0] for _, _, data in ear.heard], now() - began >= 0.029) == (list(range(50)), True)
+    ear.answer = lambda _, request: asyncio.sleep(0, request)
+    began = now()
+    assert (await far.call(1, b"there and back", MINUTE), now() - began >= 0.059) == (b"there and back", True)

@@ -1,0 +1,72 @@
+"""Plain tables of values and weights, solved and scored in the terms of their files."""
+
+from itertools import product
+
+import numpy as np
+import pytest
+
+from edgora.allocator import registry
+from edgora.wire.errors import Refused
+
+MTA = registry.problem("mta")
+PAIRS = (
+    "Task;Server;Value;Weight;Room\r\nmap;east;4,5;3;4\r\nmap;west;6;3;3\r\nvoice;west;5;2;3\r\nscan;east;-1;1;4\r\n"
+)
+
+
+def solved(data: bytes, solver: str = "exact", **options: object):
+    instance = registry.read_instance(MTA, data, options)
+    solution = registry.solve("mta", solver, instance)
+    assert MTA.score(instance, MTA.load_solution(MTA.dump_solution(solution), instance)).feasible == (
+        solution.objective is not None
+    )
+    return solution
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        PAIRS.encode("utf-16"),
+        b"value[0],value[1],weight,room\n4.5,6,3,4\n0,5,2,3\n-1,-1,1\n",
+        b'{"value": [[4.5, 6], [0, 5], [-1, -1]], "weight": [[3, 3], [2, 2], [1, 1]], "room": [4, 3]}',
+    ],
+)
+def test_each_layout_gives_the_same_optimum(data: bytes) -> None:
+    solution = solved(data)
+    assert (list(solution.plan), solution.objective, solution.proven) == ([0, 1, -1], 9.5, True)
+
+
+@pytest.mark.parametrize("goal", ["max", "min"])
+def test_or_library_places_every_task_as_brute_force_does(goal: str) -> None:
+    rng = np.random.default_rng(5)
+    problems = [(rng.integers(5, 40, (3, 6)), rng.integers(5, 20, (3, 6)), np.full(3, 26)) for _ in range(3)]
+    text = " 3\n" + "".join(f" 3 6\n {' '.join(map(str, np.concatenate(parts, axis=None)))}\n" for parts in problems)
+    for number, (value, weight, room) in enumerate(problems, 1):
+        sums = [
+            value[plan, range(6)].sum()
+            for plan in product(range(3), repeat=6)
+            if (np.bincount(plan, weight[plan, range(6)], 3) <= room).all()
+        ]
+        solution = solved(text.encode(), number=number, goal=goal)
+        assert solution.objective == solution.bound == (max if goal == "max" else min)(sums)
+
+
+def test_a_plan_that_leaves_a_task_out_has_no_value_where_all_are_needed() -> None:
+    assert solved(b"1 2  5 6  3 3  4").objective is None
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "words"),
+    [
+        ("2 3\n1 2 3 4 5 6\n1 2 3", {}, "it has 11 numbers, but 2 servers and 3 tasks need 16"),
+        ("1 1 5 1 1", {"number": 2}, "instance.number is 2, and the file has 1"),
+        ("1 1 5 1 1", {"goal": "best"}, "goal"),
+        (PAIRS + "map;east;1;1;4", {}, "task 'map' on server 'east' has two rows"),
+        (PAIRS + "mail;east;1;1;5", {}, "server 'east' has the rooms 4 and 5"),
+        ("value,weight,room\n1,-2,3", {}, r"weight\[0\] is -2"),
+        ("value,weight\n1,2", {}, "room"),
+    ],
+)
+def test_what_is_wrong_is_named(text: str, options: dict[str, object], words: str) -> None:
+    with pytest.raises(Refused, match=words):
+        registry.read_instance(MTA, text.encode(), options)
