@@ -230,7 +230,8 @@ class Equipment:
 
     async def get_ready(self) -> None:
         """Call this once the UE has funds. Its first task then takes no longer than a later one."""
-        await self.client.servers()
+        with contextlib.suppress(Refused):  # only the servers' certified list is wanted
+            await self.client.quote((await self._task_cache.get(0)).order)
         self.client.session.last_accepted_ms = time.time_ns() // 1_000_000  # the deposit has shown a quorum and funds
 
     async def _receive(self, ticket: Ticket, arrival: Arrival) -> Delivery:

@@ -138,7 +138,7 @@ async def run_fleet(
     awaits_end = roaming is None or not roaming.is_measured
     try:
         await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * _WEI_PER_GWEI) for ue in ues))
-        if roaming is not None:
+        if roaming is not None and arrivals:
             await asyncio.gather(*(ue.get_ready() for ue in ues))
         if waves is not None:
             await waves.begin()

@@ -69,7 +69,7 @@ def test_it_may_count_down_the_room_that_it_was_given() -> None:
 @pytest.mark.parametrize(
     ("answer", "words"),
     [
-        (lambda instance: instance.deadlines, r"AttributeError.*\nTraceback.*\n  File .*test_sole.py.*<lambda>"),
+        (lambda instance: instance.deadlines, r"AttributeError.*\nTraceback.*\n  File .*test_sole.py.*in propose"),
         (lambda _: [0, 1], r"plan\[1\] is 1, but table.feasible\[1, 1\] is false"),
         (lambda _: [0, 0], r"a weight of 10000000 on server 0, but table.room\[0\] is 5000000"),
         (lambda _: [2, 0], r"plan\[0\] is 2; the servers are 0..1"),

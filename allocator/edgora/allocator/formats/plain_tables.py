@@ -65,14 +65,17 @@ class PlainInstance(RoundView):
     goal: Literal["max", "min"]
     places_all: bool
     """Whether a plan must place every task."""
+    insists: bool = False
+    """Whether `table` values one more task above any gain. Heuristics then hardly see the values, so it is a last resort."""
 
     @cached_property
     def _bonus(self) -> float:
-        """What `table` adds to each pair, so that a solver prefers any plan with one task more."""
+        """What `table` adds to each pair, so that a solver would rather place a task than leave it out."""
         if not self.places_all:
             return 0.0
         gains = self._sign * self.value
-        return math.fsum(np.ptp(gains, axis=0)) - float(gains.min()) + 1.0
+        spread = math.fsum(np.ptp(gains, axis=0)) if self.insists else float(np.ptp(gains))
+        return spread - float(gains.min()) + 1.0
 
     @property
     def _sign(self) -> float:
@@ -93,6 +96,10 @@ class PlainInstance(RoundView):
     def bound(self, on_table: float) -> float:
         """Convert a bound on `table` to one on the objective: an upper one for `max`, a lower one for `min`."""
         return self._sign * (on_table - self._bonus * self.m)
+
+    def on_table(self, bound: float) -> float:
+        """The inverse of `bound`."""
+        return self._sign * bound + self._bonus * self.m
 
     @property
     def work(self) -> Floats:

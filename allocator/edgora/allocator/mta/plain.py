@@ -1,6 +1,7 @@
 """Solutions and scores of instances that are plain tables (`formats.plain_tables`), in the terms of their files."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Literal
 
 import numpy as np
@@ -9,9 +10,9 @@ from edgora.allocator import claims
 from edgora.allocator.formats.files import checked_indices, read_json
 from edgora.allocator.formats.plain_tables import PlainInstance
 from edgora.allocator.solvers import Found
-from edgora.allocator.table import REJECTED, Plan
+from edgora.allocator.table import REJECTED, Plan, Table
 
-__all__ = ["Solution", "build", "load", "score"]
+__all__ = ["Solution", "build", "load", "score", "search"]
 
 _TOLERANCE = 1e-9
 
@@ -23,6 +24,16 @@ class Solution(claims.Solution[Literal["mta"]], frozen=True, kw_only=True):
     plan: Sequence[int]
     proven: bool
     gap: float | None
+
+
+def search(instance: PlainInstance, on_table: Callable[[Table], Found], has_time: Callable[[], bool]) -> Found:
+    """Solve the instance. If the plan leaves out a task that it needs, solve it once more, insisting on all."""
+    found = on_table(instance.table)
+    if not (instance.places_all and (found.plan == REJECTED).any() and has_time()):
+        return found
+    strict = replace(instance, insists=True)
+    found = on_table(strict.table)
+    return replace(found, bound=None if found.bound is None else instance.on_table(strict.bound(found.bound)))
 
 
 def build(instance: PlainInstance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:

@@ -51,6 +51,12 @@ def test_or_library_places_every_task_as_brute_force_does(goal: str) -> None:
         assert solution.objective == solution.bound == (max if goal == "max" else min)(sums)
 
 
+def test_a_task_is_placed_even_if_all_others_must_give_way() -> None:
+    """Task 3 fits only server 0, which moves each of the others from its best server to its worst."""
+    solution = solved(b"2 4   10 10 10 0  0 0 0 0   1 1 1 3  1 1 1 9   3 3")
+    assert (list(solution.plan), solution.objective, solution.proven) == ([1, 1, 1, 0], 0, True)
+
+
 def test_a_plan_that_leaves_a_task_out_has_no_value_where_all_are_needed() -> None:
     assert solved(b"1 2  5 6  3 3  4").objective is None
 
