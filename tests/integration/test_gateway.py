@@ -16,7 +16,7 @@ from edgora.gateway import budget, jobs
 from embedded import wallet
 from first_curl import assert_curl_returns_edges, assert_edges, jpeg
 from gateways import gateway, url_of
-from integration.test_programs import COPY, command
+from integration.test_programs import COPY, FOREVER, command
 
 SHOUT = Path(__file__).parents[1] / "unit/compute/programs/shout.c.wasm"
 SPIN = "/v1/run/spin?rounds=20000"
@@ -174,6 +174,14 @@ def test_a_program_holds_the_most_that_it_can_cost(platform):
         address = settled_budget(http)["address"]
         assert http.post("/v1/run/shout", content=b"b").content == b"B"
     assert len(platform.get(f"/v1/tasks?ue={address}").json()["items"]) <= 2
+
+
+def test_an_endless_program_stops_at_the_limit(platform, tmp_path):
+    (tmp_path / "endless.wasm").write_bytes(command(FOREVER))
+    with gateway(platform.urls, wallet(), limit=10**12, offered={"endless": tmp_path / "endless.wasm"}) as http:
+        assert http.post("/v1/run/endless").status_code == 402
+        address = http.get("/v1/budget").json()["address"]
+    assert 0 < charged(platform, address) <= 10**12
 
 
 def test_a_request_can_name_its_own_limit(http):

@@ -151,6 +151,7 @@ class Jobs:
         )
         self.all: dict[str, Job] = {}
         self._memory = _Memory()
+        self._is_closed = False
         self._patience_s = _PLATFORM_START_S if settings.is_play else 0
         self._own_paths = re.compile(re.escape(str(spool.root)) + r"/\w+/")
 
@@ -161,6 +162,8 @@ class Jobs:
         return self.all[job_id]
 
     def check_room(self) -> None:
+        if self._is_closed:
+            raise Unavailable("the gateway is ending")
         if sum(not job.has_ended for job in self.all.values()) >= _MOST_UNFINISHED:
             raise TooMany(f"{_MOST_UNFINISHED} jobs are unfinished", retry_after_s=5, fix="send it again later")
 
@@ -195,6 +198,7 @@ class Jobs:
 
     async def close(self, patience_s: float) -> None:
         """Cancel all jobs. After `patience_s`, their tasks are left on the ledger."""
+        self._is_closed = True
         with suppress(TimeoutError):
             await asyncio.wait_for(asyncio.gather(*(job.cancel() for job in self.all.values())), patience_s)
         for job in self.all.values():

@@ -118,6 +118,8 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
             )
             result = await jobs.client.run(program)
         await asyncio.to_thread(_keep_program_result, jobs, result, output)
+        if max_cost != asked and "max_cost" in result.fix:  # it ran as far as the rest of the limit could pay
+            raise jobs.budget.over_limit()
         result.check()
         if options.output is not None:
             if options.output not in output.files:

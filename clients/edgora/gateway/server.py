@@ -13,6 +13,7 @@ import uvicorn
 from fastapi import Depends, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.security import HTTPBearer
+from pydantic import ValidationError
 from starlette.exceptions import HTTPException
 from starlette.middleware.cors import CORSMiddleware
 
@@ -78,10 +79,10 @@ async def serve(
         try:
             yield f"http://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"
         finally:
-            server.should_exit = True
             settling.cancel()
+            await jobs.close(_STOP_S)  # first, so that callers who wait get an answer
+            server.should_exit = True
             await asyncio.gather(serving, settling, return_exceptions=True)
-            await jobs.close(_STOP_S)
 
 
 class _Server(uvicorn.Server):
@@ -131,7 +132,7 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
     async def answer_error(request: Request, error: Exception) -> Response:
         return problem_response(jobs.problem_of(error), request.scope["path"])
 
-    for kind in (EdgoraError, RequestValidationError, HTTPException, Exception):
+    for kind in (EdgoraError, RequestValidationError, ValidationError, HTTPException, Exception):
         app.add_exception_handler(kind, answer_error)
     app.add_middleware(AccessMiddleware, settings=settings)
     if settings.origins:  # outermost, because a browser's preflight carries no token
