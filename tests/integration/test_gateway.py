@@ -178,16 +178,25 @@ def test_a_program_holds_the_most_that_it_can_cost(platform):
 
 def test_an_endless_program_stops_at_the_limit(platform, tmp_path):
     (tmp_path / "endless.wasm").write_bytes(command(FOREVER))
-    with gateway(platform.urls, wallet(), limit=10**12, offered={"endless": tmp_path / "endless.wasm"}) as http:
+    with platform.client() as edge:
+        limit = edge.plan(Program(tmp_path / "endless.wasm")).reserve(1_000_000)
+    with gateway(platform.urls, wallet(), limit=limit, offered={"endless": tmp_path / "endless.wasm"}) as http:
         assert http.post("/v1/run/endless").status_code == 402
         address = http.get("/v1/budget").json()["address"]
-    assert 0 < charged(platform, address) <= 10**12
+    assert 0 < charged(platform, address) <= limit
 
 
 def test_a_request_can_name_its_own_limit(http):
     for name in ("spin?rounds=20000&", "shout?"):
         answer = http.post(f"/v1/run/{name}max_cost=1wei")
         assert (answer.status_code, answer.json()["field"]) == (400, "max_cost")
+
+
+def test_a_client_that_came_before_the_servers_sees_them_come(platform):
+    with platform.client() as edge:
+        edge.most_fuel()
+        edge.session.listing = edge.session.listing._replace(servers=[])
+        assert edge.most_fuel() > 0
 
 
 def test_old_jobs_are_forgotten(http, monkeypatch):

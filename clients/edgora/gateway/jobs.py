@@ -31,8 +31,9 @@ _LEAST_MEMORY = _MEMORY // 32
 _MOST_UNFINISHED = 256
 _KEPT_JOBS, _KEPT_BYTES = 1_000, 2**29
 _KEPT_EVENTS = 200
-_PLATFORM_START_S = 120
-"""A gateway with play money starts together with its platform, and is often asked before that answers."""
+_PLATFORM_START_S = 180
+_FIRST_DEPOSIT = 10**16
+"""Enough for thousands of photos. The SDK asks the faucet for more when it needs it."""
 
 
 class Event(NamedTuple):
@@ -152,7 +153,7 @@ class Jobs:
         self.all: dict[str, Job] = {}
         self._memory = _Memory()
         self._is_closed = False
-        self._patience_s = _PLATFORM_START_S if settings.is_play else 0
+        self._connecting, self._needs_play_money = asyncio.Lock(), settings.is_play
         self._own_paths = re.compile(re.escape(str(spool.root)) + r"/\w+/")
 
     def get(self, job_id: str) -> Job:
@@ -219,15 +220,21 @@ class Jobs:
             job.problem = self.problem_of(error)
 
     async def _connect(self) -> None:
-        until_s = time.monotonic() + self._patience_s
-        while self.client.session.trust is None:
-            try:
+        """A gateway with play money starts together with its platform, so its first job waits for servers and faucet."""
+        until_s = time.monotonic() + _PLATFORM_START_S
+        async with self._connecting:
+            while self._needs_play_money:
+                try:
+                    await self.client.most_fuel()
+                    await self.client.fund(_FIRST_DEPOSIT)
+                    self._needs_play_money = False
+                except Unavailable as error:
+                    if time.monotonic() >= until_s:
+                        raise
+                    _job.get().tell("waiting", error.detail)
+                    await asyncio.sleep(0.5)
+            if self.client.session.trust is None:
                 await self.client.connect()
-            except Unavailable:
-                if time.monotonic() >= until_s:
-                    raise
-                _job.get().tell("waiting", "no node answers yet")
-                await asyncio.sleep(0.5)
 
     def _tell(self, update: Tell) -> None:
         if update.sentence and (job := _job.get(None)) is not None:

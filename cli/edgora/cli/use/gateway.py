@@ -85,10 +85,9 @@ def gateway(
             wallet, genesis_id = client.session.wallet, f"0x{client.session.known()[0].id.hex()}"
 
     def announce(url: str) -> None:
-        address = f"0x{wallet.address.hex()}"
-        document = {"gateway": url, "address": address, "limit_wei": str(settings.limit)}
-        money = f"{format_money(settings.limit)} of {'play money' if play else address}"
-        announce_server(f"gateway: {url}; it spends up to {money}; Ctrl-C ends it", document, as_json=as_json)
+        document = {"gateway": url, "address": f"0x{wallet.address.hex()}", "limit_wei": str(settings.limit)}
+        money = format_money(settings.limit) + (" to play with" if play else "")
+        announce_server(f"gateway: {url}; limit: {money}; Ctrl-C ends it", document, as_json=as_json)
         if not as_json and not published_on_loopback:  # which port the container's is published as, it cannot know
             header = f' -H "Authorization: Bearer ${TOKEN_VARIABLE}"' if settings.token else ""
             progress.print(f"try: {curl_line(url)}{header}", highlight=False, soft_wrap=True)

@@ -233,6 +233,8 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
             cause = error
         if session.trust is None:  # `connect` has never succeeded
             raise cause
+        if cause.field == "servers":  # the cached listing would say the same again
+            session.listing = None
         session.prefer_next()
         try:
             yield from require_quorum(session)
