@@ -4,11 +4,14 @@ Times are checked from below only, and rounds are long, so that a busy machine c
 """
 
 import asyncio
+import os
+from pathlib import Path
 from typing import Any, ClassVar
 
 import pytest
 from rich.console import Console
 
+from edgora.allocator.allocd.engine import WARM_UP_ROUND, ProcessEngine
 from edgora.allocator.registry import PolicyError
 from edgora.deploy.demo import run_scenario
 from edgora.deploy.reports.run import Report
@@ -79,3 +82,15 @@ def test_one_policy_on_slow_servers() -> None:
 def test_a_failure_ends_the_run_with_its_traceback() -> None:
     with pytest.raises(PolicyError, match=r"(?s)failed in round 1: AttributeError.*return instance.no_such_field"):
         run("Broken")
+
+
+async def test_a_policy_fails_alike_in_a_process_of_its_own(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    (tmp_path / "broken.py").write_text("class Policy:\n    def propose(self, instance, budget_s):\n        1 / 0\n")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    engine = ProcessEngine("broken:Policy", sole=True)
+    await engine.start()
+    try:
+        with pytest.raises(PolicyError, match=r"(?s)ZeroDivisionError.*broken.py\", line 3"):
+            await engine.solve(WARM_UP_ROUND, 200_000)
+    finally:
+        await engine.close()
