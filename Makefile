@@ -17,7 +17,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo vision pictures test test-all test-processes test-programs test-maps test-functions test-door test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
+.PHONY: help demo vision pictures test test-all test-processes test-programs test-maps test-functions test-door test-study test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -97,6 +97,9 @@ test-models: $(VENV)/.dev node_modules/.ready ## ONNX models in the sandbox and 
 
 test-door: $(VENV)/.dev node_modules/.ready ## scripts and models behind the gateway, with Triton's and OpenAI's clients; examples/
 	$(BIN)/pytest -q -m slow tests/integration/test_front_door.py
+
+test-study: $(VENV)/.dev ## a sole policy on live servers that are as slow as their scenario
+	$(BIN)/pytest -q -m slow tests/integration/test_study.py
 
 test-once: $(VENV)/.dev node_modules/.ready ## every flow that sends a transaction, with each of its calls lost, delayed, repeated, garbled or killed
 	$(BIN)/pytest -q -m slow tests/chain/test_once.py
