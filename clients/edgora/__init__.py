@@ -1,4 +1,4 @@
-"""Edgora: edge servers trade compute without having to trust each other.
+"""Edgora: edge servers trade compute, and audit each other.
 
 A program imports what it needs from here. Importing `edgora` is cheap, because each name is loaded at its first use.
 

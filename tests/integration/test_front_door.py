@@ -239,3 +239,10 @@ def test_an_example(name, platform, http, owned, tmp_path):
     assert re.fullmatch(printed, done.stdout), done.stdout
     if name == "edges.sh":
         assert_edges(jpeg(), (tmp_path / "edges.png").read_bytes())
+
+
+def test_the_readmes_program(platform, tmp_path):
+    [program] = blocks("README.md", "python")
+    (tmp_path / "first.py").write_text(program)
+    env = {**os.environ, "EDGORA_HOME": str(tmp_path / "home"), "EDGORA_NODE": platform.urls[0]}
+    assert subprocess.check_output([sys.executable, "first.py"], cwd=tmp_path, env=env, text=True) == "478 5965321\n"
