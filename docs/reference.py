@@ -24,6 +24,9 @@ from pydantic import BaseModel
 import edgora
 from edgora.city import settings as city
 from edgora.cli import app
+from edgora.client.models.blocking import Model, ModelBase
+from edgora.client.models.ready import Vectors
+from edgora.client.models.results import Answer
 from edgora.deploy import scenario
 from edgora.node.host import settings
 from edgora.ue import plan
@@ -43,9 +46,13 @@ INTERNAL_MEMBERS = {
     edgora.Client: {"quote_kernel"},
     edgora.KernelResult: {"tiles", "trust"},
     **{kind: {"__init__"} for kind in (edgora.Map, edgora.AsyncMap, edgora.Executor)},
-    edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint"},
+    edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint", "known_needs"},
+    edgora.Outputs: {"__init__", "trust", "is_shared"},
+    Model: {"__init__"},
 }
 """What only the SDK uses of these classes. Whatever the reference lists has to keep working."""
+INTERNAL_BASES = {Model: [ModelBase], edgora.Outputs: [Answer]}
+"""Their members are listed with the class."""
 
 ALLOCATOR_INTERFACES = {
     "edgora.allocator.registry": "problem draw solve evaluate Policy Problem",
@@ -317,7 +324,7 @@ def sdk_page() -> Iterator[str]:
     yield "# SDK"
     yield (
         "Every name on this page comes from one import, as in `from edgora import Client, Refused`, and needs the base "
-        "install only. `Client` is for threads, `AsyncClient` for asyncio: the same methods, awaited, but for `executor`. A first program "
+        "install only; [models](../models.md) need their extra, and `Model` and `Vectors` are only returned. `Client` is for threads, `AsyncClient` for asyncio: the same methods, awaited, but for `executor`. A first program "
         "is in [First task](../first_task.md); [Programs](../programs.md) shows how to run your own."
     )
     yield (
@@ -337,6 +344,8 @@ def sdk_page() -> Iterator[str]:
     for kind in exported.values():
         if inspect.isclass(kind) and kind not in errors:
             yield from class_section(kind)
+    for kind in (Model, Vectors):
+        yield from class_section(kind)
     yield "## Errors"
     yield "An `EdgoraError` has `detail` (what is wrong, with the value), `field` (which input) and `fix` (what to do)."
     yield table(("error", "a kind of", "when"), error_rows(errors))
@@ -376,7 +385,7 @@ def class_section(kind: type, heading: str = "##") -> Iterator[str]:
         yield table(("name", "value", "what"), ((f"`{m.name}`", m.value, docs.get(m.name, "")) for m in kind))
         return
     rows, methods = [], []
-    for node in class_ast(kind).body:
+    for node in (node for one in (kind, *INTERNAL_BASES.get(kind, ())) for node in class_ast(one).body):
         name = ast.unparse(node.target) if isinstance(node, ast.AnnAssign) else getattr(node, "name", "")
         if name in INTERNAL_MEMBERS.get(kind, ()):
             continue

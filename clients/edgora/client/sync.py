@@ -272,7 +272,8 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         return self._models.open(source, public=public, runtime=runtime, progress=progress, **limits)
 
     def classify(self, photo: Photo, top: int = 5, *, model: ModelSource = "classify", **options: Any) -> Found[Label]:
-        """Say what a photo shows: the `top` labels with their scores, best first.
+        """Say what a photo shows: the `top` labels with their scores, best first. The list has `runtime`, `cost` and
+        `save_proof`, like `Outputs`.
 
         photo: A path, a file's content, a Pillow image, or an array of uint8.
         model: A folder or a name on Hugging Face. By default it is ResNet-50, which is downloaded at first use.

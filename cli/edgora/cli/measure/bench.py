@@ -313,6 +313,40 @@ def bench_virtual(
     return CommandResult(results, build_table("virtual time, policy greedy", columns, map(astuple, results)))
 
 
+@bench_app.command("models")
+@cli_command(needs_extra="dev")
+def bench_models(
+    calls: Annotated[int, typer.Option(min=1, help="Number of calls in each row, one after another.")] = 21,
+    sentences: Annotated[int, typer.Option(min=4, help="Number of sentences to embed at once.")] = 2_000,
+    quick: Annotated[bool, typer.Option("--quick", help="3 calls and 200 sentences.")] = False,
+) -> CommandResult:
+    """Measure MiniLM and ResNet-50 from a client, natively and in the sandbox, beside onnxruntime alone."""
+    from edgora.deploy.benchmarks.models import LINKS
+    from edgora.deploy.benchmarks.models import bench_models as measure
+
+    result = measure(*((3, 200) if quick else (calls, sentences)), progress)
+    bulk, parts = result.bulk, list(result.bulk.cpu_ms)
+    names = [f"{row.model}, {row.runtime}" for row in result.rows]
+    figures = [(row.alone_ms, row.ms, row.goal_ms, row.holds, row.cpu_ms) for row in result.rows]
+    figures.append((1000 * bulk.alone_s, 1000 * bulk.seconds, 1000 * bulk.goal_s, bulk.holds, bulk.cpu_ms))
+    rows = list(zip([*names, f"embed of {bulk.sentences:,} sentences, {bulk.cores} cores"], figures, strict=True))
+    times = [(name, *(f"{ms:,.0f}" for ms in row[:3]), "yes" if row[3] else "NO") for name, row in rows]
+    causes = [(name, *(f"{row[4].get(part, 0):,.0f}" for part in parts)) for name, row in rows]
+    links = [f"{link.mbit:g} Mbit/s, {link.round_trip_ms} ms" for link in LINKS]
+    gains = [
+        (name, row.requests, f"{row.sent_bytes:,}", *row.pays_from.values())
+        for name, row in zip(names, result.rows, strict=True)
+    ]
+    return CommandResult(
+        result,
+        build_table("models, in ms", "what | onnxruntime | Edgora | goal | holds", times),
+        build_table("processor time, in ms", ["what", *parts], causes),
+        build_table(
+            "offloading pays for a device that is so many times slower", ["what", "requests", "bytes", *links], gains
+        ),
+    )
+
+
 @bench_app.command("history")
 @cli_command(needs_extra="lab")
 def bench_history(

@@ -23,7 +23,7 @@ from edgora.client.maps.arguments import budget_of
 from edgora.client.models import require_libraries
 from edgora.client.models.cards import DEFAULTS
 from edgora.client.models.results import Box, Found
-from edgora.client.programs.program import read_file
+from edgora.user_files import read_file, read_stream
 from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text
 from edgora.wire.units import shown_price
@@ -181,7 +181,8 @@ def _check_photos(photos: Sequence[Path], out: Path | None = None, proof: Path |
 
 def _lines(file: Path) -> list[str]:
     """An empty line is a text too, so that vectors and lines have the same numbers."""
-    content = read_file("/dev/stdin" if str(file) == "-" else file, _MAX_TEXT_BYTES, "file")
+    limit = _MAX_TEXT_BYTES, "file"
+    content = read_stream(sys.stdin.buffer, "stdin", *limit) if str(file) == "-" else read_file(file, *limit)
     text = decode_text(content, str(file), "file")
     if not text:
         raise Refused(f"{file} is empty", field="file")

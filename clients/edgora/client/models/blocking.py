@@ -34,6 +34,7 @@ class ModelBase:
 
     @property
     def outputs(self) -> Sequence[TensorInfo]:
+        """Like `inputs`."""
         return self._caller.file.outputs
 
     @property

@@ -17,6 +17,7 @@ from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
+from edgora.user_files import read_text
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -84,11 +85,10 @@ class Card(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True
 
 def read_card(folder: Path) -> Card:
     """Raises Refused."""
+    text = read_text(folder / CARD, "model")
     try:
-        card = msgspec.json.decode((folder / CARD).read_bytes().removeprefix(b"\xef\xbb\xbf"), type=Card)
-    except OSError as error:
-        raise Refused(f"{folder / CARD}: {error.strerror}", field="model") from None
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        card = msgspec.json.decode(text, type=Card)
+    except msgspec.DecodeError as error:
         raise Refused(f"{folder / CARD}: {error}", field="model") from None
     for key in ("max_tokens",) if card.task == "embed" else ("picture", "labels"):
         if not getattr(card, key):

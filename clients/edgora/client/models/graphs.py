@@ -13,7 +13,7 @@ import onnx
 from google.protobuf.message import DecodeError
 
 from edgora.client.files import LocalFile
-from edgora.client.programs.program import read_file
+from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.classes import model_digest
 from edgora.wire.tasks.models import ELEMENT_TYPES

@@ -15,8 +15,8 @@ from edgora.client.models.calls import Caller
 from edgora.client.models.cards import DEFAULTS, GRAPH, TOKENIZER, Picture, Purpose, cached_folder, read_card
 from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo, Where
 from edgora.client.models.sources import ready_folder
-from edgora.client.programs.program import read_file
 from edgora.kernels.images import MAX_TILED_SAMPLES, Raster
+from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.units import Wei
 

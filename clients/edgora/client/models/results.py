@@ -14,7 +14,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.classes import is_class
 from edgora.wire.units import Wei
 
-__all__ = ["Box", "Found", "Label", "ModelSource", "Outputs", "Photo", "Where", "where_of"]
+__all__ = ["Answer", "Box", "Found", "Label", "ModelSource", "Outputs", "Photo", "Where", "where_of"]
 
 T = TypeVar("T")
 ModelSource = str | os.PathLike[str]
@@ -45,7 +45,7 @@ class Box(NamedTuple):
     bottom: int
 
 
-class _Answer:
+class Answer:
     result: Result
     """The task that computed it."""
     trust: Trust
@@ -70,7 +70,7 @@ class _Answer:
         Path(path).write_bytes(msgspec.json.format(msgspec.json.encode(document)))
 
 
-class Outputs(_Answer, dict[str, Any]):
+class Outputs(Answer, dict[str, Any]):
     """A model's outputs: numpy arrays by name. A number gives them by position, as onnxruntime does."""
 
     def __init__(self, arrays: Mapping[str, Any], result: Result, trust: Trust, *, is_shared: bool = False) -> None:
@@ -83,8 +83,8 @@ class Outputs(_Answer, dict[str, Any]):
         raise KeyError(f"{key}: the outputs are {', '.join(self)}")
 
 
-class Found(_Answer, list[T], Generic[T]):
-    """A list of labels or boxes, best first."""
+class Found(Answer, list[T], Generic[T]):
+    """A list of labels or boxes, best first, with `runtime`, `cost` and `save_proof`."""
 
     def __init__(self, items: Iterable[T], outputs: Outputs) -> None:
         super().__init__(items)

@@ -1,0 +1,233 @@
+"""Small models from the SDK and the command line, on a platform that has some of them installed."""
+
+import asyncio
+import json
+import re
+import runpy
+import time
+from pathlib import Path
+
+import numpy as np
+import onnx
+import pytest
+from onnx import helper
+from PIL import Image
+from typer.testing import CliRunner
+
+import small_models
+from edgora import AsyncClient, Client, ProgramFailed, Refused
+from edgora.cli import app
+from edgora.wire import rest
+from embedded import START_S, Embedded, wallet
+from onnx_runtime import INSTALL_S, onnx_offered
+from small_models import FLOAT, model_of, reference, sample, save
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+RUNTIMES = pytest.mark.parametrize("runtime", ["native", "sandbox"])
+MANUAL = re.findall(
+    r"^```python\n(.*?)^```$", (Path(__file__).parents[2] / "docs/models.md").read_text(), re.DOTALL | re.MULTILINE
+)
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("installed")
+    tokens = save(small_models.tokens(), folder / "tokens.onnx", external=True)
+    return {"tokens": tokens, "embed": small_models.ready("embed", folder / "embed")}
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory, installed):
+    home = tmp_path_factory.mktemp("home")
+    wallet().save(home / "ue.key")
+    models = json.dumps([str(path) for path in installed.values()])
+    with onnx_offered(), Embedded(f"models={models}", paced=False) as platform, pytest.MonkeyPatch.context() as env:
+        env.setenv("EDGORA_HOME", str(home))
+        env.setenv("EDGORA_NODE", " ".join(platform.urls))
+        with Client() as edge:
+            end_s = time.monotonic() + START_S
+            while sum(bool(one.model and one.engine) for one in edge.get("/v1/info", rest.Info).runtimes) < len(
+                installed
+            ):
+                assert time.monotonic() < end_s
+                time.sleep(0.1)
+        yield platform
+
+
+@pytest.fixture
+def edge(servers, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with Client() as client:
+        yield client
+
+
+def edgora(*arguments, status=0, **how):
+    done = CliRunner().invoke(app, list(map(str, arguments)), catch_exceptions=False, **how)
+    assert done.exit_code == status, done.output
+    return done.stdout
+
+
+def assert_equal(outputs, path, inputs):
+    expected = reference(path, inputs)
+    assert list(outputs) == list(expected)
+    for name, array in expected.items():
+        np.testing.assert_allclose(outputs[name], array, atol=1e-4, strict=True)
+
+
+def test_the_manuals_first_program(edge, capsys):
+    save(small_models.convolutional(), "resnet50.onnx")
+    Path("first.py").write_text(MANUAL[0])
+    runpy.run_path("first.py", run_name="__main__")
+    assert capsys.readouterr().out.startswith("(1, 5) sandbox ")
+
+
+def test_a_model_runs_natively_where_it_is_installed_and_says_so(servers, installed, tmp_path):
+    other = save(small_models.dense(), tmp_path / "dense.onnx", external=True)
+    told = []
+    with Client(on_progress=told.append) as edge:
+        for path, model, runtime in (
+            (installed["tokens"], small_models.tokens(), "native"),
+            (other, small_models.dense(), "sandbox"),
+        ):
+            outputs = edge.model(path).run(inputs := sample(model))
+            assert_equal(outputs, path, inputs)
+            assert outputs[0] is next(iter(outputs.values()))
+            assert (outputs.runtime, outputs.result.attempts) == (runtime, 1)
+            assert bool(outputs.result.uploaded) == (runtime == "sandbox")
+            outputs.save_proof(tmp_path / "proof.json")
+            edgora("verify", tmp_path / "proof.json", "--genesis-id", servers.genesis_id)
+        with pytest.raises(Refused, match=r"too few servers have dense\.onnx"):
+            edge.model(other, runtime="native").run(inputs)
+    assert [tell.sentence for tell in told if tell.stage == "runtime"] == [
+        "tokens.onnx runs natively",
+        "dense.onnx runs in the sandbox: too few servers have it installed",
+    ]
+
+
+@pytest.mark.parametrize("public", [False, True])
+def test_a_model_is_uploaded_once_for_its_owner_or_for_all(edge, servers, public):
+    model = small_models.dense(width=10_000, seed=7 + public)
+    path, inputs = save(model, "m.onnx"), sample(model)
+    first, second = (edge.model(path, public=public) for _ in "12")
+    sent = [one.run(inputs).result for one in (first, second)]
+    assert sent[0].uploaded == path.stat().st_size
+    with servers.client() as stranger:
+        theirs = stranger.model(path, public=public).run(inputs).result
+    ids = [result.ticket.offer.files[0].id for result in (*sent, theirs)]
+    assert (ids[0] == ids[1], ids[0] == ids[2]) == (True, public)
+    assert sent[0].fuel_used == sent[1].fuel_used == theirs.fuel_used
+
+
+@RUNTIMES
+def test_a_map_joins_items_of_equal_shapes_and_finds_the_one_at_fault(edge, servers, installed, runtime):
+    model = edge.model(installed["tokens"], runtime=runtime)
+    items = [sample(small_models.tokens(), n, batch=1 + n % 3, tokens=4 if n < 60 else 5) for n in range(70)]
+    items[5] = {"ids": items[5]["ids"]}
+    items[-1]["ids"][0, 0] = 100
+    results = model.map(items, return_exceptions=True, proof="proof.jsonl")
+    answers = list(results)
+    assert isinstance(answers[5], Refused)
+    assert isinstance(answers[-1], ProgramFailed)
+    assert "out of data bounds" in str(answers[-1])
+    for number in {*range(69)} - {5}:
+        assert answers[number].runtime == runtime
+        assert_equal(answers[number], installed["tokens"], items[number])
+    good = [answer for answer in answers if not isinstance(answer, Exception)]
+    assert len({answer.result.task for answer in good}) < 35
+    assert 0 < sum(answer.cost for answer in good) <= results.progress.cost
+    edgora("verify", "proof.jsonl", "--genesis-id", servers.genesis_id)
+
+
+def test_rows_that_affect_each_other_are_not_joined(edge):
+    nodes = [helper.make_node("Softmax", ["x"], ["y"], axis=0)]
+    model = model_of(nodes, [("x", FLOAT, ["sequence", 3])], [("y", FLOAT, ["sequence", 3])])
+    items = [sample(model, seed) for seed in range(30)]
+    answers = list(edge.model(save(model, "m.onnx")).map(items))
+    for answer, item in zip(answers, items, strict=True):
+        assert_equal(answer, model, item)
+    assert len({answer.result.task for answer in answers}) < len(items)
+
+
+def test_texts_scalars_default_values_and_chosen_outputs(edge):
+    nodes = [helper.make_node("Identity", ["words"], ["same"]), helper.make_node("Mul", ["x", "factor"], ["y"])]
+    inputs = [("words", onnx.TensorProto.STRING, ["n"]), ("x", FLOAT, []), ("factor", FLOAT, [])]
+    outputs = [("same", onnx.TensorProto.STRING, ["n"]), ("y", FLOAT, [])]
+    two = onnx.numpy_helper.from_array(np.float32(2), "factor")
+    model = edge.model(save(model_of(nodes, inputs, outputs, [two]), "m.onnx"))
+    answer = model.run({"words": ["naïve", ""], "x": 1.5})
+    assert (answer["same"].tolist(), answer["y"].tolist()) == (["naïve", ""], 3)
+    assert model.run({"words": ["a"], "x": 1.5, "factor": 3}, ["y"]) == {"y": 4.5}
+
+
+def test_an_input_larger_than_a_task_takes_travels_as_a_file(edge):
+    nodes = [helper.make_node("ReduceMax", ["x"], ["y"], keepdims=0)]
+    model = edge.model(save(model_of(nodes, [("x", FLOAT, [None])], [("y", FLOAT, [])]), "m.onnx"))
+    assert model.run({"x": np.arange(5_000_000, dtype=np.float32)})["y"] == 4_999_999
+
+
+def test_a_native_run_that_the_budget_cannot_cover_is_not_begun(edge, installed):
+    inputs = sample(small_models.tokens(), batch=50, tokens=500)
+    cost, tasks = edge.model(installed["tokens"]).run(inputs).cost, len(edge.journal.tasks())
+    with pytest.raises(Refused) as caught:
+        edge.model(installed["tokens"], max_cost=cost // 2).run(inputs)
+    assert (caught.value.field, len(edge.journal.tasks())) == ("max_cost", tasks)
+
+
+def test_the_ready_models_on_the_asynchronous_client(edge, installed):
+    texts = [" ".join(["red"] * (n % 7) + ["blue"] * (n % 11)) for n in range(600)]
+    photo = Image.new("RGB", (300, 200), "blue")
+
+    async def ask():
+        async with AsyncClient() as client:
+            model = await client.model(installed["tokens"])
+            return (
+                await client.classify(photo, 2, model=small_models.ready("classify", "classify")),
+                await client.detect(photo, model=small_models.ready("detect", "detect")),
+                await client.embed(texts, model=installed["embed"]),
+                [
+                    answer["count"].tolist()
+                    async for answer in model.map([{"ids": [[n]], "mask": [[n]]} for n in (3, 4)])
+                ],
+            )
+
+    labels, boxes, vectors, counts = asyncio.run(ask())
+    assert ([label.label for label in labels], labels.runtime) == (["blue", "red"], "sandbox")
+    assert [(box.label, *box[2:]) for box in boxes] == [("blue", 0, 0, 300, 200)]
+    assert vectors.tolist() == [[0, n % 7, 0, n % 11] for n in range(600)]
+    assert (vectors.runtime, vectors.tokens, counts) == ("native", vectors.sum(), [[3], [4]])
+    assert edge.embed("green " * 20, model=installed["embed"]).tolist() == [0, 0, 16, 0]
+
+
+def test_the_command_line(edge, servers, installed):
+    classifier, detector = (small_models.ready(task, task) for task in ("classify", "detect"))
+    Image.new("RGB", (90, 60), "red").save("red.jpg")
+    Path("notes.jpg").write_text("no picture")
+    said = edgora("classify", "red.jpg", "--model", classifier, "--top", 1, "--proof", "proof.json")
+    assert re.fullmatch(r"red.jpg, computed in the sandbox for .*:\n *99\.9%  red\nproof in proof.json\n", said)
+    edgora("verify", "proof.json", "--genesis-id", servers.genesis_id)
+    bad, good = json.loads(edgora("classify", "notes.jpg", "red.jpg", "--model", classifier, "--json", status=1))[
+        "photos"
+    ]
+    assert ("not a picture" in bad["error"], good["labels"][0]["label"]) == (True, "red")
+
+    assert "red, from (0, 0) to (90, 60)" in edgora("detect", "red.jpg", "--model", detector, "--out", "boxes.png")
+    assert Image.open("boxes.png").getpixel((0, 30)) == (255, 255, 0)
+
+    Path("texts.txt").write_text("red red\r\n\r\nblue sky\r\n", "utf-16")
+    assert "computed natively" in edgora(
+        "embed", "--file", "texts.txt", "--model", installed["embed"], "--out", "v.npy"
+    )
+    assert np.load("v.npy").tolist() == [[0, 2, 0, 0], [0, 0, 0, 0], [1, 0, 0, 1]]
+    assert json.loads(edgora("embed", "--file", "-", "--model", installed["embed"], input="green")) == [0, 0, 1, 0]
+    edgora("embed", "texts.txt", "--model", installed["embed"], status=2)
+
+
+def test_check_reports_the_fuel_that_servers_count(edge):
+    path = save(model := small_models.convolutional(), "m.onnx", external=True)
+    np.save("x.npy", (inputs := sample(model, height=20, width=30))["pixel_values"])
+    run = json.loads(edgora("model", "check", path, "--input", "pixel_values=x.npy", "--json"))["run"]
+    assert (run["repeats"], run["difference"] < 1e-4) == (True, True)
+    assert run["fuel"] == edge.model(path).run(inputs).result.fuel_used
+    assert "pixel_values[1, 3, 9, 224]" in edgora("model", "check", path, "--axis", "height=9")
+    model.graph.node[0].input[1] = "nowhere"
+    assert "nowhere" in edgora("model", "check", save(model, "broken.onnx"), status=1)
