@@ -17,7 +17,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo vision pictures test test-all test-processes test-programs test-maps test-functions test-door test-study test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
+.PHONY: help demo vision pictures test test-all test-processes test-programs test-maps test-functions test-ready-models test-door test-study test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -94,6 +94,10 @@ test-models: $(VENV)/.dev node_modules/.ready ## ONNX models in the sandbox and 
 	$(BIN)/edgora runtime install onnx
 	$(BIN)/pytest -q -m slow tests/unit/compute/installed/test_onnx.py tests/integration/test_onnx_runtime.py \
 	  tests/unit/compute/own_models tests/integration/test_own_models.py
+	$(BIN)/pytest -q -m slow tests/integration/test_models.py
+
+test-ready-models: $(VENV)/.references node_modules/.ready ## real weights, against transformers and on a platform: 450 MB
+	$(BIN)/pytest -q -m slow tests/unit/client/models/test_references.py tests/integration/test_ready_models.py
 
 test-door: $(VENV)/.dev node_modules/.ready ## scripts and models behind the gateway, with Triton's and OpenAI's clients; examples/
 	$(BIN)/pytest -q -m slow tests/integration/test_front_door.py

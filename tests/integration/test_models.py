@@ -74,11 +74,14 @@ def assert_equal(outputs, path, inputs):
         np.testing.assert_allclose(outputs[name], array, atol=1e-4, strict=True)
 
 
-def test_the_manuals_first_program(edge, capsys):
+def test_the_manuals_programs(edge, capsys):
     save(small_models.convolutional(), "resnet50.onnx")
     Path("first.py").write_text(MANUAL[0])
     runpy.run_path("first.py", run_name="__main__")
     assert capsys.readouterr().out.startswith("(1, 5) sandbox ")
+    Path("many.py").write_text(MANUAL[2])
+    runpy.run_path("many.py", run_name="__main__")
+    assert len(capsys.readouterr().out.splitlines()) == 100
 
 
 def test_a_model_runs_natively_where_it_is_installed_and_says_so(servers, installed, tmp_path):
