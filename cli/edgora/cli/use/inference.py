@@ -62,7 +62,7 @@ Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signin
 def classify(
     photos: Photos,
     top: Annotated[int, typer.Option("--top", min=1, help="The number of labels.")] = 5,
-    model: Annotated[str, _model_option("classify")] = "classify",
+    model: Annotated[str | None, _model_option("classify")] = None,
     runtime: Runtime = None,
     max_cost: MaxCost = None,
     verify: Verify = False,
@@ -86,7 +86,7 @@ def detect(
     photos: Photos,
     threshold: Annotated[float, typer.Option("--threshold", min=0, max=1, help="The lowest score to report.")] = 0.8,
     out: Annotated[Path | None, typer.Option("--out", help="Save the photo with its boxes, as .png or .jpg.")] = None,
-    model: Annotated[str, _model_option("detect")] = "detect",
+    model: Annotated[str | None, _model_option("detect")] = None,
     runtime: Runtime = None,
     max_cost: MaxCost = None,
     verify: Verify = False,
@@ -119,7 +119,7 @@ def embed(
     out: Annotated[
         Path | None, typer.Option("--out", help="A .npy, .csv or .json file. Default: a line of JSON for each text.")
     ] = None,
-    model: Annotated[str, _model_option("embed")] = "embed",
+    model: Annotated[str | None, _model_option("embed")] = None,
     runtime: Runtime = None,
     max_cost: MaxCost = None,
     verify: Verify = False,

@@ -64,7 +64,9 @@ class AsyncModels:
         with fix_shown():
             return AsyncModel(self, await to_thread(Caller, source, **options))
 
-    async def classify(self, photo: Photo, top: int, source: ModelSource, options: Mapping[str, Any]) -> Found[Label]:
+    async def classify(
+        self, photo: Photo, top: int, source: ModelSource | None, options: Mapping[str, Any]
+    ) -> Found[Label]:
         with fix_shown():
             check_top(top)
             ready = await to_thread(self._shelf.get, "classify", source, options)
@@ -72,7 +74,7 @@ class AsyncModels:
         return ready.labels(await AsyncModel(self, ready.caller).run(inputs), top)
 
     async def detect(
-        self, photo: Photo, threshold: float, source: ModelSource, options: Mapping[str, Any]
+        self, photo: Photo, threshold: float, source: ModelSource | None, options: Mapping[str, Any]
     ) -> Found[Box]:
         with fix_shown():
             check_threshold(threshold)
@@ -80,7 +82,9 @@ class AsyncModels:
             inputs, size = await to_thread(ready.pixels, photo)
         return ready.boxes(await AsyncModel(self, ready.caller).run(inputs), threshold, size)
 
-    async def embed(self, texts: str | Iterable[str], source: ModelSource, options: Mapping[str, Any]) -> Vectors:
+    async def embed(
+        self, texts: str | Iterable[str], source: ModelSource | None, options: Mapping[str, Any]
+    ) -> Vectors:
         options, progress, proof = split_options(options)
         with fix_shown():
             ready = await to_thread(self._shelf.get, "embed", source, options)

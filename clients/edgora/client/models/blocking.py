@@ -108,21 +108,23 @@ class Models:
         with fix_shown():
             return Model(self, Caller(source, **options))
 
-    def classify(self, photo: Photo, top: int, source: ModelSource, options: Mapping[str, Any]) -> Found[Label]:
+    def classify(self, photo: Photo, top: int, source: ModelSource | None, options: Mapping[str, Any]) -> Found[Label]:
         with fix_shown():
             check_top(top)
             ready = self._shelf.get("classify", source, options)
             inputs, _ = ready.pixels(photo)
         return ready.labels(Model(self, ready.caller).run(inputs), top)
 
-    def detect(self, photo: Photo, threshold: float, source: ModelSource, options: Mapping[str, Any]) -> Found[Box]:
+    def detect(
+        self, photo: Photo, threshold: float, source: ModelSource | None, options: Mapping[str, Any]
+    ) -> Found[Box]:
         with fix_shown():
             check_threshold(threshold)
             ready = self._shelf.get("detect", source, options)
             inputs, size = ready.pixels(photo)
         return ready.boxes(Model(self, ready.caller).run(inputs), threshold, size)
 
-    def embed(self, texts: str | Iterable[str], source: ModelSource, options: Mapping[str, Any]) -> Vectors:
+    def embed(self, texts: str | Iterable[str], source: ModelSource | None, options: Mapping[str, Any]) -> Vectors:
         options, progress, proof = split_options(options)
         with fix_shown():
             ready = self._shelf.get("embed", source, options)

@@ -50,8 +50,8 @@ class Vectors(np.ndarray[Any, np.dtype[np.float32]]):
 class Ready:
     """A ready model. Every method raises Refused."""
 
-    def __init__(self, task: Purpose, source: ModelSource, options: Mapping[str, Any]) -> None:
-        folder = ready_folder(source, progress=options.get("progress"))
+    def __init__(self, task: Purpose, source: ModelSource | None, options: Mapping[str, Any]) -> None:
+        folder = ready_folder(DEFAULTS[task].name if source is None else source, progress=options.get("progress"))
         self.card = read_card(folder)
         if self.card.task != task:
             raise Refused(f"{self.card.title} is a model for {self.card.task}, not for {task}", field="model")
@@ -147,7 +147,7 @@ class Shelf:
     def __init__(self) -> None:
         self._kept: dict[str, Ready] = {}
 
-    def get(self, task: Purpose, source: ModelSource, options: Mapping[str, Any]) -> Ready:
+    def get(self, task: Purpose, source: ModelSource | None, options: Mapping[str, Any]) -> Ready:
         key = repr((task, source, sorted(pair for pair in options.items() if pair[0] != "progress")))
         ready = self._kept.get(key)
         if ready is None or ready.caller.file.has_changed():

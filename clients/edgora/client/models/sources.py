@@ -50,7 +50,7 @@ def locate(source: str | os.PathLike[str], progress: ShowsDownload = None) -> Lo
         raise Refused(f"a {type(source).__name__} is not a model", field="model", fix=fix)
     if Path(source).is_file():
         return Located(Path(source), Path(source).name, is_published=False)
-    if isinstance(source, str) and source in DEFAULTS:
+    if isinstance(source, str) and source in DEFAULTS and not Path(source, CARD).is_file():
         return Located(ready_folder(source, progress=progress) / GRAPH, DEFAULTS[source].title, is_published=True)
     saved, folder, repository = _origin(source, progress)
     from edgora.client.models.convert import bare_graph
@@ -78,9 +78,9 @@ def ready_folder(source: str | os.PathLike[str], *, progress: ShowsDownload = No
     `source` is "classify", "embed" or "detect" for the default; a name on Hugging Face; or a folder. Raises Refused, or
     Unavailable if Hugging Face cannot be reached.
     """
-    default = next((default for task, default in DEFAULTS.items() if source in (task, default.name)), None)
-    if default is None and (Path(source) / CARD).is_file():
+    if (Path(source) / CARD).is_file():
         return Path(source)
+    default = next((default for task, default in DEFAULTS.items() if source in (task, default.name)), None)
     if default is not None:
         source = default.name
         if ((folder := folder_for(default.name, default.revision)) / CARD).is_file():

@@ -1,6 +1,7 @@
 """What is refused without a platform: files that are no model, and inputs that do not fit. The client has no node."""
 
 import json
+from pathlib import Path
 
 import httpx2
 import numpy as np
@@ -12,6 +13,7 @@ from typer.testing import CliRunner
 import small_models
 from edgora import Client, Refused
 from edgora.cli import app
+from edgora.client.models.sources import locate, ready_folder
 from embedded import wallet
 from small_models import FLOAT, model_of, save
 
@@ -151,6 +153,12 @@ def test_a_ready_model_is_for_one_task_and_takes_photos_or_texts(edge, tmp_path)
     assert edge.embed([], model=embedder).shape == (0, 4)
     (classifier / "card.json").write_text('{"task": "classify", "title": "Colours"}')
     assert "no `picture`" in refusal(edge.classify, "notes.jpg", model=f"{classifier}/")
+
+
+def test_a_folder_with_the_name_of_a_default_is_that_folder_and_stays_sealed(edge):
+    small_models.ready("classify", "classify")
+    assert locate("classify") == (Path("classify/model.onnx"), "classify", False)
+    assert ready_folder("classify") == Path("classify")
 
 
 def test_check_says_it_all_without_a_platform(tmp_path):
