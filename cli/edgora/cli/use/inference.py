@@ -24,7 +24,7 @@ from edgora.client.models import require_libraries
 from edgora.client.models.cards import DEFAULTS
 from edgora.client.models.results import Box, Found
 from edgora.user_files import read_file, read_stream
-from edgora.wire.errors import Refused
+from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.text import decode_text
 from edgora.wire.units import shown_price
 
@@ -205,17 +205,19 @@ def _agreed_client(
 
 def _each(
     photos: Sequence[Path], max_cost: str | None, ask: Callable[[Path, int | None], Found[Any]]
-) -> list[Found[Any] | Refused]:
-    """After the first answer, a refusal is kept in its photo's place: what is paid for must be reported."""
+) -> list[Found[Any] | EdgoraError]:
+    """After the first answer, an error is kept in its photo's place: what is paid for must be reported."""
     left = budget_of(max_cost)
-    answers: list[Found[Any] | Refused] = []
+    answers: list[Found[Any] | EdgoraError] = []
     for photo in photos:
         try:
             answers.append(found := ask(photo, left))
-        except Refused as error:
+        except EdgoraError as error:
             if len(photos) == 1 or (error.field != "photo" and not answers):
                 raise
             answers.append(error)
+            if left is not None and error.field != "photo":  # it may have cost an unknown part of the budget
+                left = 0
         else:
             left = None if left is None else left - found.cost
     end_progress()
@@ -224,7 +226,7 @@ def _each(
 
 def _report(
     photos: Sequence[Path],
-    answers: Sequence[Found[Any] | Refused],
+    answers: Sequence[Found[Any] | EdgoraError],
     kind: str,
     proof: Path | None,
     line: Callable[[Any], str],
@@ -232,7 +234,7 @@ def _report(
     documents: list[dict[str, Any]] = []
     lines = []
     for photo, found in zip(photos, answers, strict=True):
-        if isinstance(found, Refused):
+        if isinstance(found, EdgoraError):
             documents.append({"photo": str(photo), "error": found.detail})
             lines.append(found.detail if found.field == "photo" else f"{photo}: {found.detail}")
             continue
@@ -244,7 +246,7 @@ def _report(
         if proof is not None:
             found.save_proof(proof)
             lines.append(f"proof in {proof}")
-    is_whole = not any(isinstance(found, Refused) for found in answers)
+    is_whole = not any(isinstance(found, EdgoraError) for found in answers)
     return CommandResult({"photos": documents, "proof": proof and str(proof)}, *lines, success=is_whole)
 
 

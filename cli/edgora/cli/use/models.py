@@ -199,8 +199,8 @@ def model_save(source: Source, out: Annotated[Path, typer.Argument(metavar="FILE
     require_libraries()
     from edgora.client.models.graphs import ModelFile
 
-    if out.is_dir() or not out.parent.is_dir():
-        raise Refused(f"{out} is not the path of a file in a folder", field="FILE.onnx")
+    if out.suffix.lower() != ".onnx" or not out.parent.is_dir():
+        raise Refused(f"{out} is not the path of an .onnx file in a folder that is there", field="FILE.onnx")
     file = ModelFile(locate(source).path)
     copies = {out: file.path, **{out.parent / name: path for name, path in file.weights.items()}}
     for target in copies:

@@ -32,6 +32,7 @@ __all__ = [
     "cache_folder",
     "cached_folder",
     "folder_for",
+    "is_whole",
     "read_card",
 ]
 
@@ -111,4 +112,9 @@ def folder_for(name: str, revision: str) -> Path:
 def cached_folder(task: str) -> Path | None:
     """Return the folder of a task's default model if this machine has it. Nothing is downloaded."""
     folder = folder_for(*DEFAULTS[task][:2])
-    return folder if (folder / CARD).is_file() else None
+    return folder if is_whole(folder) else None
+
+
+def is_whole(folder: Path) -> bool:
+    """Whether a folder of the cache is there. Somebody may have deleted its large file to make room."""
+    return (folder / CARD).is_file() and (folder / GRAPH).is_file()

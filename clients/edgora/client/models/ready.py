@@ -52,7 +52,7 @@ class Ready:
 
     def __init__(self, task: Purpose, source: ModelSource | None, options: Mapping[str, Any]) -> None:
         folder = ready_folder(DEFAULTS[task].name if source is None else source, progress=options.get("progress"))
-        self.card = read_card(folder)
+        self._folder, self.card = folder, read_card(folder)
         if self.card.task != task:
             raise Refused(f"{self.card.title} is a model for {self.card.task}, not for {task}", field="model")
         is_default = folder in map(cached_folder, DEFAULTS)
@@ -67,6 +67,9 @@ class Ready:
                 raise Refused(f"{folder / TOKENIZER}: {error}", field="model") from None
             self._tokenizer.no_padding()
             self._tokenizer.enable_truncation(self.card.max_tokens)
+
+    def has_changed(self) -> bool:
+        return self.caller.file.has_changed() or read_card(self._folder) != self.card
 
     def pixels(self, photo: Photo) -> tuple[Arrays, tuple[int, int]]:
         """Return the model's input, and the photo's width and height."""
@@ -150,7 +153,7 @@ class Shelf:
     def get(self, task: Purpose, source: ModelSource | None, options: Mapping[str, Any]) -> Ready:
         key = repr((task, source, sorted(pair for pair in options.items() if pair[0] != "progress")))
         ready = self._kept.get(key)
-        if ready is None or ready.caller.file.has_changed():
+        if ready is None or ready.has_changed():
             if len(self._kept) >= _KEPT_MODELS:
                 self._kept.clear()
             ready = self._kept[key] = Ready(task, source, options)

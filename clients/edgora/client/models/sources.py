@@ -14,7 +14,7 @@ import msgspec
 
 from edgora.client.maps.progress import has_screen
 from edgora.client.models import require_libraries
-from edgora.client.models.cards import CARD, DEFAULTS, GRAPH, TOKENIZER, folder_for
+from edgora.client.models.cards import CARD, DEFAULTS, GRAPH, TOKENIZER, folder_for, is_whole
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 if TYPE_CHECKING:
@@ -83,12 +83,12 @@ def ready_folder(source: str | os.PathLike[str], *, progress: ShowsDownload = No
     default = next((default for task, default in DEFAULTS.items() if source in (task, default.name)), None)
     if default is not None:
         source = default.name
-        if ((folder := folder_for(default.name, default.revision)) / CARD).is_file():
+        if is_whole(folder := folder_for(default.name, default.revision)):
             return folder
         if progress is True or (progress is None and has_screen()):
             sys.stderr.write(f"edgora: getting {default.name} ({default.licence}) from Hugging Face, once\n")
     saved, folder, repository = _origin(source, progress)
-    if (folder / CARD).is_file():
+    if is_whole(folder):
         return folder
     from edgora.client.models.convert import ready_graph
 

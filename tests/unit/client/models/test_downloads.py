@@ -125,6 +125,8 @@ def test_safetensors_are_converted_alike_from_a_name_and_from_a_folder(remote, t
     for name, content in remote.files.items():
         (tmp_path / "copy" / name).write_bytes(content)
     folder = ready_folder("maker/model")
+    (folder / "model.onnx").unlink()
+    assert ready_folder("maker/model") == folder
     card = read_card(folder)
     assert (card.licence, card.source, card.labels) == ("mit", f"maker/model@{COMMIT}", ["red", "blue"])
     assert (card.picture.shorter, card.picture.crop) == (10, 8)

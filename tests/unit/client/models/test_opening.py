@@ -152,7 +152,7 @@ def test_a_ready_model_is_for_one_task_and_takes_photos_or_texts(edge, tmp_path)
     assert "text 1 is the float nan" in refusal(edge.embed, ["red", float("nan")], model=embedder)
     assert edge.embed([], model=embedder).shape == (0, 4)
     (classifier / "card.json").write_text('{"task": "classify", "title": "Colours"}')
-    assert "no `picture`" in refusal(edge.classify, "notes.jpg", model=f"{classifier}/")
+    assert "no `picture`" in refusal(edge.classify, "notes.jpg", model=classifier)
 
 
 def test_a_folder_with_the_name_of_a_default_is_that_folder_and_stays_sealed(edge):
