@@ -181,6 +181,7 @@ export class TaskForm {
       setText(this.priceLine, "Asking for the price");
       await this.client.ready;
       if (job.model) await this.client.openModel(job.model, (sentence) => revision === this.#revision && setText(this.priceLine, sentence));
+      if (revision !== this.#revision) return; // `send` submits what was quoted last
       // `here`: this device computes. `why` explains an advised place. `missing` is the wei that the deposit lacks.
       const { here, why, maximum, settling, expectedMs, limits, missing = 0n } = await this.client.call("quote", job);
       if (revision !== this.#revision) return;
