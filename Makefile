@@ -94,10 +94,11 @@ test-models: $(VENV)/.dev node_modules/.ready ## ONNX models in the sandbox and 
 	$(BIN)/edgora runtime install onnx
 	$(BIN)/pytest -q -m slow tests/unit/compute/installed/test_onnx.py tests/integration/test_onnx_runtime.py \
 	  tests/unit/compute/own_models tests/integration/test_own_models.py
-	$(BIN)/pytest -q -m slow tests/integration/test_models.py
+	$(BIN)/pytest -q -m slow tests/integration/test_models.py tests/integration/test_js_models.py
 
-test-ready-models: $(VENV)/.references node_modules/.ready ## real weights, against transformers and on a platform: 450 MB
+test-ready-models: $(VENV)/.references node_modules/.ready ## real weights, against transformers, on a platform, and from a phone-sized Chromium: 450 MB
 	$(BIN)/pytest -q -m slow tests/unit/client/models/test_references.py tests/integration/test_ready_models.py
+	$(BIN)/pytest -q -m slow tests/browser/test_vision.py
 
 test-door: $(VENV)/.dev node_modules/.ready ## scripts and models behind the gateway, with Triton's and OpenAI's clients; examples/
 	$(BIN)/pytest -q -m slow tests/integration/test_front_door.py

@@ -13,7 +13,7 @@ _ARGUMENTS = (
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
-    "--use-fake-device-for-media-stream",  # a camera that sees a green picture
+    "--use-fake-device-for-media-stream=fps=5",  # a camera that sees a green picture
     "--use-fake-ui-for-media-stream",
 )
 

@@ -32,6 +32,7 @@ SETTINGS = (
 )
 """Time for proposals beside a browser that draws."""
 PHOTO = Path(__file__).parents[1] / "photos" / "espresso.jpg"
+RIVALS = ("policy=", "market.prefer=exact", "servers.0.policy=exact", "servers.1.policy=random")
 RUSH_ROUNDS = 25
 
 
@@ -119,7 +120,7 @@ def _city(browser: Browser, folder: Path) -> None:
 
 
 def _rush(browser: Browser, folder: Path) -> None:
-    with served("rush") as platform, _new_page(browser) as page:
+    with served("rush", *RIVALS) as platform, _new_page(browser) as page:
         _show(page, f"{platform.url}/#/market")
         expect(page.locator(".rounds tr[data-round]").nth(RUSH_ROUNDS)).to_be_attached()
         _keep(page, folder / "market.png")

@@ -37,7 +37,8 @@ def test_a_phone_learns_what_it_sees_where_it_is_and_which_texts_are_alike(
     expect(card).to_contain_text(re.compile(r"Computed by server \d, natively, for [\d,.]+ g?wei"))
     expect(card.locator(".slip-checks summary")).to_contain_text("quorum")
     assert task_of(selling_platform, card)["offer"]["long"]["files"] == []
-    assert all(check.ok for check in check_document(read_document(saved(page, card, "Save the proof"))))
+    proof = read_document(saved(page, card, "Save the proof"))
+    assert all(check.ok for check in check_document(proof, selling_platform.genesis.id))
     assert (findings(page), overflow(page)) == ([], [])
     shot("what-is-this")
 

@@ -1,4 +1,4 @@
-"""`edgora demo --serve --scenario vision` with its real models, seen from a phone. `make test-models` runs this."""
+"""`edgora demo --serve --scenario vision` with its real models, seen from a phone. `make test-ready-models` runs it."""
 
 import json
 import subprocess

@@ -44,6 +44,7 @@ export class CameraPanel {
     this.#stream.getVideoTracks()[0].addEventListener("ended", () => this.close());
     this.video.srcObject = this.#stream;
     await this.video.play();
+    this.element.scrollIntoView();
     await this.client.ready;
     this.card = await this.client.openModel(this.task, (sentence) => setText(this.status, sentence));
     if (this.#isClosed) return;

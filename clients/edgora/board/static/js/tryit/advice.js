@@ -1,4 +1,4 @@
-// Whether a server or this device answers sooner, by the figures of docs/benchmarks.md.
+// Whether a server or this device answers sooner, by the figures of docs/models.md, When offloading pays.
 //
 // Work is measured in the milliseconds that WebAssembly takes for it on the benchmarks' machine. A short run of a kernel
 // tells how much slower this device is.
