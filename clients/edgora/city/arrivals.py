@@ -18,6 +18,7 @@ __all__ = ["ARRIVALS", "MAX_JOBS", "Arrivals", "Job", "draw_jobs"]
 
 MAX_JOBS = 1_000_000
 """The most tasks of a run. Their records take about a gigabyte."""
+_DRAWN_AT_ONCE = 1_024
 
 
 class Job(NamedTuple):
@@ -49,9 +50,11 @@ class Poisson(StrictStruct, frozen=True):
     """Of all the workload's phones together."""
 
     def times(self, seconds: float, ues: int, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
-        at_s = 0.0
-        while (at_s := at_s + rng.exponential(1.0 / self.rate_per_s)) < seconds:
-            yield at_s, int(rng.integers(ues))
+        moments = np.zeros(1)
+        while moments[-1] < seconds:
+            moments = moments[-1] + rng.exponential(1.0 / self.rate_per_s, _DRAWN_AT_ONCE).cumsum()
+            senders = rng.integers(ues, size=_DRAWN_AT_ONCE)[moments < seconds]
+            yield from zip(moments.tolist(), senders.tolist(), strict=False)
 
 
 class Bursts(StrictStruct, frozen=True):

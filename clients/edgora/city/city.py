@@ -182,6 +182,9 @@ class City:
         channel = Channel(bandwidth_hz=phones.bandwidth_hz)
         shape = (self.ues, len(places))
         shadow_db, everyone = np.zeros(shape), np.arange(self.ues)
+        # With the default models nobody moves and nothing fades, so all steps are the first.
+        models = ("mobility", "path_loss", "shadowing", "fading", "handover")
+        is_still = all(getattr(settings, name) == getattr(CitySettings(), name) for name in models)
         before: _Step | None = None
         for index in count():
             positions = crowd.positions(index * settings.step_ms / 1000)
@@ -200,6 +203,8 @@ class City:
             changed = np.zeros(self.ues, np.bool_) if before is None else serving != before.serving
             before = _Step(positions, serving, np.maximum(rate, 1.0), changed)
             yield before, gains
+            while is_still:
+                yield before, gains
 
 
 def _checked(answer: object, shape: tuple[int, int], model: str, least: float = -math.inf) -> Floats:

@@ -191,6 +191,7 @@ def _table(text: str, file: str) -> tuple[dict[str, int], str, Iterator[tuple[in
 def _read_csv(text: str, file: str) -> tuple[_Rows, bool]:
     """Return the rows, and whether they are in degrees."""
     tracks: _Rows = {}
+    first_s = math.nan
     try:
         columns, separator, rows = _table(text, file)
         in_degrees = not {"x", "y"} <= columns.keys()
@@ -204,7 +205,9 @@ def _read_csv(text: str, file: str) -> tuple[_Rows, bool]:
             where = f"{file}, line {line}"
             place = [_number(with_decimal_point(row[axis], separator), axis, where) for axis in axes]
             track = tracks.setdefault(row.get("who", ""), array("d"))
-            track.extend((_time_of(row, separator, where, track[-3] if track else math.nan), *place))
+            at_s = _time_of(row, separator, where, previous_s=track[-3] if track else first_s)
+            first_s = at_s if math.isnan(first_s) else first_s
+            track.extend((at_s, *place))
     except csv.Error as error:
         raise Refused(f"{file} cannot be read: {error}", field=_FIELD, fix="name a CSV or GPX file") from None
     if len(tracks) > 1 and all(len(track) == 3 for track in tracks.values()) and _numbers_rows(tracks):

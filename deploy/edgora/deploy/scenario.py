@@ -231,11 +231,11 @@ class Virtual(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=T
     """The stated time that a policy takes for a round, and a planner for a plan."""
     steps: Annotated[int, msgspec.Meta(ge=1, le=10**9)] = 200
     """The stated budget of a solver: how often it may ask whether time is left."""
-    commit_ms: Annotated[int, msgspec.Meta(ge=1, le=60_000)] = 15
+    commit_ms: Annotated[int, msgspec.Meta(ge=1, le=60_000)] = 40
     """From a block's proposal until the servers have executed it, without the delays of links."""
-    request_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 5
+    request_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 30
     """The processor time of one request, from a phone or between servers."""
-    start_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 5
+    start_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 30
     """What a server needs to open an input, start the sandbox and seal the result."""
     processor_speed: Positive = 1_000_000_000
     """The fuel per second of a server that states no `speed`."""

@@ -16,6 +16,9 @@ from edgora.allocator.learn.card import read_card
 from edgora.allocator.registry import shipped_policies
 from edgora.cli import app
 
+BELOW_THEIR_BASELINE = {"baas:qlearning", "privacy:RLO-1x1", "privacy:RL-privacy-1x1"}
+"""The papers' tabular learners, as printed. The manual says so."""
+
 
 def edgora(*words: object) -> click.testing.Result:
     ended = CliRunner().invoke(app, [str(word) for word in words])
@@ -31,11 +34,11 @@ def test_a_shipped_policy_is_the_one_that_its_card_speaks_of(name: str) -> None:
     own, baseline = card.results
     assert own.score is not None
     assert baseline.score is not None
-    assert own.score.mean > baseline.score.mean
+    assert (own.score.mean > baseline.score.mean) == (name not in BELOW_THEIR_BASELINE)
     assert card.license == "Apache-2.0"
 
 
-@pytest.mark.parametrize("name", ["baas:pair-q", "privacy:ddqn-vec-1x1"])
+@pytest.mark.parametrize("name", ["baas:pair-q", "privacy:ddqn-vec-1x1", "privacy:RLO-1x1"])
 def test_a_cards_command_measures_its_score(name: str) -> None:
     own = json.loads(edgora("policies", name, "--json").stdout)["results"][0]
     played = edgora(*shlex.split(own["command"])[1:], "--json")

@@ -207,18 +207,27 @@ class FlatPolicy:
         self._trained_for = (int(header["U"]), int(header["M"]), str(header["profile"]), str(header["obs"]))
         self.network = Perceptron.of(arrays, "net")
         U, M = self._trained_for[:2]
+        self.takes_one_ue = (U, self._trained_for[2]) == (1, "paper")
+        """Whether it has the shape of a work round: one UE, and no radio links."""
         if self.network.outputs != 1 + U * M + M * len(LEVELS):
             raise ValueError(f"{self.network.outputs} outputs do not fit U={U} M={M}")
         self._rng = np.random.default_rng(seed)
 
     def decide(self, slots: Slots) -> Choice:
+        assign, level = greedy_heads(self._heads(slots), slots, self._ablation, self._rng)
+        return Choice(assign, np.asarray(LEVELS)[level])
+
+    def scores(self, slots: Slots) -> Floats32:
+        """Return the head of each pair of UE and server (B,U,M)."""
+        U, M = slots.params.U, slots.params.M
+        return self._heads(slots)[:, 1 : 1 + U * M].reshape(-1, U, M)
+
+    def _heads(self, slots: Slots) -> Floats32:
         params = slots.params
         if (params.U, params.M, params.profile, params.obs) != self._trained_for:
             trained = "U={} M={} profile={} obs={}".format(*self._trained_for)
             raise Refused(f"{self.name} was trained for {trained}: a flat network fits no other", field="policy")
-        heads = self.network(flat_features(slots))
-        assign, level = greedy_heads(heads, slots, self._ablation, self._rng)
-        return Choice(assign, np.asarray(LEVELS)[level])
+        return self.network(flat_features(slots))
 
 
 def greedy_heads(heads: Floats32, slots: Slots, ablation: str, rng: np.random.Generator) -> tuple[Ints, Ints]:
@@ -368,7 +377,7 @@ class LearnedSolver(Solver, frozen=True):
         shipped_path = WEIGHTS / f"{self.algo}.npz"
         if self.file is None and not shipped_path.exists():
             raise Refused(
-                f"{self.algo} ships no weights: train it, and name its policy.npz",
+                f"{self.algo} ships no weights for instances: train it, and name its policy.npz",
                 field="file",
                 fix=f"edgora train baas --algo {self.algo} --out DIR, then --set file=DIR/policy.npz",
             )

@@ -26,13 +26,14 @@ A work round, the servers' race by proof of work (market.md 11), is one slot tha
 import numpy as np
 
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant
-from edgora.allocator.baas.policies import SOLVERS, Policy, Solver
+from edgora.allocator.baas.policies import SOLVERS, WEIGHTS, FlatPolicy, Policy, Solver
 from edgora.allocator.baas.problem import UserPolicy
 from edgora.allocator.formats.arrays import Bools, Ints, Settings
+from edgora.allocator.greedy import assign_in_order
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.live import LiveRound
 from edgora.allocator.solvers import Found, Search, solver_of
-from edgora.allocator.table import REJECTED
+from edgora.allocator.table import REJECTED, Plan
 from edgora.wire.errors import Refused
 from edgora.wire.market.work import PPM, GrantsInstance
 
@@ -58,7 +59,8 @@ class BaasRounds:
 
     def solver(self, name: str, settings: Settings) -> object:
         """Return the named solver. Raises NotFound for an unknown name and Refused for an invalid option."""
-        return solver_of("baas", SOLVERS, name, settings)
+        flat = WEIGHTS / f"{name}-1x4.npz"  # the paper's networks, trained for the rounds of four servers
+        return solver_of("baas", SOLVERS, name, {"file": str(flat), **settings} if flat.is_file() else settings)
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
         """Grant hash power in a work round. Otherwise play slots until one assigns nothing or time runs out."""
@@ -84,6 +86,8 @@ def _build_plan(live: object, policy: Policy, search: Search) -> Found:
     """Build a plan slot by slot. Raises Refused if `live` is not a live round."""
     if not isinstance(live, LiveRound):
         raise Refused(f"{PREFIX}... proposes in live rounds, not for a {type(live).__name__}", field="solver")
+    if isinstance(policy, FlatPolicy) and policy.takes_one_ue:
+        return Found(_one_by_one(live, policy))
     table = live.table
     plan = table.rejected()
     room = table.room.copy()
@@ -106,6 +110,20 @@ def _build_plan(live: object, policy: Policy, search: Search) -> Found:
                 added += 1
         if not added:
             return Found(plan)
+
+
+def _one_by_one(live: LiveRound, policy: FlatPolicy) -> Plan:
+    """Give each task, in order of arrival, to the server with room that the network values most for it."""
+    table = live.table
+    whole = slot_of(live, np.arange(table.m), table.feasible)
+    params = Params(profile="paper", U=1, M=table.n)
+
+    def choose(task: int, servers: Ints) -> int:
+        d, xi, tau = (values[:, task : task + 1] for values in (whole.d, whole.xi, whole.tau))
+        slot = Slots(params=params, d=d, xi=xi, tau=tau, b=whole.b, f=whole.f, A=whole.A, B=whole.B, rate=None)
+        return int(servers[policy.scores(slot)[0, 0, servers].argmax()])
+
+    return assign_in_order(table, table.feasible, choose)
 
 
 def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:

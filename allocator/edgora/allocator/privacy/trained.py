@@ -33,7 +33,7 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats, Floats32, Ints
 from edgora.allocator.learn import network
 from edgora.allocator.learn.network import Arrays, Perceptron, read
-from edgora.allocator.privacy.model import Instance
+from edgora.allocator.privacy.model import Instance, make
 from edgora.allocator.privacy.policies import MAX_JOINT, Policy, RewardTerms, best_response, own_rewards, reward_terms
 from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.wire.errors import Refused
@@ -205,8 +205,14 @@ SHIPPED = Path(__file__).parent / "weights"
 
 
 def load_shipped(algo: str, instance: Instance) -> Policy | None:
-    """Load the packaged policy of this algorithm for the instance's N and M. Return None if there is none."""
+    """Load the packaged policy of this algorithm for the instance's N and M. Return None if there is none.
+
+    The paper's own learners were trained with the default settings. For other settings they must learn anew.
+    """
     path = SHIPPED / f"{algo}-{instance.N}x{instance.M}.npz"
+    default = make()
+    if algo != "ddqn-vec" and (instance.params or (instance.beta, instance.w_P) != (default.beta, default.w_P)):
+        return None
     return load(path, instance)[0] if path.is_file() else None
 
 

@@ -19,7 +19,7 @@ from edgora.wire.consortium.genesis import Genesis, GenesisServer, GenesisValida
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import BlockContext, Kind, OrderedTx, Tx, quorum
-from edgora.wire.units import Address
+from edgora.wire.units import FINE_PER_WHOLE, Address
 from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = ["ENGINE", "START_MS", "Ledger", "address_of", "signature_of"]
@@ -60,7 +60,10 @@ class Ledger:
         self.genesis = _genesis(scenario, self.signers)
         self.market = Market(self.genesis)
         self.market.execution.recover = _signer_of
-        own_ms = np.array([scenario.server(index).delay_ms * scenario.enforce for index in range(len(self.signers))])
+        servers = [scenario.server(index) for index in range(len(self.signers))]
+        self.has_terms = any(server.speed is None or server.fine_ask % FINE_PER_WHOLE for server in servers)
+        """Whether adverts and offers need their long forms. The market decides the same for short ones, but faster."""
+        own_ms = np.array([server.delay_ms * scenario.enforce for server in servers])
         delays = np.add.outer(own_ms, own_ms)
         np.fill_diagonal(delays, 0)
         self.link_ms: list[list[int]] = delays.tolist()

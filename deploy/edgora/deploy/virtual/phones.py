@@ -27,7 +27,16 @@ from edgora.wire.encoding.codec import to_u96
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import times
 from edgora.wire.market.events import ResultFiled, TaskAssigned, TaskEnded, TaskFinal, TaskOpened
-from edgora.wire.market.transactions import Cancel, Code, LongOffer, OfferFlag, TaskPayload, VoucherPart, code_name
+from edgora.wire.market.transactions import (
+    Cancel,
+    Code,
+    LongOffer,
+    Offer,
+    OfferFlag,
+    TaskPayload,
+    VoucherPart,
+    code_name,
+)
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div, whole_price
 
@@ -174,7 +183,7 @@ class Phones:
         fine_price, deadline_ms = self._terms(trip)
         source, address, nonce = trip.outcome.source, self._addresses[job.ue], next(self._nonces)
         assert source is not None
-        offer = LongOffer(
+        offer = Offer(
             ue=address,
             nonce=nonce,
             module_digest=_NO_DIGEST,
@@ -190,14 +199,13 @@ class Phones:
             key_commit=_NO_DIGEST,
             source=source,
             flags=OfferFlag.AUDITABLE,
-            fine_price=fine_price,
-            run_ms=times.budget_ms(trip.fuel_limit, 0, self._slowest),
-            runs=self._market.execution.f + 1,
-            module_bytes=_MODULE_BYTES,
-            runtime=CLASSIC,
-            files=(),
         )
-        # The longest voucher that the ledger takes. It counts from the arrival of the block, so later ones last longer.
+        if ledger.has_terms:
+            run_ms, runs = times.budget_ms(trip.fuel_limit, 0, self._slowest), self._market.execution.f + 1
+            offer = LongOffer.of(
+                offer, fine_price=fine_price, run_ms=run_ms, runs=runs, module_bytes=_MODULE_BYTES, runtime=CLASSIC
+            )
+        # The longest voucher that the ledger takes, in whole minutes so that two which overtake each other are equal.
         until_s = (ledger.now_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000 // 60 * 60
         voucher = VoucherPart(_VOUCHER_CAP, until_s, signature_of(address))
         self._offered[nonce] = trip
@@ -254,7 +262,8 @@ class Phones:
         outcome, share = trip.outcome, trip.share
         server = self._city.serving(outcome.user, self._timeline.now_ms) if share is None else share.server
         outcome.handed_over = server != outcome.source
-        fetch_ms = min(self.servers.fetch_ms(server, holder, trip.output_bytes) for holder in holders)
+        holder = server if server in holders else min(holders, key=self._ledger.link_ms[server].__getitem__)
+        fetch_ms = self.servers.fetch_ms(server, holder, trip.output_bytes)
         self._timeline.after(self._request_ms + fetch_ms, self._download, trip)
 
     def _download(self, trip: _Trip) -> None:

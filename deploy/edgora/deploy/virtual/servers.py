@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from heapq import heapreplace
 from typing import Protocol
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from edgora.deploy.scenario import Scenario, Server
 from edgora.deploy.virtual.ledger import ENGINE, Ledger, signature_of
@@ -21,11 +21,11 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import AuditDrawn, ResultFiled, ServerNotLive, TaskAssigned
 from edgora.wire.market.terms import WHOLE_CORE, LongAdvert, Terms, default_capacity
-from edgora.wire.market.transactions import Draw, HeldPart, ResultCode, ResultHash, TaskState, audit_digest
+from edgora.wire.market.transactions import Advert, Draw, HeldPart, ResultCode, ResultHash, TaskState, audit_digest
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import whole_price
 
-__all__ = ["Servers", "Work", "advert_of"]
+__all__ = ["Servers", "Work"]
 
 _ADVERT_MS = 600_000
 """How long an advert is valid. It is renewed after half of that."""
@@ -49,10 +49,10 @@ class Work(Protocol):
         ...
 
 
-def advert_of(server: Server, processor_speed: int) -> LongAdvert:
+def _advert_of(server: Server, processor_speed: int, *, has_terms: bool) -> Advert:
     """Return what a server sells, without an expiry. One that states no speed has one core."""
     speed, cores = (server.speed, 0) if server.speed else (processor_speed, WHOLE_CORE)
-    return LongAdvert(
+    advert = Advert(
         speed=speed,
         capacity=server.capacity or default_capacity(speed, cores),
         slots=server.slots or _UNPACED_SLOTS,
@@ -60,13 +60,14 @@ def advert_of(server: Server, processor_speed: int) -> LongAdvert:
         uplink=server.uplink,
         forward=server.forward or 0,
         until_ms=0,
-        terms=Terms(server.fine_ask, cores, _MEMORY_MIB, ((CLASSIC, ENGINE),)),
     )
+    terms = Terms(server.fine_ask, cores, _MEMORY_MIB, ((CLASSIC, ENGINE),))
+    return LongAdvert(**asdict(advert), terms=terms) if has_terms else advert
 
 
 @dataclass(slots=True)
 class _Machine:
-    advert: LongAdvert
+    advert: Advert
     speed: int
     """The fuel/s of a run that no plan slows down."""
     free_ms: list[float]
@@ -101,7 +102,7 @@ class Servers:
         ledger.on(ServerNotLive, lambda event: self._when_seen(event.server, self._advertise))
 
     def _machine(self, index: int, server: Server) -> _Machine:
-        advert = advert_of(server, self._model.processor_speed)
+        advert = _advert_of(server, self._model.processor_speed, has_terms=self._ledger.has_terms)
         signers, link_ms = self._ledger.signers, self._ledger.link_ms[index]
         others = sorted((other for other in range(len(signers)) if other != index), key=link_ms.__getitem__)
         return _Machine(

@@ -176,14 +176,21 @@ def exclusion(
     return None
 
 
+def _is_open_to(task: OpenTask, server: LiveServer, source: LiveServer | None) -> bool:
+    """Whether the server may run the task, given room and time."""
+    return (
+        task.fine_price >= server.fine_ask
+        and (source is not None or server.id == task.source)
+        and server.id not in task.excluded
+    )
+
+
 def pair_ok(
     task: OpenTask, server: LiveServer, source: LiveServer | None, *, now_ms: int, slack_ms: int, room: int
 ) -> bool:
     """Whether the server may run the task. This is a faster equivalent of `exclusion(...) is None`."""
     return (
-        task.fine_price >= server.fine_ask
-        and (source is not None or server.id == task.source)
-        and server.id not in task.excluded
+        _is_open_to(task, server, source)
         and pair_weight(task, server) <= room
         and now_ms + pair_ms(task, server, source) + slack_ms <= task.deadline_ms
     )
@@ -230,10 +237,11 @@ def round_table(instance: RoundInstance) -> Table:
         weight.append([pair_weight(task, server) for server in servers])
         times.append([pair_ms(task, server, source) for server in servers])
         values.append([pair_value(task, server, source) for server in servers])
+        left_ms = task.deadline_ms - instance.now_ms - instance.slack_ms
         ok.append(
             [
-                pair_ok(task, server, source, now_ms=instance.now_ms, slack_ms=instance.slack_ms, room=room[i])
-                for i, server in enumerate(servers)
+                taken <= server_room and time_ms <= left_ms and _is_open_to(task, server, source)
+                for server, server_room, taken, time_ms in zip(servers, room, weight[-1], times[-1], strict=True)
             ]
         )
     index_of = {server.id: i for i, server in enumerate(servers)}

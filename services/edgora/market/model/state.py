@@ -139,6 +139,8 @@ class State:
         """(deadline_s, key) of every lock, ascending."""
         self.pending: dict[int, dict[int, bytes]] = {}
         """Attestations that wait for a quorum, as server id -> order -> the fact's key in `facts`."""
+        self.first_expiry: tuple[tuple[int, ...], int | None] = ((), None)
+        """The earliest expiry among the payments of the next batch, after the revisions for which that was found."""
         self.placement_dirty = True
         """False while it is known that no OPEN task can be placed. Any change that could allow a placement sets it."""
 

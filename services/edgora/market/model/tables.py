@@ -34,6 +34,8 @@ class Table(Generic[K, R]):
         """For each key that was written since the last drain, its record at that drain; None if it had none."""
         self._sorted_keys: list[K] | None = None
         """The cached sorted keys; None after a key was added or removed."""
+        self.revision = 0
+        """Grows with every change, so that what was derived from the records can be kept until they change."""
 
     def get(self, key: K) -> R | None:
         return self._rows.get(key)
@@ -59,6 +61,7 @@ class Table(Generic[K, R]):
 
     def put(self, key: K, row: R | None) -> None:
         """Set a record, or delete it with None."""
+        self.revision += 1
         self._before.setdefault(key, self._rows.get(key))
         if (row is None) == (key in self._rows):  # a key is removed or added
             self._sorted_keys = None
@@ -72,6 +75,8 @@ class Table(Generic[K, R]):
 
     def drain(self, into: dict[bytes, bytes | None]) -> None:
         """Add the changes since the last drain to `into`. A deleted record appears as None."""
+        if not self._before:  # as most tables are in most blocks
+            return
         for key, before in self._before.items():
             after = self._rows.get(key)
             if after != before:
@@ -95,9 +100,11 @@ class Table(Generic[K, R]):
         """Insert a record that `dump` wrote, without tracking it as a change. Call `clear` before the first one."""
         row_key, row = self.decode_write(key, value)
         assert row is not None
+        self.revision += 1
         self._rows[row_key] = row
 
     def clear(self) -> None:
+        self.revision += 1
         self._rows = {}
         self._before = {}
         self._sorted_keys = None

@@ -194,6 +194,17 @@ def _expiry_ms(execution: Execution, task: Task) -> int:
     return voucher.valid_until_s * 1000 if voucher is not None else 0
 
 
+def _first_expiry_ms(execution: Execution) -> int | None:
+    """The earliest expiry of what pays the tasks of a full batch. Every block asks, and few change the answer."""
+    state = execution.state
+    revisions = (state.entries.revision, state.accounts.revision, state.locks.revision)
+    if state.first_expiry[0] != revisions:
+        paying = (entry for entry in _first_entries(execution, FULL_BATCH_TASKS) if entry.line)
+        expiries = (_expiry_ms(execution, state.tasks[entry.offer_id]) for entry in paying)
+        state.first_expiry = (revisions, min(expiries, default=None))
+    return state.first_expiry[1]
+
+
 def _freeze_timeouts(execution: Execution) -> list[tuple[int, str]]:
     """Return (time, reason code) for each timeout that freezes a batch. Empty if nothing waits or one is unsettled."""
     if not execution.state.queue or execution.state.batch is not None:
@@ -204,13 +215,9 @@ def _freeze_timeouts(execution: Execution) -> list[tuple[int, str]]:
     if oldest is None:
         return []
     timeouts = [(oldest.queued_ms + execution.params.batch_ms, "AGE")]
-    expiries = [
-        _expiry_ms(execution, execution.state.tasks[e.offer_id])
-        for e in _first_entries(execution, FULL_BATCH_TASKS)
-        if e.line
-    ]
-    if expiries:  # `margin_ms` allows for the difference between ledger time and chain time
-        timeouts.append((min(expiries) - execution.params.margin_ms // 2, "EXPIRY"))
+    expiry_ms = _first_expiry_ms(execution)
+    if expiry_ms is not None:  # `margin_ms` allows for the difference between ledger time and chain time
+        timeouts.append((expiry_ms - execution.params.margin_ms // 2, "EXPIRY"))
     return timeouts
 
 

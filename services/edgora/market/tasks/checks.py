@@ -11,6 +11,7 @@ A seller is a live server with its advert. A UE pays by a voucher, a signed cap 
 a lock, money set aside for one task. `margin_ms` allows for the difference between ledger time and chain time.
 """
 
+from itertools import islice
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -211,7 +212,8 @@ def _min_fine_price(offer: Offer, sellers: list[LiveServer]) -> int:
 def _check_auditable(execution: Execution, offer: Offer) -> None:
     """Require f+1 servers that could run the task within the time limit of an audit."""
     servers = (server for server in execution.state.servers.values() if not server.leaving)
-    fast_servers = sum(can_audit_in_time(execution, server, offer) for server in servers)
+    fast = (server for server in servers if can_audit_in_time(execution, server, offer))
+    fast_servers = len(list(islice(fast, execution.f + 1)))
     require(fast_servers > execution.f, Code.NOT_AUDITABLE, fast_servers, execution.f + 1)
 
 

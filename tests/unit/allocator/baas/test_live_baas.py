@@ -134,9 +134,9 @@ def test_ones_own_baas_policy_proposes_and_what_is_wrong_is_named(
         policy("mta", "baas:nobody")
     with pytest.raises(Refused, match="live rounds"):
         solve("mta", "baas:exact", problem("mta").draw(1, {"n": 3, "m": 5}))
-    untrained = propose(a_round(), policy("mta", "baas:dqn"), 5.0)
+    untrained = propose(a_round(), policy("mta", "baas:dqn-no-alloc"), 5.0)
     assert isinstance(untrained, Reason)
-    assert "dqn ships no weights" in untrained.subject
+    assert "dqn-no-alloc ships no weights" in untrained.subject
 
 
 async def test_it_serves_a_node_like_any_other() -> None:
