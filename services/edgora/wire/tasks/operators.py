@@ -6,7 +6,7 @@ A test compares the list with the runtime's own. An operator may still lack one 
 from collections.abc import Mapping
 from typing import Final
 
-__all__ = ["EXPANDED", "IR_VERSION", "OPERATORS", "OPSETS"]
+__all__ = ["EXPANDED", "IR_VERSION", "LAST_OPSET", "OPERATORS", "OPSETS"]
 
 IR_VERSION: Final = 13
 """The newest version of the file format."""
@@ -65,3 +65,8 @@ OPERATORS: Final[Mapping[str, frozenset[str]]] = {
     "com.microsoft": frozenset(_MICROSOFT.split()),
 }
 """By domain."""
+_UP_TO_21: Final = """
+    Bernoulli GlobalLpPool MaxRoiPool Multinomial RandomNormal RandomNormalLike RandomUniform RandomUniformLike RoiAlign
+"""
+LAST_OPSET: Final[Mapping[str, int]] = {**dict.fromkeys(_UP_TO_21.split(), 21), "Swish": 24}
+"""ONNX's own operators that the runtime has only up to this opset."""

@@ -22,7 +22,7 @@ from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput, ProgramOutput, TaskInput
 from edgora.wire.tasks.models import ELEMENT_TYPES, STRING, ModelCall, Tensor, pack_tensors, unpack_tensors
 from edgora.wire.tasks.module import module_digest
-from edgora.wire.tasks.operators import EXPANDED, IR_VERSION, OPERATORS, OPSETS
+from edgora.wire.tasks.operators import EXPANDED, IR_VERSION, LAST_OPSET, OPERATORS, OPSETS
 from edgora.wire.tasks.runtimes import ONNX
 from onnx_runtime import INSTALL_S, onnx_offered
 from small_models import FLOAT, INT64, model_of, weights
@@ -221,7 +221,7 @@ def test_the_newest_versions_load_and_so_do_operators_without_a_kernel():
         *([helper.make_tensor_value_info(n, FLOAT, None)] for n in ("in", "out")),
     )
     nodes = [
-        *(node(name, ["x"], [name]) for name in ("Mish", "Swish", "HardSwish", "Bernoulli")),
+        *(node(name, ["x"], [name]) for name in ("Mish", "HardSwish")),
         *(node(name, ["x", "labels"], [name]) for name in ("SoftmaxCrossEntropyLoss", "NegativeLogLikelihoodLoss")),
         node("Constant", [], ["Constant"], value_floats=[1.0] * 4),
         node("CastLike", ["labels", "x"], ["CastLike"]),
@@ -231,19 +231,28 @@ def test_the_newest_versions_load_and_so_do_operators_without_a_kernel():
         node("SequenceMap", ["sequence"], ["mapped"], body=each),
         node("ConcatFromSequence", ["mapped"], ["SequenceMap"], axis=0),
     ]
-    outputs = [(name, FLOAT, None) for name in sorted(EXPANDED)]
+    outputs = [(name, FLOAT, None) for name in sorted(EXPANDED - set(LAST_OPSET))]
     model = model_of(nodes, [x], outputs, [labels, constant("shape", [1, 2, 5])], OPSETS.items())
     model.ir_version = IR_VERSION
-    assert set(arrays(run(model, {"x": np.full((2, 4, 3), 0.5, np.float32)}))) == EXPANDED
+    assert set(arrays(run(model, {"x": np.full((2, 4, 3), 0.5, np.float32)}))) == EXPANDED - set(LAST_OPSET)
+
+
+@pytest.mark.parametrize("name", ["Bernoulli", "Swish", "RandomNormalLike", "GlobalLpPool"])
+def test_some_operators_end_at_an_earlier_opset(name):
+    parts = [node(name, ["x"], ["y"])], [("x", FLOAT, [1, 1, 2])], [("y", FLOAT, None)], ()
+    inputs = {"x": np.ones((1, 1, 2), np.float32)}
+    last, following = (run(model_of(*parts, [("", LAST_OPSET[name] + more)]), inputs) for more in (0, 1))
+    assert last.code is ResultCode.OK
+    assert b"Could not find an implementation" in following.log.stderr
 
 
 def test_wrong_inputs_fail_with_their_cause():
     model, sandbox, x = small_models.dense(), Sandbox(), np.zeros((1, 8), np.float32)
     for inputs, outputs, cause in (
-        ({"z": x}, (), "Invalid input name: z"),
+        ({"x": x, "z": x}, (), "Invalid input name: z"),
         ({"x": x[:, :3]}, (), "Got: 3 Expected: 8"),
         ({"x": x.astype(np.int32)}, (), "Unexpected input data type"),
-        ({}, (), "Missing Input: x"),
+        ({}, (), "the input 'x' is missing"),
         ({"x": x}, ["z"], "Invalid output name: z"),
         (b"a photo", (), "not packed tensors"),
         (pack_tensors([Tensor("x", FLOAT, (2**32 - 1, 8), b"")]), (), "are not float32 of shape"),

@@ -241,8 +241,12 @@ class _Inference(_Session):
             self._export(name).set_value(self._store, value)
 
     def _run(self) -> None:
-        names, inputs = self._put_inputs()
-        wanted = [self._put(f"{name}\0".encode()) for name in self._model_call.outputs] or self._all_outputs()
+        input_count, output_count = self._ask("OrtGetInputOutputCount", self._session, results=2)
+        names, inputs = self._put_inputs(input_count)
+        wanted = [self._put(f"{name}\0".encode()) for name in self._model_call.outputs]
+        if not wanted and output_count > MAX_TENSORS:
+            raise _failure(f"the model has {output_count:,} outputs; name at most {MAX_TENSORS:,}")
+        wanted = wanted or [self._describe(input_count + index)[0] for index in range(output_count)]
         outputs = self._put_words([0] * len(wanted))
         given = self._put_words(names), self._put_words(inputs), len(inputs)
         self._do("OrtRun", self._session, *given, self._put_words(wanted), len(wanted), outputs, self._run_options)
@@ -252,7 +256,7 @@ class _Inference(_Session):
             size += len(tensors[-1].data)
         self._host.stdout += pack_tensors(tensors)
 
-    def _put_inputs(self) -> tuple[list[int], list[int]]:
+    def _put_inputs(self, input_count: int) -> tuple[list[int], list[int]]:
         """Return the addresses of the inputs' names, and their handles."""
         stdin = self._host.stdin
         self.reserve(_INPUT_COPIES * stdin.size)
@@ -263,6 +267,10 @@ class _Inference(_Session):
             tensors = unpack_tensors(cast(bytes, packed))  # decoded alike, without a copy
         except (WireError, Refused) as error:
             raise _failure(f"the input is not packed tensors: {error.detail}") from None
+        given = {tensor.name for tensor in tensors}
+        for name, is_tensor in map(self._describe, range(input_count)):
+            if is_tensor and self._text(name) not in given:  # an operator would read it from address 0
+                raise _failure(f"the input {self._text(name)!r} is missing")
         names = [self._put(f"{tensor.name}\0".encode()) for tensor in tensors]
         handles = list(map(self._put_tensor, tensors))
         self.reserve(-_INPUT_COPIES * stdin.size)
@@ -281,11 +289,10 @@ class _Inference(_Session):
         shape = self._put_words(tensor.shape)
         return self._make("OrtCreateTensor", tensor.type, data, size, shape, len(tensor.shape), _ON_THE_CPU)
 
-    def _all_outputs(self) -> list[int]:
-        if (count := self._ask("OrtGetInputOutputCount", self._session, results=2))[1] > MAX_TENSORS:
-            raise _failure(f"the model has {count[1]:,} outputs; name at most {MAX_TENSORS:,}")
-        indices = range(count[0], count[0] + count[1])
-        return [self._ask("OrtGetInputOutputMetadata", self._session, index, results=2)[0] for index in indices]
+    def _describe(self, index: int) -> tuple[int, bool]:
+        """Return the address of a name, and whether it is that of a tensor. Outputs are numbered after the inputs."""
+        name, metadata = self._ask("OrtGetInputOutputMetadata", self._session, index, results=2)
+        return name, self._words(metadata, 1)[0] != 0
 
     def _take(self, name: str, handle: int, earlier_bytes: int) -> Tensor:
         kind, address, shape_address, rank = self._ask("OrtGetTensorData", handle, results=4)
