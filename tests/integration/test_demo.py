@@ -1,10 +1,15 @@
 """`edgora demo`: the whole platform in a minute, and a report that adds up (or says what does not)."""
 
+import signal
+import subprocess
+import sys
+import time
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import httpx2
 import msgspec
 import pytest
 from pyarrow import parquet
@@ -147,6 +152,27 @@ def test_all_papers_run_at_once_and_every_balance_adds_up() -> None:
     [reason] = [record["reason"] for record in report["records"] if record["state"] == "REFUNDED"]
     assert "cancelled by its device" in reason
     assert "nodes live on" in said
+
+
+@pytest.mark.slow
+def test_ctrl_c_ends_a_served_demo_without_waiting_for_its_tasks() -> None:
+    """Its servers settle once in half an hour, so a demo that waited would not end."""
+    settings = ("market.batch_ms=1800000", "fleet.ues=1", "ports.api=0", "ports.board=0", "ports.gateway=0")
+    words = ["demo", "--serve", "--rate", "120", *(part for setting in settings for part in ("--set", setting))]
+    command = [sys.executable, "-c", "from edgora.cli import main; main()", *words]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as demo:
+        try:
+            assert demo.stderr is not None
+            node = next(line.split()[2] for line in demo.stderr if line.startswith("node 0:"))
+            next(line for line in demo.stderr if line.startswith("board:"))
+            while not httpx2.get(f"{node}/v1/tasks", timeout=60, trust_env=False).json()["items"]:
+                time.sleep(0.1)
+            demo.send_signal(signal.SIGTERM)  # the same as Ctrl-C, which a runner in the background may ignore
+            told, said = demo.communicate()
+        finally:
+            demo.kill()
+    assert (demo.returncode, "still under way" in told) == (0, True), said
+    assert "Traceback" not in said
 
 
 @pytest.mark.parametrize(

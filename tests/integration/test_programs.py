@@ -193,7 +193,7 @@ def test_the_command_stands_in_for_the_program(edgora: Edgora) -> None:
     done = edgora(*given, "--out-dir", "new/results", "--", "two words", "--json", "")
     assert (done.exit_code, done.stdout_bytes) == (10, b"copy\0two words\0--json\0\0")
     assert "\nQUALITY=high\n" in done.stderr
-    assert "maximum cost" in done.stderr
+    assert "it costs " in done.stderr
     assert "\nexit status 10 after " in done.stderr
     assert Path("new/results/copy.txt").read_text() == "the content"
 

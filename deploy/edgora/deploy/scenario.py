@@ -491,6 +491,10 @@ def load(path: Path | None, settings: Sequence[str] = ()) -> Scenario:
     if path is not None:
         path = _find_file(path)
         tables = _lower_keys(parse_toml(read_file(path, SMALL_FILE_BYTES, "scenario"), f"scenario {path}", "scenario"))
+        if path.is_file() and not path.stat().st_size:
+            raise Refused(
+                f"scenario {path} is empty", field="scenario", fix="leave --scenario out for the default city"
+            )
         if isinstance(models := tables.get("models"), list):
             tables["models"] = [_beside(path, model) if isinstance(model, str) else model for model in models]
     return parse(override(tables, settings))

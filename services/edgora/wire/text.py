@@ -44,6 +44,13 @@ _LONG_DOTTED_KEY: Final = re.compile(rf"^[^=#.\n]*+(?:\.[^=#.\n]++){{{_MAX_DEPTH
 _JSON_STRING: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
 _TO_SQUARE: Final = bytes.maketrans(b"{}", b"[]")
 _NO_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
+_NOT_JSON: Final = {
+    b"NaN": "NaN",
+    b"Infinity": "Infinity",
+    b"```": "``` around it",
+    **dict.fromkeys((b"//", b"/*", b"#"), "comments"),
+    b"'": "single quotes",
+}
 _GROUPED: Final = r"[1-9]\d{0,2}(?P<mark>[ ,.'_])\d{3}(?:(?P=mark)\d{3})*"
 _NUMBER: Final = rf"(?P<whole>\d{{0,30}}|{_GROUPED})(?:(?P<point>[.,])(?P<fraction>\d{{0,30}}))?(?P<power>e[+-]?\d\d?)?"
 
@@ -96,6 +103,8 @@ def parse_toml(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
         fix = None
         if _CURLY_QUOTES.search(line):
             fix = 'use straight quotes: "'
+        elif "\u00a0" in line:
+            fix = "the line has a no-break space, as web pages do: type it again"
         elif re.search(r"=\s*-?\d+,\d+", line):
             fix = "write decimals with a point"
         raise Refused(f"{what}: {error}: {line.strip()[:80]}", field=field, fix=fix) from None
@@ -178,5 +187,8 @@ def with_line_number(text: str, error: str) -> str:
     match = re.search(r"\s*\(byte (\d+)\)", error)
     if match is None:
         return error
-    line = text.encode()[: int(match[1])].count(b"\n") + 1
-    return f"line {line}: {error.replace(match[0], '')}"
+    data, offset = text.encode(), int(match[1])
+    line = data.count(b"\n", 0, offset) + 1
+    found = data[max(0, offset - 1) : offset + 10]
+    cause = next((f"; JSON has no {name}" for start, name in _NOT_JSON.items() if start in found), "")
+    return f"line {line}: {error.replace(match[0], '')}{cause}"

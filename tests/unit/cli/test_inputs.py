@@ -109,6 +109,10 @@ def test_deep_nesting_is_named(line: str, text: str) -> None:
         ("submit empty --kernel hashpuzzle", "empty is empty"),
         ("submit - --kernel matmul", "standard input is empty"),
         ("submit empty.py", "empty.py is empty"),
+        ("submit --module empty", "empty is empty"),
+        ("fleet --scenario empty", "empty is empty"),
+        ("solve mta --instance empty --solver greedy --out s.json", "file is empty"),
+        ("submit nan.json --kernel matmul", "line 2: JSON is malformed: invalid character; JSON has no NaN"),
         ("submit m.json --kernel spin", "would not read m.json"),
         ("submit m.json --kernel matmul --out c --proof c", "would overwrite the result"),
         ("submit m.json --kernel matmul --proof -", "--proof cannot be standard output"),
@@ -123,6 +127,7 @@ def test_deep_nesting_is_named(line: str, text: str) -> None:
 def test_a_slip_costs_nothing_and_leaves_no_file(line: str, told: str) -> None:
     for name, text in {"empty": "", "empty.py": "", "m.json": '{"a": [[1]], "b": [[2]]}', "p.wat": SAYS_ANSWER}.items():
         Path(name).write_text(text)
+    Path("nan.json").write_text('{"a": [[1]],\n"b": [[NaN]]}')
     error = refusal(line)
     assert told in f"{error['detail']} {error['fix']}"
     assert not Path("-").exists()

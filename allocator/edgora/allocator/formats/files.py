@@ -46,12 +46,16 @@ MAX_FILE_BYTES = 2**29
 """The limit for an instance or a solution. The largest instance has 20 million numbers of 20 characters."""
 
 _ERROR_PATH = re.compile(r"(?P<detail>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.DOTALL)
+_JSON_START = re.compile(r"\s*+(?:(?://|```).*+\s*+)?(?:[{\[]|$)")
+"""Also after a comment or a fence of Markdown, and an empty file: `read_json` names those."""
 _ERROR_FIELD = re.compile(r"field `(?P<name>[^`]+)`")
 
 
 def read_json(data: bytes, kind: type[T], what: str) -> T:
     """Decode a JSON document as `kind`. `what` names the document in error messages."""
     text = decode_text(data, what)
+    if not text or text.isspace():
+        raise Refused(f"{what} is not a JSON document: the file is empty", field="$", fix="is it the right file?")
     check_json_depth(text, what, "$")
     try:
         return msgspec.json.decode(text, type=kind)
@@ -68,7 +72,7 @@ def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str
     `sizes` maps a field of `params` to the list whose length it holds. A CSV or Parquet table may omit these fields.
     """
     text = parquet_to_csv(data, what) if data[:4] == b"PAR1" else decode_text(data, what)  # Parquet's magic number
-    if text.lstrip()[:1] in {"{", "[", ""}:  # JSON, or an empty file, which `read_json` refuses
+    if _JSON_START.match(text):
         return read_json(data, kind, what)
     document = read_csv(text, kind, what)
     for name, list_name in (sizes or {}).items():

@@ -83,6 +83,7 @@ LAYOUTS = (
 )
 _SYNONYMS = {
     "lat": "latitude",
+    "context_tokens": "contexttokens",
     **dict.fromkeys(("lon", "lng", "long"), "longitude"),
     **dict.fromkeys(("siteid", "station_id", "base_station_id", "bs_id", "cell_id"), "site_id"),
 }
@@ -139,6 +140,8 @@ def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Fl
     text = open_text(cast("BinaryIO", plain))  # text columns are ignored, so decoding errors in them do no harm
     lines = iter(partial(text.readline, _MAX_LINE_LENGTH), "")
     head = list(islice(lines, _HEAD_LINES))
+    if not "".join(head).strip():
+        raise Refused(f"{file_name} is empty", field=field, fix="download it again")
     separator = detect_separator("".join(head))
     rows = csv.reader(chain(head, lines), delimiter=separator)
     layout, indices = _detect_layout(head, separator, rows, file_name, field)
@@ -192,4 +195,7 @@ def _parse_cell(column: _Column, cell: str, separator: str, where: str, field: s
     expected = "a time" if column.read is _parse_time else "a number"
     expected += "" if math.isinf(column.max_abs) else f" within -{column.max_abs:g}..{column.max_abs:g}"
     detail = f"{where}: {column.name} is {cell[:40]!r}, which is not {expected}"
-    raise Refused(detail, field=field, fix="fix or remove this line")
+    fix = (
+        "write times as 2023-11-16 18:17:01, or as seconds" if column.read is _parse_time else "fix or remove this line"
+    )
+    raise Refused(detail, field=field, fix=fix)

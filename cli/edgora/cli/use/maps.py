@@ -25,8 +25,10 @@ from edgora.client.maps.proof import Header, Part, outputs_of
 from edgora.client.tiles import TileResults, rebuild_outputs
 from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import Raster
+from edgora.user_files import read_file
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.inputs import ProgramOutput
+from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.units import shown_price
 
 __all__ = ["app_commands", "differing_files"]
@@ -80,7 +82,8 @@ def map_folder(
         for index, result in results.indexed():
             if isinstance(result, Exception):
                 failed[index] = {"file": str(files[index]), "error": str(result)}
-                print_wrapped(progress, f"{files[index]}: {result}", style="red")
+                told = f"{files[index]}: {result}" if not str(result).startswith(f"{files[index]} ") else str(result)
+                print_wrapped(progress, told, style="red")
             else:
                 _save(result, out_dir / names[index])
     spent = results.progress
@@ -158,8 +161,8 @@ def differing_files(folder: Path) -> Callable[[Header, Part, bytes], Iterator[st
     @lru_cache(1)  # the tiles of a picture mostly follow each other
     def saved(name: str, kernel: str) -> bytes | None:
         try:
-            return to_kernel_output(kernel, (folder / name).read_bytes())
-        except (OSError, ValueError, EdgoraError):
+            return to_kernel_output(kernel, read_file(folder / name, RUNTIMES[WASI].file_bytes, "out_dir"))
+        except (ValueError, EdgoraError):
             return None
 
     def is_same(header: Header, part: Part, name: str, output: bytes) -> bool:

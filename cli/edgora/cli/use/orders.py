@@ -6,6 +6,7 @@ from pathlib import Path
 from edgora.cli.output import missing_extra
 from edgora.client.programs.program import MAX_MODULE_FILE
 from edgora.user_files import read_file, read_stream
+from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.text import decode_text
 
@@ -22,6 +23,8 @@ def read_input(path: Path, field: str, limit: int = RUNTIMES[WASI].file_bytes) -
 def read_module(path: Path) -> bytes:
     """Read a WASM module, assembling it if it is a .wat file. The assembler needs the `node` extra."""
     content = read_input(path, "module", MAX_MODULE_FILE)
+    if not content:
+        raise Refused(f"{path} is empty", field="module", fix="did its build fail?")
     if path.suffix.lower() != ".wat":
         return content
     try:

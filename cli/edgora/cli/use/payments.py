@@ -35,6 +35,9 @@ YesFlag = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before se
 def read_passphrase(*, new: bool = False) -> str:
     """Read a key file's passphrase from the first line of the file in EDGORA_PASSWORD_FILE, or else prompt for it."""
     if (stored := stored_passphrase()) is not None:
+        if new and not stored:
+            detail = "the first line of EDGORA_PASSWORD_FILE is empty, which would protect nothing"
+            raise Refused(detail, field="passphrase", fix="write a passphrase into it")
         return stored
     entered: str = typer.prompt("passphrase of the key file", hide_input=True, confirmation_prompt=new, err=True)
     return entered

@@ -540,7 +540,7 @@ def print_result(document: Mapping[str, Any], *, as_json: bool, to: Console = co
     lines = [f"fix: {document['fix']}"] if document.get("fix") else []
     lines += [f"proof in {document['proof']}"] if document["proof"] else []
     lines += [f"result in {document['out']}"] if document["out"] else []
-    lines += [f"result in {document['kept']}; --out names another place"] if document.get("kept") else []
+    lines += [f"result in {document['kept']}"] if document.get("kept") else []
     for line in (*lines, *document.get("notes", ())):
         print_wrapped(to, line)
 

@@ -265,6 +265,8 @@ def _not_an_option(path: PurePosixPath) -> str:
 
 def _load_module(module: AnyPath | bytes) -> bytes:
     wasm = module if isinstance(module, bytes) else read_file(module, MAX_MODULE_FILE, "module")
+    if not wasm and not isinstance(module, bytes):
+        raise Refused(f"{module} is empty", field="module", fix="did its build fail?")
     if not wasm.startswith(b"\0asm"):
         fix = "compile it for wasm32-wasi, or assemble text to .wasm first"
         raise Refused("the module is not a WebAssembly binary", field="module", fix=fix)

@@ -108,7 +108,7 @@ def test_a_trace_is_read_as_people_save_it(tmp_path: Path) -> None:
         (REQUESTS.replace("18:17:04.9799600", "noon"), "line 3: timestamp is '2023-11-16 noon', which is not a time"),
         ("a,b\n1,2\n", "no known trace layout"),
         ("Latitude,Longitude\n", "no row"),
-        ("", "no known trace layout"),
+        ("", "is empty"),
         (gzip.compress(SITES.encode())[:60], "cannot be read"),
         (b"PK\x03\x04" + bytes(100), "no known trace layout"),
     ],
