@@ -136,7 +136,7 @@ def _with_amounts_joined(words: list[str]) -> list[str]:
     joined: list[str] = []
     for word in words[:end]:
         is_unit = word.lower() in {"eth", "ether", "gwei", "wei"} and not os.path.lexists(word)
-        if is_unit and joined and re.fullmatch(r"(--[a-z-]+=)?[\d.,]+", joined[-1]):
+        if is_unit and re.search(r"(deposit|reward|--max-cost|--limit)( --?[\w-]+)*[ =][\d.,]+$", " ".join(joined)):
             joined[-1] += word
         else:
             joined.append(word)

@@ -4,10 +4,9 @@ import math
 import re
 from decimal import Decimal
 
-from edgora.wire.chain.coins import format_ether
+from edgora.wire.chain.coins import format_money
 from edgora.wire.errors import Refused
 from edgora.wire.text import format_bytes, parse_decimal, plain, three_digits
-from edgora.wire.units import ceil_div
 
 __all__ = ["format_bytes", "format_money", "format_ms", "parse_bytes", "parse_seconds"]
 
@@ -34,12 +33,3 @@ def parse_seconds(seconds: float, field: str) -> int:
 
 def format_ms(ms: int) -> str:
     return f"{three_digits(ms / 1000)} s" if ms < 120_000 else f"{three_digits(ms / 60_000)} min"
-
-
-def format_money(wei: int) -> str:
-    """Format an amount in the unit that keeps it short. It is rounded up to four digits, so a maximum stays one."""
-    step = 10 ** max(0, len(str(wei)) - 4)
-    wei = step * ceil_div(wei, step)
-    if wei >= 10**14:
-        return format_ether(wei)
-    return f"{Decimal(wei) / 10**9:,f} gwei" if wei >= 10**6 else f"{wei:,} wei"

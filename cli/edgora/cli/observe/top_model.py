@@ -15,6 +15,7 @@ import msgspec
 from edgora.cli.output import sanitise
 from edgora.kernels import load, names
 from edgora.wire import rest
+from edgora.wire.chain.coins import format_money
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.units import FINE_PER_WHOLE
@@ -122,8 +123,8 @@ def format_duration(ms: int) -> str:
 
 
 def format_tokens(wei: str | int) -> str:
-    """Format wei in the chain's token, with six decimals, or twelve if it is tiny. JSON output keeps the exact amount."""
-    return f"{int(wei) / 1e18:.{12 if 0 < int(wei) < 10**13 else 6}f}"
+    """Format wei in the unit that keeps it short. JSON output keeps the exact amount."""
+    return format_money(int(wei))
 
 
 @cache

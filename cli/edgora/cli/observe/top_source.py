@@ -187,7 +187,8 @@ class NodePoller:
         try:
             status = await self._fetch(url, "/v1/status", rest.Status)
         except EdgoraError as error:
-            return StatusProbe(url=redact(url), server=self._server_ids.get(url), status=None, problem=error.detail)
+            problem = f"{error.detail}; {error.fix}" if error.field == "node" and error.fix else error.detail
+            return StatusProbe(url=redact(url), server=self._server_ids.get(url), status=None, problem=problem)
         self._server_ids[url] = status.server
         return StatusProbe(url=redact(url), server=status.server, status=status, problem=None)
 

@@ -231,7 +231,9 @@ def print_streams(result: Result, saved: Saved, *, shows_stdout: bool, options: 
     for line in result.stderr.decode(errors="replace").splitlines():
         progress.print(line.expandtabs(), highlight=False, soft_wrap=True)
     fetch, notes = f"edgora tasks fetch {hex0x(result.task)[:14]}{options}", []
-    if saved.stdout and not ((shows_stdout or is_short_text(saved.stdout)) and write_stdout(saved.stdout)):
+    if saved.stdout and not shows_stdout and is_short_text(saved.stdout):
+        write_stdout(saved.stdout.removesuffix(b"\n") + b"\n")  # the report follows on the same stream
+    elif saved.stdout and not (shows_stdout and write_stdout(saved.stdout)):
         notes.append(f"its output has {format_bytes(len(saved.stdout))}; save it with `{fetch} --out FILE`")
     if saved.files:
         notes.append(f"saved {_some(list(map(str, saved.files)))}")

@@ -268,7 +268,9 @@ def wallet_export(file: _KeystoreFile, key: KeyFile = None) -> CommandResult:
 @wallet_app.command("import")
 @cli_command(needs_extra="chain")
 def wallet_import(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="A keystore file, or a private key in hex.")],
+    file: Annotated[
+        Path, typer.Argument(metavar="FILE", help="A keystore file, or a private key in hex; - for stdin.")
+    ],
     key: KeyFile = None,
 ) -> CommandResult:
     """Import a key from a file.
@@ -280,7 +282,7 @@ def wallet_import(
     if path.exists():
         fix = "import it beside that one with --key new.key, and give other commands the same option"
         raise Refused(f"key file {path} exists; it is not overwritten", field="key", fix=fix)
-    wallet = import_wallet(file, read_passphrase)
+    wallet = import_wallet(Path("/dev/stdin") if file == Path("-") else file, read_passphrase)
     wallet.save(path)
     document = {"address": f"0x{wallet.address.hex()}", "key": str(path)}
     return CommandResult(document, f"the key of 0x{wallet.address.hex()} is in {path}, without a passphrase")

@@ -362,11 +362,11 @@ def _find_takers(offer: Offer, live: Sequence[Seller], price: int) -> tuple[Sequ
 def _check_deadline(patience_ms: int, min_ms: int, max_ms: int) -> None:
     """Raise Refused if the deadline is too far ahead, and RuleRefused if no server can meet it."""
     if patience_ms > max_ms:
-        detail = f"the deadline is {patience_ms} ms ahead, at most {max_ms} are allowed"
+        detail = f"the deadline is {format_ms(patience_ms)} ahead, at most {format_ms(max_ms)} are allowed"
         raise Refused(detail, field="deadline", fix="ask for less fuel or set an earlier deadline")
     if patience_ms < min_ms:
         raise RuleRefused(
-            f"the deadline is {patience_ms} ms ahead, the quickest server needs {min_ms} ms",
+            f"the deadline is {format_ms(patience_ms)} ahead, the quickest server needs {format_ms(min_ms)}",
             rule="DEADLINE_TOO_SOON",
             field="deadline",
             fix="ask for less fuel or set a later deadline",

@@ -49,7 +49,7 @@ def import_wallet(path: Path, passphrase: Callable[[], str], *, allow_foreign: b
     A file from another program has no sealing key. With `allow_foreign`, the wallet then gets a new one; without, the
     file is refused.
     """
-    document = _read_document(path)
+    text, document = _read(path)
     if "signing_key" in document:
         return Wallet.load(path)
     sealing_pem = document.get(_SEALING_FIELD)
@@ -58,7 +58,7 @@ def import_wallet(path: Path, passphrase: Callable[[], str], *, allow_foreign: b
             f"key file {path} has no key that opens results", field="key", fix=f"run `edgora wallet import {path}`"
         )
     if "crypto" not in document:
-        return Wallet(_hex_key(path), SealingKey.generate())
+        return Wallet(_hex_key(path, text), SealingKey.generate())
     signing, phrase = _decrypt_key(path, document, passphrase())
     if sealing_pem is None:
         return Wallet(signing, SealingKey.generate())
@@ -75,23 +75,24 @@ def is_keystore(path: Path) -> bool:
 
 def load_signing_key(path: Path, passphrase: Callable[[], str]) -> SigningKey:
     """Read the signing key from any key file: a wallet, a keystore file, or one in hex, such as a node's signer.key."""
-    document = _read_document(path)
+    text, document = _read(path)
     if "crypto" in document:
         return _decrypt_key(path, document, passphrase())[0]
-    return Wallet.load(path).signing if "signing_key" in document else _hex_key(path)
+    return Wallet.load(path).signing if "signing_key" in document else _hex_key(path, text)
 
 
-def _read_document(path: Path) -> dict[str, Any]:
-    """Return the fields of a key file in JSON, and none for another file."""
+def _read(path: Path) -> tuple[str, dict[str, Any]]:
+    """Return a key file's text, and its fields if it is JSON. It is read once, because it may be a pipe."""
     data, what = read_secret_file(path), f"key file {path}"
-    if not decode_text(data, what, "key").lstrip().startswith("{"):
-        return {}
-    document = parse_json(data, dict[str, Any], what, "key", "whole")
-    return {name.lower(): value for name, value in document.items()}  # some programs write "Crypto"
+    text = decode_text(data, what, "key")
+    if not text.lstrip().startswith("{"):
+        return text, {}
+    document = parse_json(data, dict[str, Any], what, "key", "valid JSON")
+    return text, {name.lower(): value for name, value in document.items()}  # some programs write "Crypto"
 
 
-def _hex_key(path: Path) -> SigningKey:
-    secret = parse_secret(read_text(path, "key"), f"key file {path}", "key")
+def _hex_key(path: Path, text: str) -> SigningKey:
+    secret = parse_secret(text, f"key file {path}", "key")
     try:
         return SigningKey(secret)
     except ValueError:
@@ -122,5 +123,6 @@ def _spellings(passphrase: str) -> Iterator[bytes]:
     yield passphrase.encode()
     yield unicodedata.normalize("NFKC", passphrase).encode()  # as ethers does
     yield passphrase.strip().encode()  # `echo` on Windows adds a space
-    if path := os.environ.get(_PASSWORD_VARIABLE):  # earlier releases took a BOM and a carriage return for part of it
-        yield read_secret_file(Path(path)).partition(b"\n")[0]
+    if (path := Path(os.environ.get(_PASSWORD_VARIABLE, ""))).is_file():
+        # Earlier releases took a BOM and a carriage return for part of the passphrase.
+        yield read_secret_file(path).partition(b"\n")[0]

@@ -101,7 +101,9 @@ class Provider(AsyncJSONBaseProvider):
         if not isinstance(body, Mapping) or ("result" not in body and body.get("error") is None):
             if status in {HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.TOO_MANY_REQUESTS}:
                 raise rpc_exception(method, {"message": HTTPStatus(status).phrase}, status)
-            cause, cure = proxy_refusal(status) or ("", None)
+            is_other_server = status in {HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED}
+            wrong_url = "give the chain's URL, such as http://127.0.0.1:8545; not that of a node or the page"
+            cause, cure = proxy_refusal(status) or ("", wrong_url if is_other_server else None)
             detail = f"the chain at {self.origin} answers {method} with HTTP {status} and no JSON-RPC"
             raise Unavailable(f"{detail}: {cause}" if cause else detail, fix=cure)
         if (error := body.get("error")) is not None:

@@ -1,15 +1,16 @@
 """Parse and format amounts such as `0.01 ETH` and `5gwei`, exact to the wei, and parse addresses."""
 
 import re
+from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 from edgora.wire.text import parse_decimal, plain
-from edgora.wire.units import ZERO_ADDRESS, Address, Wei
+from edgora.wire.units import ZERO_ADDRESS, Address, Wei, ceil_div
 
-__all__ = ["format_ether", "parse_address", "parse_wei"]
+__all__ = ["format_ether", "format_money", "parse_address", "parse_wei"]
 
 _DECIMALS: Final = {"wei": 0, "gwei": 9, "ether": 18, "ethers": 18, "eth": 18, "\u03be": 18}
 """The decimals of each unit, by its name in lower case. The last is the sign of ether, a capital xi."""
@@ -42,6 +43,15 @@ def format_ether(wei: int) -> str:
     sign = "-" if wei < 0 else ""
     digits = f"{whole:,}.{fraction:018}".rstrip("0").rstrip(".")
     return f"{sign}{digits} ether"
+
+
+def format_money(wei: int) -> str:
+    """Format an amount in the unit that keeps it short. It is rounded up to four digits, so a maximum stays one."""
+    step = 10 ** max(0, len(str(wei)) - 4)
+    wei = step * ceil_div(wei, step)
+    if wei >= 10**14:
+        return format_ether(wei)
+    return f"{Decimal(wei) / 10**9:,f} gwei" if wei >= 10**6 else f"{wei:,} wei"
 
 
 def parse_address(text: str, field: str) -> Address:

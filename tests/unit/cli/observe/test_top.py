@@ -162,7 +162,7 @@ def test_prices_keep_their_decimals_and_a_server_with_another_engine_is_named() 
         under_way=[world.task(65, offer=world.offer(price=1, long=long))],
     )
     text = "\n".join(drawn(picture, 200))
-    for words in (" 0.027 ", " 0.016 ", "0.000000149000", "1.5 cores at 3.0 Gfuel/s, 4,096 MiB"):
+    for words in (" 0.027 ", " 0.016 ", "149 gwei", "1.5 cores at 3.0 Gfuel/s, 4,096 MiB"):
         assert words in text, words
     assert re.findall(r"no wasi tasks: it has (\w+)", text) == ["new"]
 
