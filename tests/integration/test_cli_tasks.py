@@ -57,7 +57,17 @@ def test_submit_writes_result_and_proof_and_verify_checks_them(
 ) -> None:
     (tmp_path / "photo.png").write_bytes(photo())
     done = edgora(
-        "submit", "photo.png", "--kernel", "sobel", "--out", "edges.png", "--proof", "proof.json", "--settled", "--json"
+        "submit",
+        "photo.png",
+        "--kernel",
+        "sobel",
+        "--out",
+        "edges.png",
+        "--proof",
+        "proof.json",
+        "--settled",
+        "--json",
+        "-v",
     )
     told = document(done)
     assert (told["code"], told["state"], told["amount_wei"]) == ("OK", "SETTLED", told["cost_wei"])

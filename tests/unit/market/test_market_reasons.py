@@ -170,5 +170,5 @@ def test_what_nobody_knows_is_shown_as_it_is():
     assert refusal_numbers(b"\xc1") == refusal_numbers(b"") == ()
     for code in NODE_REASON_CODES:
         assert reason_sentence(Reason(code, "", (1, 3))).endswith(
-            ("votes", "octets", "servers", "a slot", "a slot gives", "in time")
+            ("votes", "bytes", "servers", "a slot", "a slot gives", "in time")
         )

@@ -58,7 +58,7 @@ def lock_funds(session: Session, order: Order, unsigned: Unsigned) -> Flow[int]:
             "label": order.label,
             "genesis_id": hex0x(trust.id),
             "order": _fingerprint(order),
-            "offer": rest.request_json(offer_body(offer)).decode(),
+            "offer": msgspec.json.encode(offer_body(offer)).decode(),
             "source_url": unsigned.source_url,
             "stored": hex0x(unsigned.source_signature),
             "salt": hex0x(unsigned.salt),

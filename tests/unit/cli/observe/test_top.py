@@ -139,7 +139,7 @@ def test_a_wide_screen_shows_every_panel() -> None:
         "primary 2",
         "silent",
         "SERVERS",
-        "0.002500",
+        "0.0025 ether",
         "25 %",
         "3 of 4 nodes answer",
         "2 under way, oldest since 1m05",
