@@ -189,7 +189,7 @@ services:
 
   gateway: # plain REST for curl. It needs no token: its key is a new one, with play money, and only loopback leads here
     <<: *hardened
-    image: edgora-node
+    image: ${EDGORA_NODE_IMAGE:-edgora-node}
     command: [gateway, --play, --inside, --published-on-loopback, --listen=0.0.0.0:8070, "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
     ports: ["127.0.0.1:${EDGORA_GATEWAY_PORT:-8070}:8070"]
     environment: *direct
