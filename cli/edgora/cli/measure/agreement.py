@@ -28,7 +28,7 @@ def bench_agreement(
 ) -> CommandResult:
     """Compare runs in virtual time with live ones.
 
-    A live run takes about half a minute, and needs an idle core. Exits with 1 if utility or median latency differ by
+    A live run takes about a minute, and needs an idle core. Exits with 1 if utility or median latency differ by
     more than 15 %, missed deadlines by more than 5 points, or two policies change places.
     """
     from edgora.cli.research.papers import limit_to_one_thread
