@@ -225,6 +225,14 @@ def test_the_command_line(edge, servers, installed):
     edgora("embed", "texts.txt", "--model", installed["embed"], status=2)
 
 
+@RUNTIMES
+def test_a_verified_run_is_computed_by_two_servers(edge, installed, runtime):
+    inputs = sample(small_models.tokens())
+    outputs = edge.model(installed["tokens"], runtime=runtime, verify=True).run(inputs)
+    assert_equal(outputs, installed["tokens"], inputs)
+    assert len(set(outputs.result.servers)) == 2
+
+
 def test_check_reports_the_fuel_that_servers_count(edge):
     path = save(model := small_models.convolutional(), "m.onnx", external=True)
     np.save("x.npy", (inputs := sample(model, height=20, width=30))["pixel_values"])

@@ -17,7 +17,7 @@ from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.classes import model_digest
 from edgora.wire.tasks.models import ELEMENT_TYPES
-from edgora.wire.tasks.operators import IR_VERSION, OPERATORS, OPSETS
+from edgora.wire.tasks.operators import IR_VERSION, LAST_OPSET, OPERATORS, OPSETS
 from edgora.wire.tasks.runtimes import ONNX, RUNTIMES
 
 __all__ = ["ModelFile", "TensorInfo", "external_files"]
@@ -107,6 +107,10 @@ class ModelFile:
             if version > OPSETS.get(domain, version):
                 detail = f"{self.path.name} has opset {version} of {domain or 'ai.onnx'}; the runtime's newest is {OPSETS[domain]}"
                 faults.append(Refused(detail, field="model", fix=f"export it with opset {OPSETS[domain]} or lower"))
+        for name, last in LAST_OPSET.items():
+            if ("", name) in self.operators and self.opsets.get("", 0) > last:
+                detail = f"{self.path.name} has {name} of opset {self.opsets['']}; the runtime has it up to {last}"
+                faults.append(Refused(detail, field="model", fix=f"export it with opset {last} or lower"))
         kinds = [kind.name for kind in ELEMENT_TYPES.values()]
         for info in (*self.inputs, *self.outputs):
             if info.dtype not in kinds:

@@ -1,6 +1,6 @@
 """`edgora bench models`: the ready models from a client of a platform as it comes, beside onnxruntime in this process.
 
-Every model is warm, and every result is compared with onnxruntime's.
+Every model is warm on every server, and each row's result is compared with onnxruntime's.
 """
 
 import asyncio
@@ -42,7 +42,8 @@ __all__ = ["LINKS", "Bulk", "Link", "ModelsResult", "Row", "bench_models"]
 
 _DEPOSIT_WEI = 10**18
 _TOKENS = 128
-_WARM_UPS = 3
+_MOST_WARM_UPS = 15
+"""Verified runs, until every server has computed one. The auditor of each is drawn."""
 _TOLERANCE = 1e-4
 _CLASSES_S = 120
 _GOALS: Mapping[tuple[Purpose, Where], tuple[float, int]] = {
@@ -174,9 +175,11 @@ class _User(NamedTuple):
         inputs = {name: array if task == "classify" else array[:, :_TOKENS] for name, array in inputs.items()}
         session, model = _session(ready), self.edge.model(task, runtime=where)
         (expected,) = session(inputs)
-        difference = 0.0
-        for _ in range(_WARM_UPS):
-            difference = max(difference, _difference(model.run(inputs)[0], expected))
+        verified, cold = self.edge.model(task, runtime=where, verify=True), set(self.nodes.urls)
+        for _ in range(_MOST_WARM_UPS):
+            if not (cold := cold - set(verified.run(inputs).result.servers)):
+                break
+        difference = _difference(model.run(inputs)[0], expected)
         alone_ms = 1000 * median(_seconds(session, inputs) for _ in range(calls))
         before, requests = self._cpu_ms(), len(self.sent)
         ms = 1000 * median(_seconds(model.run, inputs) for _ in range(calls))
@@ -210,7 +213,7 @@ class _User(NamedTuple):
                 batches = ready.batches(some)
                 expected = batches.vectors([part for (part,) in pool.map(session, batches)], None, 0)
                 alone_s = time.perf_counter() - began
-        self.edge.embed(texts[: count // 4], runtime="native", progress=False)
+        self.edge.embed(texts, runtime="native", progress=False)  # servers start a process for each core
         before, tasks, began = self._cpu_ms(), len(self.edge.journal.tasks()), time.perf_counter()
         vectors = self.edge.embed(texts, runtime="native", progress=False)
         seconds, cpu_ms = time.perf_counter() - began, self._cpu_ms(before)

@@ -93,6 +93,9 @@ def test_formats_and_types_that_no_server_reads(edge):
     halved.graph.input[0].type.tensor_type.elem_type = TensorProto.BFLOAT16
     assert "opset 99 of ai.onnx" in refusal(edge.model, save(newer, "m.onnx"))
     assert "version 99 of ONNX's format" in refusal(edge.model, save(later, "m.onnx"))
+    noise = [helper.make_node("RandomNormalLike", ["x"], ["y"])]
+    noisy = model_of(noise, [("x", FLOAT, [1])], [("y", FLOAT, [1])], opsets=[("", 22)])
+    assert "RandomNormalLike of opset 22" in refusal(edge.model, save(noisy, "m.onnx"))
     assert "of type bfloat16" in refusal(edge.model, save(halved, "m.onnx"))
 
 
