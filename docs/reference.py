@@ -63,6 +63,8 @@ ALLOCATOR_INTERFACES = {
     "edgora.allocator.learn.problem": "Learning Trained",
     "edgora.allocator.experiment": "sweep Results",
     "edgora.allocator.papers": "Paper",
+    "edgora.deploy.virtual": "run_virtual",
+    "edgora.deploy.virtual.env": "AgentPolicy",
 }
 """The names of the allocators that a release offers, by module."""
 ONLY_PASSED_ON = (edgora.Journal, edgora.MemoryJournal, edgora.Trust)

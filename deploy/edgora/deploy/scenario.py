@@ -228,7 +228,9 @@ class Virtual(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=T
     `measured`: it takes as long as it does on this machine, so a slow policy misses rounds.
     """
     think_ms: Annotated[int, msgspec.Meta(ge=0, le=3_600_000)] = 10
-    """The stated time that a policy takes for a round, and a planner for a plan."""
+    """The stated time that a policy takes for a round."""
+    plan_ms: Annotated[int, msgspec.Meta(ge=0, le=3_600_000)] = 500
+    """The stated time that a planner takes for a plan of `fleet.allocation`."""
     steps: Annotated[int, msgspec.Meta(ge=1, le=10**9)] = 200
     """The stated budget of a solver: how often it may ask whether time is left."""
     commit_ms: Annotated[int, msgspec.Meta(ge=1, le=60_000)] = 40

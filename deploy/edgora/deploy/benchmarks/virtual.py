@@ -49,7 +49,7 @@ class VirtualSpeed(msgspec.Struct, frozen=True):
 
 
 def scenario_of(case: Case) -> Scenario:
-    """Return a city with servers on a grid, in which the policy `greedy` decides every round."""
+    """Return a city with servers on a grid, in which the policy `greedy-global` decides every round."""
     side = math.ceil(math.sqrt(case.servers))
     servers = [
         {
@@ -71,7 +71,7 @@ def scenario_of(case: Case) -> Scenario:
     }
     channel = {} if case.mobility == "stand" else {"shadowing": "log-normal", "fading": "rayleigh"}
     tables: dict[str, Any] = {
-        "policy": "greedy",
+        "policy": "greedy-global",
         "enforce": True,
         "consortium": {"nodes": case.servers},
         "market": {"file_ms": 10_000 * case.servers},  # more servers need longer to replace a faulty primary

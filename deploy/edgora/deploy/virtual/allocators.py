@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
+from typing import Self, TypeVar
 
 from msgspec.structs import replace
 
@@ -14,7 +14,7 @@ from edgora.allocator.solvers import Found, Search, StepClock
 from edgora.deploy.scenario import Scenario, Virtual
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
-__all__ = ["Allocators", "BudgetedPolicy", "Thinking"]
+__all__ = ["Allocators", "BudgetedPolicy", "Thinking", "policies_of_servers"]
 
 _Answer = TypeVar("_Answer")
 
@@ -22,18 +22,22 @@ _Answer = TypeVar("_Answer")
 class Thinking:
     """How a policy's budget is counted, and how much virtual time its answer takes."""
 
-    def __init__(self, model: Virtual, budget_s: float) -> None:
+    def __init__(self, model: Virtual, budget_s: float, stated_ms: int) -> None:
         self.budget_s = budget_s
-        self._think_ms = model.think_ms
+        self._stated_ms = stated_ms
         self.clock: Callable[[], float] = (
             StepClock(budget_s, model.steps) if model.thinking == "stated" else time.monotonic
         )
+
+    @classmethod
+    def of_rounds(cls, scenario: Scenario) -> Self:
+        return cls(scenario.virtual, max(scenario.market_params().solve_ms, 1) / 1000, scenario.virtual.think_ms)
 
     def timed(self, think: Callable[[], _Answer]) -> tuple[_Answer, int]:
         """Return the answer, and the milliseconds that it took."""
         if isinstance(self.clock, StepClock):
             self.clock.rewind()
-            return think(), self._think_ms
+            return think(), self._stated_ms
         began_s = self.clock()
         answer = think()
         return answer, round(1000 * (self.clock() - began_s))
@@ -53,31 +57,31 @@ class BudgetedPolicy:
         return self._runner.search(instance, Search(self._seed, clock() + budget_s, clock=clock))
 
 
+def policies_of_servers(scenario: Scenario, thinking: Thinking) -> dict[int, BudgetedPolicy]:
+    """Return each policy of the servers, by the first server that has it. A second copy of a plan would win nothing."""
+    names = [scenario.server(index).policy for index in range(scenario.consortium.nodes)]
+    return {names.index(name): BudgetedPolicy(name, scenario.seed, thinking) for name in dict.fromkeys(names)}
+
+
 class Allocators:
     """The scenario's `policy`, or else the policies of its servers, which compete."""
 
     def __init__(self, scenario: Scenario, survey: Survey) -> None:
-        params = scenario.market_params()
-        self._floor_bps = params.floor_bps
-        self.thinking = Thinking(scenario.virtual, max(params.solve_ms, 1) / 1000)
+        self._floor_bps = scenario.market_params().floor_bps
+        self._thinking = Thinking.of_rounds(scenario)
         self._sole: SolePolicy | None = None
-        self.by_server: dict[int, BudgetedPolicy] = {}
-        """The competing policies. The ledger refuses a plan that it has already, so each is run at its first server."""
         if scenario.policy:
-            self._sole = SolePolicy(scenario.policy, seed=scenario.seed, survey=survey, clock=self.thinking.clock)
-            return
-        names = [scenario.server(index).policy for index in range(scenario.consortium.nodes)]
-        for name in dict.fromkeys(names):
-            self.by_server[names.index(name)] = BudgetedPolicy(name, scenario.seed, self.thinking)
+            self._sole = SolePolicy(scenario.policy, seed=scenario.seed, survey=survey, clock=self._thinking.clock)
+        self._competing = {} if scenario.policy else policies_of_servers(scenario, self._thinking)
 
     def proposals(self, instance: RoundInstance) -> list[tuple[int, Allocation]]:
         """Return (server, proposal) for a round. `solver_ms` is the thinking time. Raises PolicyError."""
-        thinking, sole = self.thinking, self._sole
+        thinking, sole = self._thinking, self._sole
         if sole is not None:
             decision, took_ms = thinking.timed(partial(sole.decide, instance, thinking.budget_s))
             return [(0, replace(decision, solver_ms=took_ms))]
         proposals = []
-        for server, policy in self.by_server.items():
+        for server, policy in self._competing.items():
             answer, took_ms = thinking.timed(
                 partial(propose, instance, policy, thinking.budget_s, floor_bps=self._floor_bps)
             )

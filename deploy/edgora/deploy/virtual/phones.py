@@ -48,6 +48,8 @@ _MODULE_BYTES = 1_000
 """About the size of a bundled kernel."""
 _EXPIRES_AFTER_MS = 4_000
 """The deadline of a task that is meant to expire, as in a live fleet."""
+_GIVE_UP_MS = 30_000
+"""A phone stops a transfer this long after the deadline. Out of coverage, one could take years."""
 _VOUCHER_CAP = to_u96(2**95)
 """Only the deposit limits a phone."""
 
@@ -72,7 +74,7 @@ class _Trip:
 
     @property
     def share(self) -> UeShare | None:
-        return self.planned and self.planned[1]
+        return None if self.planned is None else self.planned[1]
 
     def ran(self, server: int, speed: int | None) -> None:
         self.accounts.computed(self.outcome, server, self.fuel_used, speed)
@@ -144,11 +146,11 @@ class Phones:
             self._split(trip, trip.share)
         share = trip.share
         outcome.source = self._city.serving(job.ue, now_ms) if share is None else share.server
-        begins_ms = max(now_ms, self._up_free_ms[job.ue])
-        air_ms = trip.met_ms["upload"] = self._air_ms(job.ue, begins_ms, trip.input_bytes, share and share.rate_up)
-        self._up_free_ms[job.ue] = begins_ms + air_ms
-        self._accounts.sent(outcome, air_ms, share and share.power_up_uw / 1e6)
-        self._timeline.at(begins_ms + air_ms + 2 * self._request_ms, self._offer, trip)  # the input, then the offer
+        rate, power_w = (None, None) if share is None else (share.rate_up, share.power_up_uw / 1e6)
+        trip.met_ms["upload"], is_sent = self._transmit(trip, self._up_free_ms, trip.input_bytes, rate)
+        self._accounts.sent(outcome, trip.met_ms["upload"], power_w)
+        stored_ms = self._up_free_ms[job.ue] + 2 * self._request_ms  # the input, then the offer
+        self._timeline.at(stored_ms, self._offer if is_sent else self._end, trip)
 
     def _split(self, trip: _Trip, share: UeShare) -> None:
         trip.phi, ue = share.phi, trip.outcome.user
@@ -163,9 +165,15 @@ class Phones:
         trip.met_ms["local"] = trip.local_done_ms - now_ms
         self._accounts.computed_locally(trip.outcome, local_fuel, share.local_speed)
 
-    def _air_ms(self, ue: int, at_ms: float, size: int, planned_rate: int | None) -> float:
-        bits = air_bits(size) / self.fading[ue]
-        return 1000 * bits / planned_rate if planned_rate else self._city.air_ms(ue, at_ms, bits)
+    def _transmit(self, trip: _Trip, free_ms: list[float], size: int, planned_rate: int | None) -> tuple[float, bool]:
+        """Take the phone's link in one direction once it is free. Return the air time, and whether all got through."""
+        job = trip.errand.job
+        begins_ms = max(self._timeline.now_ms, free_ms[job.ue])
+        left_ms = max(0.0, job.at_ms + job.deadline_ms + _GIVE_UP_MS - begins_ms)
+        bits = air_bits(size) / self.fading[job.ue]
+        air_ms = 1000 * bits / planned_rate if planned_rate else self._city.air_ms(job.ue, begins_ms, bits)
+        free_ms[job.ue] = begins_ms + min(air_ms, left_ms)
+        return min(air_ms, left_ms), air_ms <= left_ms
 
     def _terms(self, trip: _Trip) -> tuple[int, int]:
         """Return the offer's price in wei per fuel, and its time to the deadline, as a live phone sets them."""
@@ -267,12 +275,12 @@ class Phones:
         self._timeline.after(self._request_ms + fetch_ms, self._download, trip)
 
     def _download(self, trip: _Trip) -> None:
-        outcome, share, ue = trip.outcome, trip.share, trip.outcome.user
-        begins_ms = max(self._timeline.now_ms, self._down_free_ms[ue])
-        air_ms = trip.met_ms["download"] = self._air_ms(ue, begins_ms, trip.output_bytes, share and share.rate_down)
-        self._down_free_ms[ue] = begins_ms + air_ms
-        self._accounts.received(outcome, air_ms, share and share.power_down_uw / 1e6)
-        self._timeline.at(max(begins_ms + air_ms, trip.local_done_ms), self._deliver, trip)
+        share = trip.share
+        rate, power_w = (None, None) if share is None else (share.rate_down, share.power_down_uw / 1e6)
+        trip.met_ms["download"], is_received = self._transmit(trip, self._down_free_ms, trip.output_bytes, rate)
+        self._accounts.received(trip.outcome, trip.met_ms["download"], power_w)
+        done_ms = max(self._down_free_ms[trip.outcome.user], trip.local_done_ms)
+        self._timeline.at(done_ms, self._deliver if is_received else self._end, trip)
 
     def _deliver(self, trip: _Trip) -> None:
         trip.outcome.latency_ms = self._timeline.now_ms - trip.outcome.arrival_ms

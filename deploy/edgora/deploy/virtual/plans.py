@@ -71,7 +71,7 @@ class Plans:
         if self._policies and city.ues > MAX_USERS:
             detail = f"fleet.ues is {city.ues}, and a plan of fleet.allocation covers at most {MAX_USERS} phones"
             raise Refused(detail, field="fleet.ues", fix="leave fleet.allocation empty")
-        self._thinking = Thinking(scenario.virtual, self._planning.budget_s)
+        self._thinking = Thinking(scenario.virtual, self._planning.budget_s, scenario.virtual.plan_ms)
         self._waves: list[Wave] = []
         self._shares: dict[bytes, tuple[Wave, UeShare]] = {}
         self._first, self._asked_ms = 0, 0.0

@@ -6,7 +6,7 @@ from functools import partial
 
 from edgora.allocator.live import propose_grants
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.virtual.allocators import BudgetedPolicy, Thinking
+from edgora.deploy.virtual.allocators import Thinking, policies_of_servers
 from edgora.deploy.virtual.ledger import START_MS, Ledger
 from edgora.deploy.virtual.timeline import Timeline
 from edgora.market.mining import work_rounds
@@ -34,11 +34,8 @@ class Races:
 
     def __init__(self, scenario: Scenario, params: WorkParams, ledger: Ledger, timeline: Timeline) -> None:
         self._params, self._ledger, self._timeline = params, ledger, timeline
-        self._thinking = Thinking(scenario.virtual, max(ledger.market.params.solve_ms, 1) / 1000)
-        names = [scenario.server(index).policy for index in range(scenario.consortium.nodes)]
-        self._policies = {
-            names.index(name): BudgetedPolicy(name, scenario.seed, self._thinking) for name in dict.fromkeys(names)
-        }
+        self._thinking = Thinking.of_rounds(scenario)
+        self._policies = policies_of_servers(scenario, self._thinking)
         self._ranked: dict[int, int] = {}
         """The reputations for which the next round's grants are proposed."""
         self._granted: list[float] = []

@@ -338,7 +338,8 @@ class State:
         """Return the changes since the last drain, sorted by key. A deleted record appears as None."""
         writes: dict[bytes, bytes | None] = {}
         for table in self._tables:
-            table.drain(writes)
+            if table.before:  # most blocks leave most tables alone
+                table.drain(writes)
         return dict(sorted(writes.items()))
 
     def snapshot(self) -> dict[bytes, bytes]:

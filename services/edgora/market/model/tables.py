@@ -30,7 +30,7 @@ class Table(Generic[K, R]):
         self._encode_key, self._decode_key = key, unkey
         self._to_bytes, self._from_bytes = to_bytes, from_bytes
         self._rows: dict[K, R] = {}
-        self._before: dict[K, R | None] = {}
+        self.before: dict[K, R | None] = {}
         """For each key that was written since the last drain, its record at that drain; None if it had none."""
         self._sorted_keys: list[K] | None = None
         """The cached sorted keys; None after a key was added or removed."""
@@ -57,12 +57,12 @@ class Table(Generic[K, R]):
 
     def values(self) -> Iterator[R]:
         """The records, sorted by encoded key."""
-        return (self._rows[key] for key in self.ordered())
+        return map(self._rows.__getitem__, self.ordered())
 
     def put(self, key: K, row: R | None) -> None:
         """Set a record, or delete it with None."""
         self.revision += 1
-        self._before.setdefault(key, self._rows.get(key))
+        self.before.setdefault(key, self._rows.get(key))
         if (row is None) == (key in self._rows):  # a key is removed or added
             self._sorted_keys = None
         if row is None:
@@ -75,17 +75,15 @@ class Table(Generic[K, R]):
 
     def drain(self, into: dict[bytes, bytes | None]) -> None:
         """Add the changes since the last drain to `into`. A deleted record appears as None."""
-        if not self._before:  # as most tables are in most blocks
-            return
-        for key, before in self._before.items():
+        for key, before in self.before.items():
             after = self._rows.get(key)
             if after != before:
                 into[self.prefix + self._encode_key(key)] = None if after is None else self._to_bytes(after)
-        self._before = {}
+        self.before = {}
 
     def forget_changes(self) -> None:
         """Discard the tracked changes, so that the next drain does not report them."""
-        self._before = {}
+        self.before = {}
 
     def dump(self, into: dict[bytes, bytes]) -> None:
         """Add all records to `into`, encoded."""
@@ -106,7 +104,7 @@ class Table(Generic[K, R]):
     def clear(self) -> None:
         self.revision += 1
         self._rows = {}
-        self._before = {}
+        self.before = {}
         self._sorted_keys = None
 
 

@@ -96,6 +96,12 @@ def test_a_phone_with_an_empty_battery_sends_nothing() -> None:
     assert [(task.source, task.missed) for task in outcome.tasks] == [(0, False), (None, True)]
 
 
+def test_a_phone_out_of_coverage_gives_up() -> None:
+    outcome = run_virtual(small(servers=[{**SERVER, "x_m": 1e6}] * 4))
+    assert outcome.tasks[0].missed
+    assert outcome.device_energy_j == pytest.approx(0.2 * (20 + 30))
+
+
 def test_what_the_ledger_refuses_is_missed_and_said(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.WARNING):
         assert run_virtual(small(workload={"price": 9})).tasks[0].missed

@@ -1,0 +1,98 @@
+"""What docs/virtual_time.md says of the shipped scenarios holds in virtual time, and the examples of its pages run."""
+
+import re
+import shlex
+import subprocess
+import sys
+from functools import cache
+from pathlib import Path
+
+import msgspec
+import numpy as np
+import pytest
+from scipy import stats
+
+from edgora.deploy.scenario import load
+from edgora.deploy.virtual import run_virtual
+
+pytestmark = pytest.mark.slow
+DOCS = Path(__file__).parents[2] / "docs"
+
+
+@cache
+def figures(scenario: str, seed: int, *settings: str) -> dict[str, float | None]:
+    return run_virtual(load(Path(scenario), [f"seed={seed}", *settings])).figures()
+
+
+def is_above(figure: str, scenario: str, higher: str, lower: str, *shared: str, seeds: int = 5) -> bool:
+    """Whether the paired 95 % interval of the difference between two settings lies above 0."""
+    one, other = (
+        [figures(scenario, seed, setting, *shared)[figure] for seed in range(1, seeds + 1)]
+        for setting in (higher, lower)
+    )
+    return bool(stats.ttest_rel(one, other).confidence_interval().low > 0)
+
+
+@pytest.fixture
+def edf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+    code = re.findall(r"^```python\n(.*?)^```$", (DOCS / "allocators/own_policy.md").read_text(), re.S | re.M)
+    (tmp_path / "manual_edf.py").write_text(next(block for block in code if "class Edf" in block))
+    monkeypatch.syspath_prepend(tmp_path)
+    return "policy=manual_edf:Edf"
+
+
+@pytest.mark.parametrize("scenario", ["rush", "headsets"])
+def test_the_optimum_of_each_round_loses_over_time(scenario: str, edf: str) -> None:
+    assert is_above("missed_share", scenario, "policy=exact", edf)
+    assert is_above("utility", scenario, edf, "policy=exact")
+
+
+def test_in_commute_handover_shortens_the_wait() -> None:
+    assert is_above("latency_p50_ms", "commute", "city.handover=never", "city.handover=strongest")
+    tasks = run_virtual(load(Path("commute"))).tasks
+    assert np.mean([task.handed_over and not task.missed for task in tasks]) > 0.1
+
+
+@pytest.mark.parametrize(
+    ("figure", "paper", "baseline"),
+    [
+        ("utility", "policy=exact", "policy=random"),
+        ("plan_objective", "fleet.allocation=tcr:priced", "fleet.allocation=tcr:gucaa"),
+        ("plan_objective", "fleet.allocation=dpe:priced", "fleet.allocation=dpe:gucaa"),
+        ("grants_reputation", "servers.3.policy=baas:exact", "servers.3.policy=exact"),
+        ("mining_reward", "fleet.mining.policy=DRLO", "fleet.mining.policy=EO"),
+    ],
+)
+@pytest.mark.timeout(300)
+def test_in_papers_each_policy_beats_its_baseline_in_its_own_measure(figure: str, paper: str, baseline: str) -> None:
+    assert is_above(figure, "papers", paper, baseline, seeds=10)
+
+
+@pytest.mark.parametrize("learner", ["qlearning", "baas:qlearning", "baas:dqn", "baas:ddqn"])
+def test_the_papers_learners_decide_rounds_without_training_first(learner: str) -> None:
+    row = figures("rush", 1, f"policy={learner}", "city.seconds=10")
+    assert row["rounds_decided"] == row["rounds"]
+    assert row["utility"]
+
+
+def test_another_process_gets_the_same_bits_with_all_five_papers() -> None:
+    program = (
+        "import sys, msgspec, pathlib; from edgora.deploy import scenario, virtual\n"
+        "sys.stdout.buffer.write(msgspec.msgpack.encode(virtual.run_virtual(scenario.load(pathlib.Path('papers')))))"
+    )
+    theirs = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True).stdout
+    assert theirs == msgspec.msgpack.encode(run_virtual(load(Path("papers"))))
+
+
+def test_the_examples_of_the_city_and_of_the_environment_run(tmp_path: Path) -> None:
+    def blocks(page: str, kind: str) -> list[str]:
+        return re.findall(rf"^```{kind}\n(.*?)^```$", (DOCS / page).read_text(), re.S | re.M)
+
+    (tmp_path / "streets.toml").write_text(blocks("city.md", "toml")[0])
+    (tmp_path / "circles.py").write_text(blocks("city.md", "python")[0])
+    edgora = Path(sys.executable).with_name("edgora")
+    commands = [[edgora, *shlex.split(line)[1:]] for line in blocks("city.md", "sh")]
+    commands += [[sys.executable, "-c", code] for code in blocks("virtual_time.md", "python")]
+    for command in commands:
+        done = subprocess.run(command, cwd=tmp_path, check=False, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
