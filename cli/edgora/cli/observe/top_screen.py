@@ -30,6 +30,7 @@ from edgora.cli.observe.top_model import (
 )
 from edgora.cli.output import format_gwei, sanitise
 from edgora.wire import rest
+from edgora.wire.tasks.classes import short_name
 from edgora.wire.units import shown_price
 
 __all__ = ["PANEL_BY_KEY", "Screen"]
@@ -292,7 +293,7 @@ def _describe_supply(row: ServerRow, runtimes: Sequence[rest.Runtime]) -> str:
     for runtime in runtimes:
         own = row.runtimes.get(runtime.name)
         if row.runtimes and (own is None or own != runtime.engine):
-            parts.append(f"no {sanitise(runtime.name) or 'classic'} tasks: it has {own or 'no such engine'}")
+            parts.append(f"no {sanitise(short_name(runtime.name))} tasks: it has {own or 'no such engine'}")
     return "; ".join(parts)
 
 

@@ -27,6 +27,7 @@ from edgora.wire import rest
 from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.errors import EdgoraError
 from edgora.wire.problems import error_from_response
+from edgora.wire.tasks.classes import short_name
 from edgora.wire.urls import redact, shown_url
 
 __all__ = ["Finding", "examine"]
@@ -113,7 +114,10 @@ def _check_engines(url: str, info: rest.Info, status: rest.Status) -> Finding:
     trouble, _, remedy = status.engine_trouble.partition("; ")
     if trouble:
         return Finding(f"engines of {url}", "bad", trouble, remedy or None)
-    counting = ", ".join(f"{runtime.name or 'classic'}: {runtime.engine}" for runtime in info.runtimes)
+    counting = ", ".join(  # the engine of a class is its mark, and then a long tariff
+        f"{short_name(runtime.name)}: {str(runtime.engine).split()[0] if runtime.model else runtime.engine}"
+        for runtime in info.runtimes
+    )
     return Finding(f"engines of {url}", "ok", counting or "that of the genesis document")
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from math import prod
+from pathlib import PurePosixPath
 from typing import Final
 
 import onnx
@@ -70,7 +71,8 @@ def weight_locations(model: ModelProto) -> list[str]:
         for tensor in (*graph.initializer, *(attribute.t for node in graph.node for attribute in node.attribute))
         if tensor.data_location == TensorProto.EXTERNAL
     )
-    return sorted({entry.value for tensor in tensors for entry in tensor.external_data if entry.key == "location"})
+    entries = (entry for tensor in tensors for entry in tensor.external_data)
+    return sorted({str(PurePosixPath(entry.value)) for entry in entries if entry.key == "location"})
 
 
 class Graph:

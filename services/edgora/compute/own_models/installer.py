@@ -56,7 +56,7 @@ def install(
         if len(installed.keys() - {digest}) >= MAX_MODELS:
             fix = "remove one with `edgora model remove`"
             raise TooLarge(f"{MAX_MODELS} models are installed, and a server can list no more", field="model", fix=fix)
-        graph = Graph(onnx.inliner.inline_local_functions(model) if model.functions else model)
+        graph = Graph(model)
         graph_file = staging / GRAPH_FILE
         for location in (graph_file.name, *locations):
             (graph_file.parent / location).parent.mkdir(parents=True, exist_ok=True)
@@ -98,7 +98,7 @@ def _parse(content: bytes, source: Path) -> onnx.ModelProto:
         model = onnx.ModelProto()
     if not model.graph.node:
         raise Refused(f"{source} is not an ONNX model", field="model", fix="see what `edgora model check` says of it")
-    return model
+    return onnx.inliner.inline_local_functions(model) if model.functions else model
 
 
 def _check_locations(source: Path, locations: Iterable[str]) -> None:

@@ -30,6 +30,7 @@ __all__ = [
     "classes_of",
     "is_class",
     "model_digest",
+    "short_name",
     "stops_at_fuel",
 ]
 
@@ -47,6 +48,12 @@ Shapes = Mapping[str, Sequence[int]]
 
 def is_class(runtime: str) -> bool:
     return runtime.startswith(_PREFIX)
+
+
+def short_name(runtime: str) -> str:
+    """Return a runtime's name for people. A class has the beginning of its model's digest, as `model list` shows it."""
+    name = _RUNTIME.fullmatch(runtime)
+    return f"{_PREFIX}{name[1][:16]}" if name else runtime or "classic"
 
 
 def stops_at_fuel(runtime: str) -> bool:
