@@ -108,7 +108,8 @@ class Worker:
 
     def _cpu_ms(self) -> int:
         times = self._process.cpu_times()
-        return round(1000 * (times.user + times.system))
+        seconds: float = times.user + times.system
+        return round(1000 * seconds)
 
     def run(
         self, request: Request, tensors: bytes, memory_bytes: int, cpu_ms: int, goes_on: Callable[[int], bool]

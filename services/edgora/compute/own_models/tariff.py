@@ -101,7 +101,7 @@ class _Trials:
             self._failure = str(error).strip() or "out of memory"
             return None
         sent = inputs | dict(zip(graph.outputs, results, strict=False))
-        if odd := [name for name, array in sent.items() if isinstance(array, list) or array.dtype.kind == "O"]:
+        if odd := [name for name, array in sent.items() if not hasattr(array, "dtype") or array.dtype.kind == "O"]:
             raise Refused(f"the output {odd[0]!r} is no tensor of numbers", fix="export the model with such outputs")
         inner = {
             name: shape.tolist() for name, shape in zip(graph.measured, results[len(graph.outputs) :], strict=True)
