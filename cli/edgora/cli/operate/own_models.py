@@ -92,7 +92,7 @@ def model_list(folder: _Folder = None) -> CommandResult:
     result = {"folder": str(models.path), "models": list(map(_described, cards))}
     if not cards:
         return CommandResult(result, f"no model is installed in {models.path}; see `edgora model install`")
-    cells = [(c.name, c.digest[:16], "\n".join(f"{t.name}: {t.signature}" for t in c.inputs)) for c in cards]
+    cells = [(c.name, c.digest[:16], "; ".join(f"{t.name}: {t.signature}" for t in c.inputs)) for c in cards]
     return CommandResult(result, build_table("installed models", "name | digest | inputs", cells), f"in {models.path}")
 
 
