@@ -92,7 +92,7 @@ test-functions: $(VENV)/.dev node_modules/.ready ## calls and scripts on a platf
 
 test-models: $(VENV)/.dev node_modules/.ready ## ONNX models in the sandbox and natively; the first time, it compiles the runtime
 	$(BIN)/edgora runtime install onnx
-	$(BIN)/pytest -q -m slow tests/unit/compute/installed/test_onnx.py tests/integration/test_onnx_runtime.py \
+	$(BIN)/pytest -q -m slow tests/unit/compute/onnx_runtime/test_onnx.py tests/integration/test_onnx_runtime.py \
 	  tests/unit/compute/own_models tests/integration/test_own_models.py
 	$(BIN)/pytest -q -m slow tests/integration/test_models.py tests/integration/test_js_models.py
 

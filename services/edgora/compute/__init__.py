@@ -25,5 +25,6 @@ compiler    compilation of an untrusted module, in a child process with limits
 cache       caches the machine code
 
 `wasi_runtime/` is the runtime `wasi`. `installed/` builds, keeps and runs the runtimes on top of it, `python`
-and `onnx`. `own_models/` runs the operator's own models natively. `kernels/` builds the bundled modules.
+and `onnx`. `onnx_runtime/` runs models with the latter, and `local_model` does so without a platform.
+`own_models/` runs the operator's own models natively. `kernels/` builds the bundled modules.
 """

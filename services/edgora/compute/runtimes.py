@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from edgora.compute.engine import ENGINE
-from edgora.compute.installed.onnx.snapshots import Snapshots
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.onnx_runtime.snapshots import Snapshots
 from edgora.compute.stop import Stop
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.classes import is_class
@@ -72,7 +72,7 @@ def open_runtime(
 ) -> Runtime:
     """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
     if name == ONNX:
-        from edgora.compute.installed.onnx.runtime import OnnxRuntime  # as below
+        from edgora.compute.onnx_runtime.runtime import OnnxRuntime  # as below
 
         return OnnxRuntime(builds, snapshots or Snapshots())
     if name in INSTALLED:

@@ -16,8 +16,8 @@ from edgora.compute.cache import ArtifactCache
 from edgora.compute.classic import ClassicRuntime
 from edgora.compute.compiler import compile_bounded
 from edgora.compute.engine import compile_module
-from edgora.compute.installed.onnx.snapshots import Snapshots
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.onnx_runtime.snapshots import Snapshots
 from edgora.compute.packs import run_pack
 from edgora.compute.runtimes import Runtime, open_runtime
 from edgora.compute.stop import Stop, Stopped

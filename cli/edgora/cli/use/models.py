@@ -130,7 +130,7 @@ def _inputs(file: "ModelFile", axes: Mapping[str, str], given: Mapping[str, str]
 def _try(file: "ModelFile", arrays: "Arrays", rows: list[tuple[str, str]], faults: list[str]) -> dict[str, Any] | None:
     """Run the model, and add to `rows` and `faults`."""
     from edgora.client.models.arrays import pack, unpack
-    from edgora.compute.installed.onnx.local import run_model
+    from edgora.compute.local_model import run_model
     from edgora.compute.sandbox import Sandbox
     from edgora.deploy.setup.runtimes import install_with_progress
     from edgora.wire.tasks.inputs import ProgramOutput

@@ -6,7 +6,7 @@ folder     where a machine keeps builds and their machine code
 installer  downloads what a recipe needs, and builds
 in_use     the builds that one server runs tasks with
 python/    builds the runtime `python`
-onnx/      builds the runtime `onnx`, and runs models with it
+onnx/      builds the runtime `onnx`
 
 Another such runtime needs its name in `wire.tasks.runtimes.INSTALLED` and its recipe in `recipes`.
 """

@@ -103,7 +103,7 @@ def pack_tensors(tensors: Iterable[Tensor]) -> bytes:
 
 def unpack_tensors(packed: bytes) -> tuple[Tensor, ...]:
     """Raises WireError, or Refused with a message for the task's owner alone."""
-    tensors: tuple[Tensor, ...] = decode(packed, _Tensors)  # type: ignore[arg-type]  # msgspec takes annotated types
+    tensors: tuple[Tensor, ...] = decode(packed, _Tensors)
     for tensor in tensors:
         tensor.check()
     if len({tensor.name for tensor in tensors}) < len(tensors):

@@ -17,9 +17,9 @@ from functools import partial
 from typing import Any, Final, cast
 
 from edgora.compute import native
-from edgora.compute.installed.onnx.image import Image
 from edgora.compute.installed.onnx.linker import GLOBALS, HOST_TABLE, THROWN
 from edgora.compute.limits import Limits, Readable, RunResult
+from edgora.compute.onnx_runtime.image import Image
 from edgora.compute.wasi_runtime import costs, instrument
 from edgora.compute.wasi_runtime.execution import OWN_CALL, Code, Ending, Run, Watch, execute
 from edgora.compute.wasi_runtime.file_system import File

@@ -1,7 +1,6 @@
 """The snapshots of loaded models that one server keeps. They are in memory, and never on a disk."""
 
 import os
-import sys
 import tempfile
 import threading
 import time
@@ -55,7 +54,7 @@ class Snapshot:
     @staticmethod
     def new_file(*, is_sealed: bool) -> IO[bytes]:
         """Raises Unavailable or OSError."""
-        if sys.platform == "linux":
+        if hasattr(os, "memfd_create"):
             return os.fdopen(os.memfd_create("edgora-model"), "r+b", buffering=0)
         if is_sealed:
             raise Unavailable("only on Linux can a server keep a sealed model off its disk")

@@ -12,9 +12,9 @@ from onnx import TensorProto, helper, numpy_helper
 
 import small_models
 from edgora.compute.installed.folder import RuntimeFolder
-from edgora.compute.installed.onnx import session
-from edgora.compute.installed.onnx.local import run_model
 from edgora.compute.limits import Limits
+from edgora.compute.local_model import run_model
+from edgora.compute.onnx_runtime import session
 from edgora.compute.sandbox import Sandbox
 from edgora.compute.wasi_runtime import trace
 from edgora.compute.wasi_runtime.code_cache import load
@@ -288,7 +288,7 @@ def test_greedy_and_faulty_models_end_within_their_limits():
 
 
 def test_a_model_that_computes_while_it_loads_gets_no_more_than_its_size_allows(monkeypatch):
-    monkeypatch.setattr("edgora.compute.installed.onnx.runtime._LOAD_FUEL", 3 * 10**8)
+    monkeypatch.setattr("edgora.compute.onnx_runtime.runtime._LOAD_FUEL", 3 * 10**8)
     nodes = [node("ConstantOfShape", ["shape"], ["a"]), node("MatMul", ["a", "a"], ["y"])]
     result = run(model_of(nodes, [], [("y", FLOAT, None)], [constant("shape", [600, 600])]), {})
     assert (result.code, result.fuel_used // 10**8) == (ResultCode.TRAP, 3)

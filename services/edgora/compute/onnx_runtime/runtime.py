@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from edgora.compute.installed.in_use import BuildsInUse, InstalledRuntime
-from edgora.compute.installed.onnx.snapshots import Snapshot, Snapshots
 from edgora.compute.limits import Known, Limits, Progress, Readable, RunResult
+from edgora.compute.onnx_runtime.snapshots import Snapshot, Snapshots
 from edgora.compute.stop import Stop, Stopped
 from edgora.compute.wasi_runtime.worker import Entry, run_in_worker
 from edgora.wire.encoding.codec import encode
@@ -27,7 +27,7 @@ from edgora.wire.units import Fuel, Millis, ModuleDigest
 
 __all__ = ["OnnxRuntime"]
 
-_SESSION: Final = "edgora.compute.installed.onnx.session"
+_SESSION: Final = "edgora.compute.onnx_runtime.session"
 _LOAD_FUEL, _LOAD_FUEL_PER_BYTE = 10**10, 200
 """The most that loading may take: several times what large models need."""
 _PIECE: Final = 2**20
