@@ -100,8 +100,8 @@ test-ready-models: $(VENV)/.references node_modules/.ready ## real weights, agai
 	$(BIN)/pytest -q -m slow tests/unit/client/models/test_references.py tests/integration/test_ready_models.py
 	$(BIN)/pytest -q -m slow tests/browser/test_vision.py
 
-test-door: $(VENV)/.dev node_modules/.ready ## scripts and models behind the gateway, with Triton's and OpenAI's clients; examples/
-	$(BIN)/pytest -q -m slow tests/integration/test_front_door.py tests/integration/test_demo.py
+test-door: $(VENV)/.dev node_modules/.ready ## the gateway's jobs and limit; its scripts and models, with Triton's and OpenAI's clients; examples/
+	$(BIN)/pytest -q -m slow tests/integration/test_gateway.py tests/integration/test_front_door.py tests/integration/test_demo.py
 
 test-study: $(VENV)/.dev ## a sole policy on live servers that are as slow as their scenario
 	$(BIN)/pytest -q -m slow tests/integration/test_study.py tests/integration/test_study_scenarios.py

@@ -73,6 +73,7 @@ def test_curl_gets_the_edges_of_a_photo_and_their_proof_holds(http, platform, tm
         assert edge.finish(bytes.fromhex(job["tasks"][0][2:])).amount == job["cost_wei"] != "0"
 
 
+@pytest.mark.slow
 def test_a_form_is_as_good_as_a_plain_body(http):
     answer = http.post("/v1/run/sobel", files={"file": ("photo.jpg", jpeg())})
     assert answer.headers["content-type"] == "image/png"
@@ -85,6 +86,7 @@ def test_a_body_that_cannot_be_meant_costs_nothing(http, kernel, body):
     assert (refused.status_code, refused.json()["field"], refused.headers["edgora-cost-wei"]) == (400, "body", "0")
 
 
+@pytest.mark.slow
 def test_a_module_reads_the_body_and_its_failure_is_explained(http):
     assert http.post("/v1/run/shout", content=b"a+b=c%20&\xff\r\n").content == b"A+B=C%20&\xff\r\n"
     failed = http.post("/v1/run/shout", content=b"1 2 3")
@@ -95,6 +97,7 @@ def test_a_module_reads_the_body_and_its_failure_is_explained(http):
     assert http.get(job["result"]).content == b"1 2 3"
 
 
+@pytest.mark.slow
 def test_an_uploaded_module_gets_arguments_variables_and_files(http, platform, tmp_path):
     module = command(COPY.replace("(call $exit (i32.const 10))", ""))
     assert http.put("/v1/programs/copy.wasm", content=module).status_code == 201
@@ -109,6 +112,7 @@ def test_an_uploaded_module_gets_arguments_variables_and_files(http, platform, t
     assert (refused.status_code, refused.headers["edgora-cost-wei"]) == (400, "0")
 
 
+@pytest.mark.slow
 def test_a_job_tells_its_events_and_keeps_its_result(http, platform):
     with platform.runs_held():
         started = http.post(f"{SPIN}&wait=false")
@@ -124,6 +128,7 @@ def test_a_job_tells_its_events_and_keeps_its_result(http, platform):
     assert http.get(f"/v1/jobs/{job['id']}/result").status_code == 404
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["delete", "hang up"])
 def test_a_cancelled_job_ends_on_the_ledger_and_frees_its_money(http, platform, how):
     known = len(http.get("/v1/jobs").json())
@@ -146,6 +151,7 @@ def test_a_cancelled_job_ends_on_the_ledger_and_frees_its_money(http, platform, 
     assert int(money["spent_wei"]) == charged(platform, money["address"])
 
 
+@pytest.mark.slow
 def test_the_limit_holds_when_requests_come_at_once(platform):
     with platform.client() as edge:
         one = edge.quote(order_for_kernel("spin", b"", {"rounds": 20_000})).maximum
@@ -161,6 +167,7 @@ def test_the_limit_holds_when_requests_come_at_once(platform):
     assert limit - one < charged(platform, money["address"]) == int(money["spent_wei"]) <= limit
 
 
+@pytest.mark.slow
 def test_a_program_holds_the_most_that_it_can_cost(platform):
     """No quote says what a program costs, so the limit is kept when each of its tasks is signed."""
     with platform.client() as edge:
@@ -176,6 +183,7 @@ def test_a_program_holds_the_most_that_it_can_cost(platform):
     assert len(platform.get(f"/v1/tasks?ue={address}").json()["items"]) <= 2
 
 
+@pytest.mark.slow
 def test_an_endless_program_stops_at_the_limit(platform, tmp_path):
     (tmp_path / "endless.wasm").write_bytes(command(FOREVER))
     with platform.client() as edge:

@@ -4,7 +4,7 @@ import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
-from typing import BinaryIO
+from typing import Any, BinaryIO
 from urllib.parse import quote
 
 import msgspec
@@ -59,8 +59,8 @@ def describe(job: Job) -> JobBody:
         stderr=output.stderr,
         error=job.problem,
         events=f"{path}/events",
-        result=output.content and f"{path}/result",
-        proof=output.proof and f"{path}/proof",
+        result=None if output.content is None else f"{path}/result",
+        proof=None if output.proof is None else f"{path}/proof",
         files={name: f"{path}/files/{quote(name)}" for name in output.files},
     )
 
@@ -68,9 +68,10 @@ def describe(job: Job) -> JobBody:
 async def answer_when_done(request: Request, jobs: Jobs, name: str, work: Work, body: Folder) -> Response:
     """Run a job, and answer with its result or its error. A caller that hangs up cancels it."""
     job = jobs.start(name, work, body, is_awaited=True)
-    hung_up = asyncio.create_task(request.receive())  # the body is read, so nothing else can come
+    hung_up = asyncio.ensure_future(request.receive())  # the body is read, so nothing else can come
+    ends: list[asyncio.Future[Any]] = [job.task, hung_up]
     try:
-        await asyncio.wait([job.task, hung_up], return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         await job.cancel()
         if job.state == "succeeded" and job.output.content is not None:
             response = file_response(job.output.content, job.output.media_type)

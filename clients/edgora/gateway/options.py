@@ -15,10 +15,12 @@ class Limits(BaseModel):
     """They have the SDK's names."""
 
     verify: bool = Field(default=False, description="Answer only after several servers have computed the same.")
-    max_cost: str | None = Field(None, description="The most to pay, such as `5000gwei`.")
-    seconds: _Seconds | None = Field(None, description="The most processor time.")
-    deadline: _Seconds | None = Field(None, description="Pay nothing if it takes longer than this many seconds.")
-    memory: str | None = Field(None, description="The most memory of a program or model, such as `1GB`.")
+    max_cost: str | None = Field(default=None, description="The most to pay, such as `5000gwei`.")
+    seconds: _Seconds | None = Field(default=None, description="The most processor time.")
+    deadline: _Seconds | None = Field(
+        default=None, description="Pay nothing if it takes longer than this many seconds."
+    )
+    memory: str | None = Field(default=None, description="The most memory of a program or model, such as `1GB`.")
 
 
 class RunOptions(Limits):
@@ -27,9 +29,11 @@ class RunOptions(Limits):
     model_config = ConfigDict(extra="allow")
 
     wait: bool = Field(default=True, description="`false` answers at once, with a job.")
-    arg: list[str] = Field([], description="An argument of a program; may be repeated.")
-    env: list[str] = Field([], description="A variable of a program, as `NAME=VALUE`; may be repeated.")
-    output: str | None = Field(None, description="Answer with this file of a program, not with its standard output.")
+    arg: list[str] = Field(default=[], description="An argument of a program; may be repeated.")
+    env: list[str] = Field(default=[], description="A variable of a program, as `NAME=VALUE`; may be repeated.")
+    output: str | None = Field(
+        default=None, description="Answer with this file of a program, not with its standard output."
+    )
 
     def refuse(self, what: str, *names: str) -> None:
         """Raise Refused if one of these options is given."""

@@ -133,7 +133,7 @@ def test_a_name_is_never_a_path(plain, disk, tmp_path, monkeypatch):
     for name in ("mine.wasm", ".%2Fmine.wasm", str(tmp_path / "mine.wasm")):
         answer = plain.post(f"/v1/run/{name}")
         assert (answer.status_code, answer.json()["field"]) == (404, "name")
-    for name in ("..%2Fup.wasm", "a/b.wasm", ".hidden.py", "-c.py", "a%00.wasm", "a%0A.wasm", "no-suffix"):
+    for name in ("..%2Fup.wasm", "a/b.wasm", ".hidden.py", "-c.py", "a%00.wasm", "a%20b.wasm", "no-suffix"):
         assert plain.put(f"/v1/programs/{name}", content=MODULE).status_code == 400, name
     assert not list(disk.rglob("*.wasm"))
 
