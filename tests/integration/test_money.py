@@ -148,11 +148,12 @@ def test_a_submission_that_dies_after_its_lock_goes_on_with_that_lock(
 
     def die_once_it_is_mined(*arguments: Any, **options: Any) -> None:
         transact(*arguments, **options)
-        raise SystemExit(137)
+        raise RuntimeError("killed")
 
     with monkeypatch.context() as killed:
         killed.setattr(ContractSession, "transact", die_once_it_is_mined)
-        assert run(platform, *line).exit_code == 137
+        with pytest.raises(RuntimeError, match="killed"):
+            run(platform, *line)
     done = told(platform, *line)
     assert done["code"] == "OK"
     assert [lock.offer.hex() for lock in locks_of(platform, keys.address)] == [done["task"][2:]]
