@@ -6,7 +6,7 @@ certifies a salted digest of the output. If the UE includes the salt, an output 
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -163,7 +163,8 @@ def read_document(data: bytes) -> ProofDocument:
 
 def read_documents(data: bytes) -> Sequence[ProofDocument]:
     """Parse a file that holds one document, or a list with one per tile of a picture. Raises Refused if invalid."""
-    content: ProofDocument | list[ProofDocument] = parse_json(data, _Documents, "the file", "proof", "a proof document")
+    kind: Any = _Documents  # a union is no `type` to a type checker
+    content: _Documents = parse_json(data, kind, "the file", "proof", "a proof document")
     return content if isinstance(content, list) else [content]
 
 

@@ -88,7 +88,8 @@ def interrupted_lock(session: Session, order: Order, agreed: Quote | None) -> Fl
             why = "it may cost more than is allowed now"
         else:
             yield Tell("resumed", "going on with the lock of an interrupted run; nothing is locked twice")
-            return Unsigned(offer, fields["source_url"], *(unhex(fields[key]) for key in ("stored", "salt", "secret")))
+            stored, salt, secret = (unhex(fields[key]) for key in ("stored", "salt", "secret"))
+            return Unsigned(offer, fields["source_url"], stored, salt, secret)
         yield WriteJournal(task, "refused", {"why": f"it was never signed, and {why}"})
         yield Tell("lost", f"the offer of an interrupted run is dropped, for {why}; its lock is refunded when it ends")
     return None

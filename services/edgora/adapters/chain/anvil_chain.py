@@ -26,7 +26,7 @@ _KEEP_STATE_SCRIPT = Path(__file__).parent.with_name("keep_anvil.sh")  # install
 """A wrapper script that runs anvil, saves its state when that changes, and drops old blocks."""
 _START_ATTEMPTS = 3
 _INSTALL_S = 300
-"""Enough for its 15 MB on a slow line."""
+"""Enough for its 43 MB on a slow line."""
 
 
 def find_anvil() -> Path | None:

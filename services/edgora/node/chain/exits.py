@@ -88,7 +88,8 @@ class ExitRelay:
         min_wei = max(1, self._min_wei)  # an empty deposit is refused even without a minimum
         if int(status.deposit) < min_wei:
             raise Refused(
-                f"the deposit of {format_ether(status.deposit)} is less than {format_ether(min_wei)}, the minimum for which a node pays the gas",
+                f"the deposit of {format_ether(int(status.deposit))} is less than {format_ether(min_wei)}, "
+                "the minimum for which a node pays the gas",
                 field="address",
                 fix="send the transaction yourself: `edgora wallet exit`",
             )
