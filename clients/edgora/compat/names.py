@@ -107,6 +107,7 @@ NAMES: dict[str, dict[str, str]] = {
         "spread": "edgora.allocator.reproduce.item:spread",
     },
     "edgora.allocator.dpe.solvers": {"MOST_USERS": "MAX_USERS"},
+    "edgora.allocator.experiment.problem": {"sweep": "edgora.allocator.experiment.sweeps:sweep"},
     "edgora.allocator.fleet.radio_plan": {
         "Resources": "edgora.allocator.decisions:Resources",
         "nearest_equal": "fallback_plan",

@@ -27,6 +27,7 @@ import httpx2
 from edgora.allocator.fleet.plan_messages import UeShare
 from edgora.client import AsyncClient, Delivery, Done, Order, Tell, Ticket, Wallet
 from edgora.client.keys.trust import hex0x, unhex
+from edgora.client.tasks.offers import upload_module
 from edgora.outbound.clients import AsyncTransport, async_http_client
 from edgora.ue.miner import PUZZLE_KERNEL, Puzzle, SolvedPuzzle
 from edgora.ue.offloading import SplitTask, follow, record_measured_times
@@ -223,15 +224,20 @@ class Equipment:
         """Wait until the task is paid or refunded, if it is on the ledger. An EdgoraError is written into `record`."""
         if record.task is None:
             return
+        active = _active_task.get(None)
         try:
-            await self._await_end(_active_task.get(None) or self._begin(record), unhex(record.task))
+            await self._await_end(self._begin(record) if active is None else active, unhex(record.task))
         except EdgoraError as error:
             record.error = error.detail if record.error is None else f"{record.error}; {error.detail}"
 
     async def get_ready(self) -> None:
         """Call this once the UE has funds. Its first task then takes no longer than a later one."""
-        with contextlib.suppress(Refused):  # only the servers' certified list is wanted
-            await self.client.quote((await self._task_cache.get(0)).order)
+        order = replace(
+            (await self._task_cache.get(0)).order, source=None if self._cell is None else self._cell.serving()
+        )
+        with contextlib.suppress(Refused):  # the task itself will meet this refusal, and record it
+            upload = upload_module(self.client.session, order, await self.client.quote(order), is_retry=True)
+            await self.client._run(upload)  # noqa: SLF001 - a user's client uploads a module only with a task
         self.client.session.last_accepted_ms = time.time_ns() // 1_000_000  # the deposit has shown a quorum and funds
 
     async def _receive(self, ticket: Ticket, arrival: Arrival) -> Delivery:

@@ -139,7 +139,8 @@ async def run_fleet(
     try:
         await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * _WEI_PER_GWEI) for ue in ues))
         if roaming is not None and arrivals:
-            await asyncio.gather(*(ue.get_ready() for ue in ues))
+            for ue in ues:  # in turn, so that each server checks the module once
+                await ue.get_ready()
         if waves is not None:
             await waves.begin()
         if roaming is not None:

@@ -71,7 +71,10 @@ class CellLink(httpx2.AsyncBaseTransport):
         self.fading = 1.0
         """As `RadioTransport.fading`."""
 
-    def serving(self) -> int:
+    def serving(self, record: TaskRecord | None = None) -> int:
+        """Return the server that the phone is connected to. A planned task stays with the server of its plan."""
+        if record is not None and record.followed is not None:
+            return record.followed.server
         return self.roaming.city.serving(self._ue, self.roaming.now_ms()) if self.share is None else self.share.server
 
     async def transmit(self, size: int, record: TaskRecord, *, up: bool) -> float:
@@ -93,7 +96,7 @@ class CellLink(httpx2.AsyncBaseTransport):
         if record is None or not request.url.path.endswith("/delivery"):
             return await self._inner.handle_async_request(request)
         while True:
-            server = self.serving()
+            server = self.serving(record)
             cell = self._urls[server]
             url = request.url.copy_with(scheme=cell.scheme, netloc=cell.netloc)
             headers = [(name, value) for name, value in request.headers.raw if name.lower() != b"host"]
@@ -102,7 +105,7 @@ class CellLink(httpx2.AsyncBaseTransport):
                 response = await self._inner.handle_async_request(asked)
             except httpx2.ConnectError:  # the cell is down, and the SDK knows other servers
                 return await self._inner.handle_async_request(request)
-            if self.serving() == server:
+            if self.serving(record) == server:
                 record.delivered_by = server
                 return response
             await response.aclose()  # it has gone to a cell that the phone has left

@@ -90,7 +90,7 @@ def printable(text: str) -> str:
 
 def markdown(table: TextTable) -> str:
     def escaped(text: str) -> str:
-        return printable(text).translate(str.maketrans(_MARKDOWN))
+        return "".join(_MARKDOWN.get(char, char) for char in printable(text))
 
     rule = ["---"] * table.keys + ["---:"] * (len(table.headings) - table.keys)
     rows = [map(escaped, table.headings), rule, *(map(escaped, row) for row in table.rows)]
@@ -101,7 +101,7 @@ def latex(table: TextTable) -> str:
     """Return a float with a tabular. It needs the package booktabs."""
 
     def escaped(text: str) -> str:
-        return printable(text).translate(str.maketrans(_LATEX))
+        return "".join(_LATEX.get(char, char) for char in printable(text))
 
     def line(cells: Sequence[str]) -> str:
         numbers = (escaped(cell).replace("-", "$-$", cell.startswith("-")) for cell in cells[table.keys :])

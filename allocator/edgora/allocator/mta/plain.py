@@ -1,4 +1,4 @@
-"""Solutions and scores of instances that are plain tables (`formats.plain_tables`), in the terms of their files."""
+"""Solutions and scores of instances that are plain tables (`plain_tables`), in the terms of their files."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -8,7 +8,7 @@ import numpy as np
 
 from edgora.allocator import claims
 from edgora.allocator.formats.files import checked_indices, read_json
-from edgora.allocator.formats.plain_tables import PlainInstance
+from edgora.allocator.plain_tables import PlainInstance
 from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan, Table
 

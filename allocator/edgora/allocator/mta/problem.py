@@ -4,12 +4,12 @@ from typing import Any
 
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import read_settings
-from edgora.allocator.formats.plain_tables import PlainInstance, PlainOptions, read_plain
 from edgora.allocator.mta import instance as instances
 from edgora.allocator.mta import plain
 from edgora.allocator.mta import solution as solutions
 from edgora.allocator.mta.model import Instance
 from edgora.allocator.mta.solvers import PAPER_SOLVERS, TABLE_SOLVERS, PaperSolver, TableSolver
+from edgora.allocator.plain_tables import PlainInstance, PlainOptions, read_plain
 from edgora.allocator.solvers import Found, PaperProblem, Search, read_table_answer, table_of
 from edgora.wire.errors import Refused
 

@@ -56,7 +56,8 @@ class Agreement(msgspec.Struct, frozen=True, kw_only=True):
 class _BothTimes:
     """A `Work` whose settings `scenario` and `time` say what to run, so that all runs share the workers."""
 
-    name, default_figures = "agreement", ()
+    name = "agreement"
+    default_figures: tuple[str, ...] = ()
 
     def checked_inputs(self, settings: Settings) -> object:
         return self._work(settings).checked_inputs({"policy": settings["policy"]})

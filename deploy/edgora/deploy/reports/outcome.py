@@ -52,7 +52,7 @@ def _book_runs(
     for _, filed in of_kind(events, ResultFiled):
         fuel[filed.offer_id], pace = filed.fuel_used, paces.get(filed.offer_id)
         task = tasks.get(filed.offer_id) or uncounted(0)
-        accounts.computed(task, filed.executor, filed.fuel_used, pace and pace.speed)
+        accounts.computed(task, filed.executor, filed.fuel_used, None if pace is None else pace.speed)
     for _, drawn in of_kind(events, AuditDrawn):
         for auditor in drawn.auditors:
             task = tasks.get(drawn.offer_id) or uncounted(0)
