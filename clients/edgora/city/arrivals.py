@@ -129,7 +129,7 @@ def draw_jobs(workloads: Sequence[Workload], seconds: float, ues: int, seed: int
             detail = f"with {field} the run has more than {MAX_JOBS:,} tasks"
             raise Refused(detail, field=f"{field}.arrivals", fix="lower its rate, or city.seconds")
         for arrival in times:
-            is_pair = isinstance(arrival, tuple | list) and len(arrival) == 2
+            is_pair = hasattr(arrival, "__len__") and len(arrival) == 2
             if not (is_pair and arrival[0] >= 0 and 0 <= arrival[1] < senders):
                 fix = f"yield (second, phone), with phones 0 to {senders - 1}"
                 raise Refused(f"{field}.arrivals gives {arrival!r:.60}", field=f"{field}.arrivals", fix=fix)

@@ -75,7 +75,7 @@ class Ledger:
         self.commit_ms: list[int] = (phase_ms + scenario.virtual.commit_ms).tolist()
         """For each server, the time from a block's proposal until it has executed it."""
         self._consensus = self.genesis.consensus
-        self._gap_ms = max(1, self._consensus.block_gap_ms, self.commit_ms[_PRIMARY] / self._consensus.window)
+        self._gap_ms: float = max(1, self._consensus.block_gap_ms, self.commit_ms[_PRIMARY] / self._consensus.window)
         self._pending: list[_Pending] = []
         self._listeners: dict[type, list[Callable[[Any], None]]] = {}
         self._block_hash = keccak(b"seed %d" % scenario.seed)  # so that seeds differ in who is audited

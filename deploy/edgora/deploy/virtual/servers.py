@@ -45,7 +45,7 @@ class Work(Protocol):
     output_bytes: int
 
     def ran(self, server: int, speed: int | None) -> None:
-        """Note a run, at a plan's speed or else at the server's own."""
+        """Note the executor's run, at a plan's speed or else at the server's own."""
         ...
 
 
@@ -163,7 +163,6 @@ class Servers:
         run_ms = self._model.start_ms + 1000 * work.fuel_used / (pace or machine.speed)
         ends_ms = max(self._timeline.now_ms, machine.free_ms[0]) + run_ms
         heapreplace(machine.free_ms, ends_ms)
-        work.ran(server, pace)
         return ends_ms
 
     def _run(self, server: int, offer_id: bytes) -> None:
@@ -171,7 +170,9 @@ class Servers:
         if task is None or task.state != TaskState.ASSIGNED or task.executor != server:
             return
         work = self._work_of(offer_id)
-        ends_ms = self._compute(server, work, self._pace_of(server, task))
+        pace = self._pace_of(server, task)
+        ends_ms = self._compute(server, work, pace)
+        work.ran(server, pace)
         farthest_ms = self._ledger.link_ms[server][self._machines[server].nearest[-1]]
         held_ms = ends_ms + self._sending_ms(server, work.output_bytes) + self._model.request_ms + 2 * farthest_ms
         self._timeline.at(held_ms, self._file_result, server, offer_id, work.fuel_used, farthest_ms)
