@@ -76,7 +76,7 @@ def classify(
     """Say what a photo shows. The model is downloaded at first use."""
     _check_photos(photos, proof=proof)
     with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
-        options = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
+        options: dict[str, Any] = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
         answers = _each(photos, max_cost, lambda photo, left: edge.classify(photo, top, max_cost=left, **options))
     return _report(photos, answers, "labels", proof, lambda label: f"{label.score:6.1%}  {label.label}")
 
@@ -101,7 +101,7 @@ def detect(
     _check_suffix(out, ".png", ".jpg", ".jpeg")
     _check_photos(photos, out=out, proof=proof)
     with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
-        options = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
+        options: dict[str, Any] = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
         answers = _each(photos, max_cost, lambda photo, left: edge.detect(photo, threshold, max_cost=left, **options))
     if out is not None and not isinstance(answers[0], Exception):
         _draw(photos[0], answers[0], out)

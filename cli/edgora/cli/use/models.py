@@ -108,7 +108,7 @@ def _inputs(file: "ModelFile", axes: Mapping[str, str], given: Mapping[str, str]
         except (ValueError, EOFError):
             raise Refused(f"{path} is not an array as numpy.save writes it", field="input") from None
     for info in file.inputs:
-        pairs = zip(info.shape or (), np.shape(arrays.get(info.name)), strict=False)
+        pairs = zip(info.shape or (), getattr(arrays.get(info.name), "shape", ()), strict=False)
         lengths |= {axis: length for axis, length in pairs if isinstance(axis, str)}
     rng = np.random.default_rng(0)
     for info in file.inputs:

@@ -168,11 +168,13 @@ def open_photo(photo: Photo) -> Image.Image:
             raise Refused(detail, field="photo", fix="give uint8[height, width, 3]")
         photo = Image.fromarray(photo)
     if isinstance(photo, Image.Image):
-        photo = ImageOps.exif_transpose(photo)
-        if photo.mode == "RGB" and not photo.has_transparency_data and min(photo.size):
-            return photo
+        image = ImageOps.exif_transpose(photo)
+        if not min(image.size):
+            raise Refused("the photo has no pixels", field="photo")
+        if image.mode == "RGB" and not image.has_transparency_data:
+            return image
         file = BytesIO()  # so that every mode is treated as in a file
-        (photo.convert("RGBA") if photo.has_transparency_data else photo).save(file, "TIFF")
+        (image.convert("RGBA") if image.has_transparency_data else image).save(file, "TIFF")
         photo = file.getvalue()
     name = "the photo"
     if isinstance(photo, str | os.PathLike):
@@ -205,11 +207,11 @@ def _fitted(image: Image.Image, picture: Picture) -> Image.Image:
     return image.resize((picture.crop, picture.crop), resample, box)
 
 
-def check_top(top: int) -> None:
+def check_top(top: object) -> None:
     if not isinstance(top, int) or top < 1:
         raise Refused(f"top is {top!r}; 1 or more labels can be given", field="top")
 
 
-def check_threshold(threshold: float) -> None:
+def check_threshold(threshold: object) -> None:
     if not isinstance(threshold, int | float) or not 0 <= threshold <= 1:
         raise Refused(f"the threshold is {threshold!r}; scores are from 0 to 1", field="threshold")

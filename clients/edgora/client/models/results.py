@@ -77,9 +77,10 @@ class Outputs(Answer, dict[str, Any]):
         super().__init__(arrays)
         self.result, self.trust, self.is_shared = result, trust, is_shared
 
-    def __missing__(self, key: object) -> Any:
-        if isinstance(key, int):
-            return list(self.values())[key]
+    def __getitem__(self, key: str | int) -> Any:
+        return list(self.values())[key] if isinstance(key, int) else super().__getitem__(key)
+
+    def __missing__(self, key: str) -> Any:
         raise KeyError(f"{key}: the outputs are {', '.join(self)}")
 
 

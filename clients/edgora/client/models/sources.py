@@ -45,7 +45,8 @@ class _Origin(NamedTuple):
 
 def locate(source: str | os.PathLike[str], progress: ShowsDownload = None) -> Located:
     """Find, download or convert a model. Its external weights are then beside it. Raises Refused or Unavailable."""
-    if not isinstance(source, str | os.PathLike):
+    given: object = source
+    if not isinstance(given, str | os.PathLike):
         fix = "give the path of a file or folder, or a name on Hugging Face"
         raise Refused(f"a {type(source).__name__} is not a model", field="model", fix=fix)
     if Path(source).is_file():

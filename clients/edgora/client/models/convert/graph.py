@@ -25,7 +25,7 @@ class Graph:
     """Each method adds nodes and returns the name of their result. A missing weight raises SafetensorError."""
 
     def __init__(self, weights: Path) -> None:
-        self._file = safe_open(weights, "numpy")
+        self._file: Any = safe_open(weights, "numpy")
         self._model = ModelProto(ir_version=_IR_VERSION, opset_import=[helper.make_opsetid("", _OPSET)])
         self._graph: GraphProto = self._model.graph
         self._graph.name = "model"
