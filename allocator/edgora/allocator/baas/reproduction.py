@@ -25,7 +25,16 @@ from edgora.allocator.baas.model import Params
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, Policy, load_policy
 from edgora.allocator.learn.libraries import Library
 from edgora.allocator.learn.problem import ignore_progress, never_stop
-from edgora.allocator.reproduce.item import Comparison, Note, Reproduction, Setting, learning_curve, plot_lines, spread
+from edgora.allocator.reproduce.item import (
+    Comparison,
+    Note,
+    Points,
+    Reproduction,
+    Setting,
+    learning_curve,
+    plot_lines,
+    spread,
+)
 from edgora.contracts import gas_table
 from edgora.gas.paper_trading import measure_paper_trading
 
@@ -200,7 +209,8 @@ def training(setting: Setting, note: Note) -> Reproduction:
         return scale.score(play(params, policy, SCORE_SEEDS[:layouts], slots)).mean
 
     genetic = score(SOLVERS["ga"]().policy(0))
-    rows, points, scores = [], [], {}
+    rows, scores = [], {}
+    points: Points = []
     for length in lengths:
         points.append(("", "ga", (length, genetic)))
         for scheme in ("qlearning", "dqn", "ddqn"):
