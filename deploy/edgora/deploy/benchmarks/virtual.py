@@ -26,7 +26,7 @@ class Case(NamedTuple):
 
 
 CASES = {
-    "busy": Case(servers=4, phones=100, seconds=30, rate_per_s=200, slots=64, run_s=0.25, mobility="walk"),
+    "busy": Case(servers=4, phones=100, seconds=30, rate_per_s=200, slots=100, run_s=0.25, mobility="walk"),
     # The size of RayCloudSim's example with Topo4MEC 25N50E: 800 tasks of some 20 s each on 25 nodes, in 15 minutes.
     "sparse": Case(servers=25, phones=25, seconds=850, rate_per_s=0.94, slots=1, run_s=20, mobility="stand"),
     "large": Case(servers=64, phones=1_000, seconds=600, rate_per_s=1_000 / 60, slots=4, run_s=1, mobility="drive"),

@@ -46,8 +46,9 @@ class Chain:
 
     def _attest(self, fact: Fact) -> None:
         placed = ChainFact(keccak(b"chain %d" % next(self._blocks)), tx_index=0, log_index=0, fact=fact)
-        for server in range(self._ledger.market.execution.q):
-            self._ledger.file(server, Kind.CHAIN_FACT, placed)
+        # All arrive together. The market drops the attestations of a validator that is hundreds ahead of the others.
+        for signer in self._ledger.signers[: self._ledger.market.execution.q]:
+            self._ledger.submit(0, signer, Kind.CHAIN_FACT, placed)
 
     def _report_head(self) -> None:
         self._attest(Head(next(self._blocks), self._ledger.now_ms // 1000))

@@ -102,6 +102,11 @@ def test_a_phone_out_of_coverage_gives_up() -> None:
     assert outcome.device_energy_j == pytest.approx(0.2 * (20 + 30))
 
 
+def test_hundreds_of_phones_get_their_deposits_over_slow_links() -> None:
+    scenario = small(servers=[{**SERVER, "delay_ms": 5}] * 4, fleet={"ues": 300, "area_m": 1}, workload={"ues": [0, 0]})
+    assert not run_virtual(scenario).tasks[0].missed
+
+
 def test_what_the_ledger_refuses_is_missed_and_said(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.WARNING):
         assert run_virtual(small(workload={"price": 9})).tasks[0].missed
