@@ -139,16 +139,16 @@ class PoolRunner:
     async def _hold_room(self, job: Job) -> AsyncIterator[None]:
         try:
             async with self._room.hold(host_bytes(job.limits.memory_pages, job.limits.output_octets, job.runtime)):
-                self._limit_snapshots()
-                if job.runtime != ONNX:  # that one trims them itself, once it has taken its own
-                    self._sandbox.snapshots.trim()
+                self._limit_snapshots(at_once=job.runtime != ONNX)  # that one trims them once it has taken its own
                 yield
         finally:
-            self._limit_snapshots()
+            self._limit_snapshots(at_once=False)
 
-    def _limit_snapshots(self) -> None:
+    def _limit_snapshots(self, *, at_once: bool) -> None:
         if (free_bytes := self._room.free_bytes) is not None:
             self._sandbox.snapshots.room_bytes = free_bytes
+            if at_once:
+                self._sandbox.snapshots.trim()
 
     @asynccontextmanager
     async def _until_cancelled(self, job: Job) -> AsyncIterator[Stop]:
