@@ -41,10 +41,12 @@ def _new_page(browser: Browser, width: int = 1280, height: int = 800, *, is_phon
     return browser.new_page(viewport=size, color_scheme="light", locale="en-GB", is_mobile=is_phone, has_touch=is_phone)
 
 
-def _keep(page: Page, path: Path) -> None:
+def _keep(page: Page, path: Path, *, has_photo: bool = False) -> None:
     picture = Image.open(BytesIO(page.screenshot())).convert("RGB")
-    # Cover all colours, however few pixels have one: a mark's colour is not to turn into its neighbour's.
-    picture.quantize(256, Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE).save(path, optimize=True)
+    if not has_photo:
+        # Cover all colours, however few pixels have one: a mark's colour is not to turn into its neighbour's.
+        picture = picture.quantize(256, Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE)
+    picture.save(path, optimize=True)
     sys.stdout.write(f"{path}: {path.stat().st_size:,} bytes\n")
 
 
@@ -135,7 +137,7 @@ def _vision(browser: Browser, folder: Path) -> None:
         card = page.locator(".slip")
         expect(card).to_have_attribute("data-state", "settled")
         card.evaluate("card => card.scrollIntoView()")
-        _keep(page, folder / "vision.png")
+        _keep(page, folder / "vision.png", has_photo=True)
 
 
 GROUPS = {"city": _city, "rush": _rush, "vision": _vision}

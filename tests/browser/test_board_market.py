@@ -111,16 +111,13 @@ def test_rounds_show_the_winner_against_greedy_and_the_bound(
 
 def test_policies_are_compared_with_greedy_on_the_same_rounds(platform: BoardPlatform, page: Page) -> None:
     def proposal(policy: str, value: int, refusal: str = "") -> dict[str, Any]:
-        reason = {"code": refusal, "sentence": refusal} if refusal else None
+        reason = {"code": refusal, "sentence": refusal, "numbers": [0]} if refusal else None
         return {"validator": 0, "policy": policy, "accepted": not refusal, "value": str(value), "reason": reason}
 
     real = next(r for r in everything(platform, "/v1/allocations") if r["closed_ms"] is not None)
     plans = [
-        (100, [proposal("exact", 130), proposal("exact", 120), proposal("random", 40, "BELOW_FLOOR")]),
-        (
-            300,
-            [proposal("exact", 310), proposal("random", 310, "DUPLICATE_PLAN"), proposal("liar", 999, "VALUE_WRONG")],
-        ),
+        (100, [proposal("exact", 130), proposal("exact", 120), proposal("random", 40)]),
+        (300, [proposal("exact", 310), proposal("random", 0, "DUPLICATE_PLAN"), proposal("liar", 0, "VALUE_WRONG")]),
         (500, []),
     ]
     rounds = [
@@ -136,6 +133,7 @@ def test_policies_are_compared_with_greedy_on_the_same_rounds(platform: BoardPla
     expect(page.locator(".policies td")).to_have_text([*exact, *random, "-12.50 %"])
     gains = [row["gain_so_far_wei"] for row in data_of(page, plot(page, "Gain over greedy"))]
     assert gains == ["30", "40", "-60", "-50"]
+    expect(page.locator("#outcome")).to_contain_text("missed their deadline")
 
 
 def test_work_rounds_show_who_was_granted_what_and_won(platform: BoardPlatform, page: Page) -> None:

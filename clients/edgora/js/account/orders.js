@@ -4,7 +4,7 @@
 // in gwei per Mfuel. Here they are computed as fine prices, whole thousandths of that.
 
 import { maxFaulty } from "../keys/certificates.js";
-import { formatBytes, formatCount, formatMoney, PAGE_BYTES } from "../wire/amounts.js";
+import { formatBytes, formatCount, formatMoney, formatMs, PAGE_BYTES } from "../wire/amounts.js";
 import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
 import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
@@ -166,12 +166,12 @@ function generousMs(order, { advert, terms }, source) {
 /** @param {number} ms the time to the deadline @param {number} quickestMs @param {number} latestMs */
 function checkDeadline(ms, quickestMs, latestMs) {
   if (ms > latestMs) {
-    throw refused(`the deadline is ${ms} ms ahead, at most ${latestMs} are allowed`, {
+    throw refused(`the deadline is ${formatMs(ms)} ahead, at most ${formatMs(latestMs)} are allowed`, {
       field: "deadline", fix: "ask for less fuel or set an earlier deadline",
     });
   }
   if (ms < quickestMs) {
-    throw new EdgoraError("rule_refused", `the deadline is ${ms} ms ahead, the quickest server needs ${quickestMs} ms`, {
+    throw new EdgoraError("rule_refused", `the deadline is ${formatMs(ms)} ahead, the quickest server needs ${formatMs(quickestMs)}`, {
       rule: "DEADLINE_TOO_SOON", field: "deadline", fix: "ask for less fuel or set a later deadline",
     });
   }

@@ -1,22 +1,30 @@
 // The policies side by side, over all rounds in the cache. Plans for one round differ by too little to tell apart in a
 // plot of their values, so this shows what each gains or loses against greedy on the same tasks, summed.
 
-import { h, money } from "../dom.js";
+import { h, money, setText } from "../dom.js";
 import { LiveTable } from "../live-table.js";
 import { lines } from "../plot.js";
-import { formatGainOverGreedy, weiToGwei } from "./amounts.js";
+import { formatGainOverGreedy, formatPercent, weiToGwei } from "./amounts.js";
 
 const MAX_LINES = 5; // the plot has no more line styles
-// The ledger has checked the value of these plans too. Without them a weak policy would be judged by its best rounds.
-const VALID_BUT_REFUSED = new Set(["BELOW_FLOOR", "DUPLICATE_PLAN"]);
+const DONE_STATES = new Set(["DONE", "FINAL", "CERTIFIED", "SETTLED"]);
+const MISSED = new Set(["EXPIRED", "LATE", "DONE_LATE", "NOTHING_FILED", "DEADLINE_SHORT"]); // states, and reasons of a refund
+
+// Return a plan's value in wei, or null. The ledger keeps none for a refused plan, but a duplicate names its twin's server.
+function valueOf({ accepted, value, reason }, round) {
+  if (accepted) return BigInt(value);
+  const twin = reason.code === "DUPLICATE_PLAN" && round.proposals.find((other) => other.accepted && other.validator === reason.numbers.at(-1));
+  return twin ? BigInt(twin.value) : null;
+}
 
 // Return one record for each policy, the best first. `gains` holds [round, gain so far in wei].
 export function comparePolicies(rounds) {
   const records = new Map();
   for (const round of rounds) {
     const best = new Map();
-    for (const { policy, accepted, reason, value } of round.proposals) {
-      if ((accepted || VALID_BUT_REFUSED.has(reason.code)) && BigInt(value) >= (best.get(policy) ?? 0n)) best.set(policy, BigInt(value));
+    for (const proposal of round.proposals) {
+      const value = valueOf(proposal, round);
+      if (value !== null && value >= (best.get(proposal.policy) ?? 0n)) best.set(proposal.policy, value);
     }
     for (const [policy, value] of best) {
       if (!records.has(policy)) records.set(policy, { policy, won: 0, better: 0, worse: 0, value: 0n, greedy: 0n, gains: [] });
@@ -38,10 +46,17 @@ export class PolicyComparison {
     this.rounds = rounds;
     const empty = "no policy has proposed a plan yet";
     this.plot = lines({ title: "Gain over greedy, summed", xLabel: "time of the close", yLabel: "utility, gwei", unit: "gwei", time: true, step: true, series: [], empty });
-    const numbers = ["Rounds", "Won", "Above greedy", "Below greedy", "Utility", "Against greedy"].map((text) => ({ text, class: "num" }));
-    this.table = new LiveTable("Each policy against greedy, in the rounds in which it proposed", ["Policy", ...numbers], { empty, class: "policies" });
+    const numbers = ["Rounds", "Won", "Better", "Worse", "Utility", "Against greedy"].map((text) => ({ text, class: "num" }));
+    this.table = new LiveTable("Each policy against greedy, in the rounds in which its plan was valid", ["Policy", ...numbers], { empty, class: "policies" });
     this.element = h("section", { "aria-labelledby": "policies-title" }, h("h2", { id: "policies-title" }, "Policies"),
-      h("div", { class: "plots" }, this.plot.element, this.table.element));
+      this.outcome = h("p", { id: "outcome" }), h("div", { class: "plots" }, this.plot.element, this.table.element));
+  }
+
+  // A plan that is best for its round may fill the servers for the next ones. That shows only in how tasks end.
+  paintOutcome(tasks) {
+    const done = tasks.filter(({ state }) => DONE_STATES.has(state)).length;
+    const missed = tasks.filter(({ state, reason }) => MISSED.has(state) || (state === "REFUNDED" && MISSED.has(reason?.code))).length;
+    setText(this.outcome, done + missed ? `Of ${done + missed} tasks that have ended, ${missed} missed their deadline (${formatPercent(missed, done + missed)}).` : "");
   }
 
   paint() {

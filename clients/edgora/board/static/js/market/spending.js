@@ -41,6 +41,10 @@ export class SpendingPlots {
     this.elements = [this.totalsPlot.element, this.chargesPlot.element, this.gasPlot.element];
   }
 
+  get tasks() {
+    return [...this.#tasks.values()];
+  }
+
   async refresh(signal) {
     const tasks = this.#tasks.size
       ? (await this.platform.get(`/v1/tasks?limit=${REFRESH_TASKS}`, { signal })).items

@@ -53,6 +53,7 @@ function mountMarket(root, platform) {
     new Poller(SPENDING_POLL_MS, async (signal) => {
       await spending.refresh(signal);
       spending.paint();
+      policies.paintOutcome(spending.tasks);
     }),
   ];
   return () => { for (const poller of pollers) poller.stop(); };
