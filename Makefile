@@ -17,7 +17,7 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo vision pictures test test-all test-processes test-programs test-maps test-functions test-ready-models test-door test-study test-once test-docker test-browser test-chains test-kubernetes test-ray test-release check layers house \
+.PHONY: help demo vision pictures test test-all test-processes test-programs test-maps test-functions test-ready-models test-door test-study test-once test-docker test-browser test-chains test-kubernetes test-ray test-release test-rest ci-platforms ci-models check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -149,6 +149,18 @@ $(VENV)/.ray: $(VENV)/.dev
 
 test-ray: $(VENV)/.ray ## experiments on a real Ray of this machine: 250 MB
 	$(BIN)/pytest -q tests/unit/adapters/workers/test_workers.py tests/unit/allocator/test_experiment.py -m ray
+
+ci-platforms: $(VENV)/.dev node_modules/.ready
+	EDGORA_REQUIRE_DOCKER=1 $(BIN)/pytest -q -m docker tests/e2e/test_containers.py
+	$(BIN)/pytest -q -m 'not docker' tests/e2e/test_stored_data.py tests/e2e/test_wheel.py tests/e2e/test_chart.py \
+	  tests/e2e/test_node_processes.py tests/e2e/test_chaos.py
+
+ci-models: $(VENV)/.dev node_modules/.ready
+	$(BIN)/edgora runtime install onnx
+	$(BIN)/pytest -q -m slow tests/unit/compute/onnx_runtime/test_onnx.py tests/integration/test_own_models.py \
+	  tests/integration/test_front_door.py tests/integration/test_study.py
+
+test-rest: test-all test-docker test-browser test-chains test-kubernetes test-ray invariants slither ## all that CI has no time for: hours
 
 images: ## the platform's container images; needs a running engine
 	@# One after the other: an engine without BuildKit would make the shared layers twice at a time.
