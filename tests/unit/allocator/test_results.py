@@ -93,7 +93,7 @@ def test_sweep_writes_what_the_command_writes(tmp_path: Path) -> None:
     done = CliRunner().invoke(app, [*command.split(), "--show", "utility", "--json", "--out", str(theirs)])
     files = {*json.loads(done.stdout)["files"], "pieces.jsonl"}
     assert {file.name for file in ours.iterdir()} == files >= {"results.pdf", "results.parquet"}
-    for name in ("results.md", "results.tex", "results.pdf", "tasks.csv"):
+    for name in (*(f"results.{kind}" for kind in ("md", "tex", "pdf")), "tasks.csv"):
         assert (ours / name).read_bytes() == (theirs / name).read_bytes(), name
     runs, tasks = (
         list(csv.DictReader((ours / name).read_text().splitlines())) for name in ("results.csv", "tasks.csv")

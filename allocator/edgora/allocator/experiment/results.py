@@ -130,7 +130,7 @@ class Results:
         """
         compared = self.compared
         lines = sorted(self.lines([figure]), key=lambda line: -line.value.mean)
-        if compared is None or not lines or sum(len(values) > 1 for values in self._grid.swept.values()) > 1:
+        if compared is None or len(lines) < 2 or sum(len(values) > 1 for values in self._grid.swept.values()) > 1:
             return ""
         words = [_text(lines[0].settings[compared])]
         for higher, lower in pairwise(lines):
@@ -149,9 +149,9 @@ class Results:
         return [table for table in tables if table.rows]
 
     def save_tables(self, out: Path, name: str, shown: Sequence[str]) -> list[str]:
-        """Write `results.md` and `results.tex` and return these names. Nothing is written without a row."""
+        """Write the tables as Markdown and as LaTeX, and return the file names. Nothing is written without a row."""
         tables = [table._replace(headings=list(map(label_of, table.headings))) for table in self.tables(name, shown)]
-        files = {"results.md": markdown, "results.tex": latex} if tables else {}
+        files = {f"results.{kind}": as_text for kind, as_text in (("md", markdown), ("tex", latex)) if tables}
         for file, as_text in files.items():
             write_atomically(out / file, "\n".join(map(as_text, tables)).encode())
         return list(files)

@@ -172,6 +172,7 @@ def _failures(outcome: "SweepResult") -> list[str]:
         first.setdefault(_as_json(point), f"failed: {_as_json(point)} seed={seed}: {why}")
     lines = list(first.values())[:_MAX_PRINTED_FAILURES]
     more = len(outcome.failed) - len(lines)
+    lines = [line for failure in lines for line in failure.splitlines()]  # the console would join a traceback's lines
     return [*lines, f"and {more} more"] if more else lines
 
 
