@@ -231,7 +231,10 @@ def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
             }
         )
     where = f" [{error.field}]" if error.field else ""
-    if progress.is_terminal:
+    if error.code == "policy_failed":  # its traceback keeps its lines
+        for line in f"edgora: {error.detail}".split("\n"):
+            progress.print(line, soft_wrap=True, highlight=False)
+    elif progress.is_terminal:
         print_wrapped(progress, f"{error.detail}{where}", "edgora: ", style="red")
     else:  # one line, for grep
         progress.print(f"edgora: {error.detail}{where}", soft_wrap=True)
