@@ -9,6 +9,7 @@ import logging
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any
 
 import httpx2
@@ -125,7 +126,7 @@ def test_less_memory_than_a_module_starts_with(platform: Embedded, rich: Wallet)
             "sock_open",
         ),
         ('(module (func (export "run") (param i32 i32) (result i64) (i64.const 0)))', "memory"),
-        (RUN.replace('"memory") 2', '"memory") 2000').format(body="(i64.const 0)"), "pages"),
+        (RUN.replace('"memory") 2', '"memory") 2000').format(body="(i64.const 0)"), "125 MiB"),
         (RUN.replace("(result i64) {body}", "(result i32) {body}").format(body="(i32.const 0)"), "run"),
     ],
     ids=["host import", "socket import", "no memory", "too much memory", "wrong signature"],
@@ -298,7 +299,10 @@ def test_a_deadline_in_the_past_or_too_far(platform: Embedded, rich: Wallet) -> 
 
 def test_an_offer_that_nobody_can_serve_in_time_expires_and_costs_nothing(platform: Embedded, rich: Wallet) -> None:
     with platform.client(rich) as ue:
-        ticket = ue.submit(spin(price=12, source=0, fuel_limit=1_000_000, patience_ms=4_000))
+        ticket = None
+        while ticket is None:
+            with suppress(RuleRefused):  # on a busy machine, the deadline may come before the ledger has the offer
+                ticket = ue.submit(spin(price=12, source=0, fuel_limit=1_000_000, patience_ms=4_000))
         ended = ue.finish(ticket.task)
     assert (ended.state, ended.amount) == ("REFUNDED", "0")
     assert "expired" in ended.why

@@ -215,7 +215,11 @@ EXAMPLES = {
 
 def test_every_example_is_listed_and_run():
     files = {path.name for path in (ROOT / "examples").glob("*.*")} - {"README.md"}
-    assert files == EXAMPLES.keys() == set(re.findall(r" examples/([\w.]+)", (ROOT / "examples/README.md").read_text()))
+    assert (
+        files
+        == EXAMPLES.keys()
+        == set(re.findall(r" examples/([\w.]+)", (ROOT / "examples" / "README.md").read_text()))
+    )
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
