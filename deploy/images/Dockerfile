@@ -60,13 +60,6 @@ RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10001:10001
 ENTRYPOINT ["edgora"]
 
-FROM node AS native
-USER 0:0
-COPY --from=lists /src/native.txt /lists/
-RUN HOME=/root sh /lists/install.sh native
-ENV ORT_DISABLE_TELEMETRY=1
-USER 10001:10001
-
 FROM base AS fleet
 COPY --from=lists /src/constraints.txt /src/install.sh /src/fleet.txt /lists/
 RUN sh /lists/install.sh fleet
@@ -83,3 +76,11 @@ COPY --from=wheel /dist /dist
 RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10001:10001
 ENTRYPOINT ["edgora"]
+
+# Last, because an engine without BuildKit builds every stage above the one that it is asked for.
+FROM node AS native
+USER 0:0
+COPY --from=lists /src/native.txt /lists/
+RUN HOME=/root sh /lists/install.sh native
+ENV ORT_DISABLE_TELEMETRY=1
+USER 10001:10001

@@ -222,7 +222,7 @@ def bench_programs(
     Compiles a ray tracer, a compressor and a sieve from C, and runs each natively, in the sandbox and from end to end.
     Then times an upload, and small tasks beside two long ones and another upload.
     """
-    from edgora.deploy.benchmarks.programs import bench_programs as measure
+    from edgora.deploy.benchmarks.work.programs import bench_programs as measure
 
     result = measure(0.1 if quick else seconds, 10**6 * (10 if quick else megabytes), progress)
     programs = [
@@ -279,8 +279,8 @@ def bench_calls(
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
 ) -> CommandResult:
     """Measure Python calls and maps on a platform with default settings, beside Dask with two local workers."""
-    from edgora.deploy.benchmarks.calls import Sizes
-    from edgora.deploy.benchmarks.calls import bench_calls as measure
+    from edgora.deploy.benchmarks.work.calls import Sizes
+    from edgora.deploy.benchmarks.work.calls import bench_calls as measure
 
     result = measure(
         Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds), progress
@@ -321,8 +321,8 @@ def bench_models(
     quick: Annotated[bool, typer.Option("--quick", help="3 calls and 200 sentences.")] = False,
 ) -> CommandResult:
     """Measure MiniLM and ResNet-50 from a client, natively and in the sandbox, beside onnxruntime alone."""
-    from edgora.deploy.benchmarks.models import LINKS
-    from edgora.deploy.benchmarks.models import bench_models as measure
+    from edgora.deploy.benchmarks.work.models import LINKS
+    from edgora.deploy.benchmarks.work.models import bench_models as measure
 
     result = measure(*((3, 200) if quick else (calls, sentences)), progress)
     bulk, parts = result.bulk, list(result.bulk.cpu_ms)

@@ -8,18 +8,13 @@ The verbs:
 
 spine             tasks from end to end: the latency of each stage
 load              `spine --clients`: the throughput and CPU time of tasks under a steady load
-programs          real programs natively, in the sandbox and from end to end; small tasks beside heavy ones
+work              `programs`, `calls` and `models`
 ledger            the transactions per second that four nodes order
 recovery          the outage after the primary is killed, and how fast a node catches up
 history           the CPU time and storage that a node needs after many tasks
 retention         whether an idle platform grows, and a busy one stays within its limit
 growth            scaling with servers and phones, live and simulated
 virtual           the tasks a second and the memory of runs in virtual time
-
-The parts of `programs`:
-
-c_programs        compiles the sources in `c`
-file_rate         the time and the memory that a large file takes
 
 The parts of `growth`:
 

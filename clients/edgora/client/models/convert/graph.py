@@ -29,7 +29,7 @@ class Graph:
         self._model = ModelProto(ir_version=_IR_VERSION, opset_import=[helper.make_opsetid("", _OPSET)])
         self._graph: GraphProto = self._model.graph
         self._graph.name = "model"
-        self._names = frozenset(self._file.keys())
+        self._names = frozenset(self._file.keys())  # type: ignore[no-untyped-call]  # safetensors' stubs have no types
         self._constants: dict[tuple[str, tuple[int, ...], bytes], str] = {}
 
     def has(self, weight: str) -> bool:

@@ -24,12 +24,12 @@ from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
 from edgora.compute.limits import MAX_WALL_MS, Limits
 from edgora.compute.sandbox import Sandbox
-from edgora.deploy.benchmarks.c_programs import Compiled, compile_c
-from edgora.deploy.benchmarks.file_rate import FileRate, FileUser, measure_file, write_random_file
 from edgora.deploy.benchmarks.load import sample_picture
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.benchmarks.transactions import new_wallets
+from edgora.deploy.benchmarks.work.c_programs import Compiled, compile_c
+from edgora.deploy.benchmarks.work.file_rate import FileRate, FileUser, measure_file, write_random_file
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import load
 from edgora.wire import rest

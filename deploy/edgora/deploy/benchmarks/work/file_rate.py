@@ -22,8 +22,8 @@ import psutil
 from edgora.client import Client, Journal, Wallet
 from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
-from edgora.deploy.benchmarks.c_programs import Compiled
 from edgora.deploy.benchmarks.nodes import NodeProcesses, process_cpu_ms
+from edgora.deploy.benchmarks.work.c_programs import Compiled
 from edgora.fsync import sync
 from edgora.wire.errors import Broken
 
