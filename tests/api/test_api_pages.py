@@ -85,7 +85,7 @@ async def test_a_preflight_allows_reading_and_resuming_and_what_a_ue_writes(node
 
 
 def place(number: int, x_m: float = 1.0) -> dict[str, object]:
-    return {"ue": f"0x{number:040x}", "x_m": x_m, "y_m": 2.5}
+    return {"ue": f"0x{number:040x}", "x_m": x_m, "y_m": 2.5, "server": 3, "battery": 0.5}
 
 
 async def test_positions_are_kept_by_ue_the_newest_word(node: httpx2.AsyncClient) -> None:
@@ -94,6 +94,12 @@ async def test_positions_are_kept_by_ue_the_newest_word(node: httpx2.AsyncClient
     assert told.status_code == 200
     await node.put("/v1/dev/positions", json={"items": [place(1, -40.25)]})
     assert (await node.get("/v1/positions")).json()["items"] == [place(2), place(1, -40.25)]
+
+
+async def test_a_position_needs_neither_server_nor_battery(node: httpx2.AsyncClient) -> None:
+    plain = {"ue": place(2)["ue"], "x_m": 1.0, "y_m": 2.5}
+    told = await node.put("/v1/dev/positions", json={"items": [plain]})
+    assert told.json()["items"][-1] == {**plain, "server": None, "battery": None}
 
 
 async def test_what_papers_did_is_kept_by_paper_the_newest_word(node: httpx2.AsyncClient) -> None:

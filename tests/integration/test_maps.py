@@ -60,7 +60,7 @@ def failed_checks(*arguments: Any) -> list[str]:
 @pytest.fixture
 def long_packs(monkeypatch: pytest.MonkeyPatch) -> None:
     """These servers are paced so slowly that a second of theirs hardly covers the start of two runs."""
-    monkeypatch.setattr("edgora.client.maps.sizing._PACK_MS", 6_000)
+    monkeypatch.setattr("edgora.client.maps.sizing.PACK_MS", 6_000)
 
 
 @pytest.mark.usefixtures("long_packs")
