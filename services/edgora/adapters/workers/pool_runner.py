@@ -145,7 +145,8 @@ class PoolRunner:
             self._limit_snapshots(at_once=False)
 
     def _limit_snapshots(self, *, at_once: bool) -> None:
-        if (free_bytes := self._room.free_bytes) is not None:
+        # A caller's own sandbox needs nothing but `run`.
+        if (free_bytes := self._room.free_bytes) is not None and hasattr(self._sandbox, "snapshots"):
             self._sandbox.snapshots.room_bytes = free_bytes
             if at_once:
                 self._sandbox.snapshots.trim()
