@@ -155,7 +155,7 @@ def test_filters_show_what_fits_and_stand_in_the_address(platform: BoardPlatform
         page.get_by_label(label, exact=True).select_option(str(value))
         expect(rows).to_have_count(len(shown.keys() & fitting))
         assert _listed(page).keys() <= fitting
-        expect(page).to_have_url(re.compile(f"{label.lower()}={value}"))
+        expect(page).to_have_url(re.compile(f"{'ue' if label == 'Device' else label.lower()}={value}"))
         page.get_by_role("button", name="Show all").click()
         expect(rows).to_have_count(len(shown))
     _pause_at(page, late[0]["opened_ms"] - 450)  # an upload is drawn over the 900 ms before

@@ -20,6 +20,8 @@ How a run can end, and the fuel that it is charged:
 
 The other traps cost the whole limit because the engine loses its fuel count on them (bytecodealliance/wasmtime#13802),
 which would make the work free. Compilers emit `unreachable` for a panic or an abort, and there the count is exact.
+
+A run's reason is sealed with its result, and auditors of any release must give the same bytes. Never reword one.
 """
 
 import time
@@ -42,7 +44,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog, TaskInput
 from edgora.wire.tasks.module import ABORT_IMPORT
-from edgora.wire.text import format_bytes
 from edgora.wire.units import Fuel, Millis, ModuleDigest
 
 __all__ = ["Stop", "Stopped", "execute"]
@@ -78,8 +79,7 @@ def execute(
     `in_slices` makes a bare module report its fuel to `progress` while it runs.
     """
     if artifact.memory_pages > limits.memory_pages:
-        needed, allowed = (format_bytes(PAGE * pages) for pages in (artifact.memory_pages, limits.memory_pages))
-        reason = f"it starts with {needed} of memory, the offer allows {allowed}"
+        reason = f"it starts with {artifact.memory_pages} pages, the offer allows {limits.memory_pages}"
         return RunResult(ResultCode.MEMORY, reason=reason)
     started_cpu_s, progress = time.thread_time(), progress or Progress()
 
@@ -172,7 +172,7 @@ class _Run:
             packed = self._call(exports, "run", address, len(buffer))  # the output's address and length in one i64
             address, length = (packed >> 32) & _U32_MASK, packed & _U32_MASK
             if length > self._limits.output_octets:
-                return self._result(ResultCode.OUTPUT, f"{length} bytes of output")
+                return self._result(ResultCode.OUTPUT, f"{length} octets of output")
             output = self.read(address, length)
         except _RunEnded as early_end:
             return early_end.result
@@ -198,7 +198,7 @@ class _Run:
                 return early_end.result
         self._exit_status = None if status == wasi.RUNNING else status
         if host.overflow:
-            return self._result(ResultCode.OUTPUT, f"more than {self._limits.output_octets} bytes of output")
+            return self._result(ResultCode.OUTPUT, f"more than {self._limits.output_octets} octets of output")
         if self._fuel_at_halt is not None:
             return self._result(ResultCode.OUT_OF_FUEL, "out of fuel in a host call")
         if status != 0:
@@ -268,8 +268,7 @@ class _Run:
             name = "fault" if code is None else code.name.lower().replace("_", " ")
             return RunResult(ResultCode.TRAP, fuel_used=self._limits.fuel, reason=name)
         if self._memory is not None and self._memory.size(self._store) >= self._limits.memory_pages:
-            memory = format_bytes(PAGE * self._limits.memory_pages)
-            return self._result(ResultCode.MEMORY, f"unreachable, with all {memory} of memory in use")
+            return self._result(ResultCode.MEMORY, f"unreachable, with all {self._limits.memory_pages} pages in use")
         return self._result(ResultCode.TRAP, "unreachable")
 
     def _result(self, code: ResultCode, reason: str, output: bytes = b"") -> RunResult:

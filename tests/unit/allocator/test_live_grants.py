@@ -25,7 +25,15 @@ def test_exact_finds_the_best_grants_and_no_policy_better_ones():
     assert best - 4 * 1_400_000 <= found <= best
     built_in = grants.score(grants.built_in_grants(INSTANCE.params, TRUSTED), TRUSTED)
     assert found > built_in
-    for name in ("baas:priced", "baas:pair-q", "baas:struct-ddqn", "baas:greedy", "baas:random", "baas:ga"):
+    for name in (
+        "baas:priced",
+        "baas:pair-q",
+        "baas:struct-ddqn",
+        "baas:greedy",
+        "baas:random",
+        "baas:ga",
+        "baas:ddqn",
+    ):
         assert 0 < score(name) <= best
 
 
@@ -34,7 +42,7 @@ def test_grants_keep_other_limits_too(params):
     score("baas:exact", GrantsInstance(1, params, TRUSTED))
 
 
-@pytest.mark.parametrize("name", ["exact", "greedy-global", "baas:ddqn"])
+@pytest.mark.parametrize("name", ["exact", "greedy-global"])
 def test_policies_that_grant_nothing_say_so(name):
     with pytest.raises(Refused):
         score(name)

@@ -409,8 +409,5 @@ def test_an_abort_is_a_trap_that_tells_message_and_place(run):
 
 def test_memory_is_told_in_numbers(run):
     ended = run('(module (memory (export "memory") 300) (func (export "_start")))', pages=256)
-    assert (ended.code, ended.reason) == (
-        ResultCode.MEMORY,
-        "it starts with 19.7 MB of memory, the offer allows 16 MiB",
-    )
+    assert (ended.code, ended.reason) == (ResultCode.MEMORY, "it starts with 300 pages, the offer allows 256")
     assert run('(module (memory (export "memory") 3) (func (export "_start")))').memory_pages == 3

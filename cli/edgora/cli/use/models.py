@@ -214,7 +214,3 @@ def model_save(source: Source, out: Annotated[Path, typer.Argument(metavar="FILE
     document = {"files": [str(target) for target in copies], "bytes": file.size, "digest": hex0x(file.digest)}
     inputs, outputs = (", ".join(map(str, infos)) for infos in (file.inputs, file.outputs))
     return CommandResult(document, f"{out}, {format_bytes(file.size)}: ({inputs}) -> ({outputs})")
-
-
-def app_commands(app: typer.Typer) -> None:
-    app.add_typer(model_app, name="model")

@@ -144,7 +144,7 @@ def test_garbage_is_refused(data):
 
 
 def test_a_frame_over_4_mib_is_refused_before_it_is_read():
-    with pytest.raises(WireError, match="octets"):
+    with pytest.raises(WireError, match="4194305 bytes"):
         decode_message(bytes(MAX_FRAME + 1))
 
 
