@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from edgora.client.models.arrays import Arrays
     from edgora.client.models.graphs import ModelFile
 
-__all__ = ["app_commands", "model_app"]
+__all__ = ["model_app"]
 
 model_app = typer.Typer(help="Check an ONNX model, or save one from Hugging Face.", no_args_is_help=True)
 

@@ -157,7 +157,7 @@ def test_fields_out_of_width_do_not_encode() -> None:
         Payload(row, (), (LockLine(bytes(31), Line(0, 0, 0, 0)),)),
         Payload(row, (), (), (Penalty(0, 1, 0),)),
     ):
-        with pytest.raises(ValueError, match=r"octets|place"):
+        with pytest.raises(ValueError, match=r"bytes|place"):
             encode_payload(broken)
     for wide in (
         Payload((ServerRow(2**16, 0, 0),)),
