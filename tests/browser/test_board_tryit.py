@@ -123,7 +123,7 @@ def test_without_money_a_wallet_makes_the_deposit(own_platform: BoardPlatform, p
     """On a chain that gives nothing away. The key then works in a terminal."""
 
     def no_development(route: Route) -> None:
-        route.fulfill(json={**route.fetch().json(), "development": False})
+        route.fulfill(json={**route.fetch(max_retries=5).json(), "development": False})
 
     def wallet(call: dict[str, Any]) -> Any:
         method = {"eth_requestAccounts": "eth_accounts"}.get(call["method"], call["method"])
