@@ -128,10 +128,10 @@ def test_late_frames_are_dropped_and_the_advice_follows_device_and_link(
         )
         return f"{said['send']} {said['why']}"
 
-    # ResNet-50 takes 106 ms natively, so 127 + 120 ms installed; its 150 kB take 80 ms at 20 Mbit/s, and 1.6 s at 1.
+    # ResNet-50 takes 194 ms natively, so 253 + 180 ms installed; its 150 kB take 80 ms at 20 Mbit/s, and 1.6 s at 1.
     photo = {"runtime": "native/a/b", "expectedFuel": 583e6, "inputBytes": 150_000}
-    assert advice(photo, 2, None) == "True A server: it answers in about 330 ms, and this browser would need 1.10 s."
-    assert "answers in about 1.80 s. This browser would need 1.10 s, but" in advice(photo, 2, 1)
+    assert advice(photo, 2, None) == "True A server: it answers in about 510 ms, and this browser would need 3.10 s."
+    assert "answers in about 2.00 s. This browser would need 1.60 s, but" in advice(photo, 1, 1)
     work = {"fuelLimit": 2.6e9, "inputBytes": 10}  # a second on a server
     assert advice(work, 1, None).startswith("False This device")
     assert advice(work, 2, None).startswith("True A server")

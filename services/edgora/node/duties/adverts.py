@@ -40,7 +40,7 @@ MAX_BACKOFF_S = 60.0
 """The cap of that backoff. The backoff grows because every refused advert takes up space in a block."""
 MIN_DRAWS_LEFT = 64
 """The audit chain is renewed when it has fewer values left than this."""
-_TROUBLE_POLLS = 5
+_TROUBLE_POLLS = 30
 """Trouble with an engine is logged once it has lasted this long. At a start, no engine counts until others advertise."""
 
 

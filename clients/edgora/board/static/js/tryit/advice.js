@@ -1,13 +1,13 @@
-// Whether a server or this device answers sooner, by the figures of docs/models.md, When offloading pays.
+// Whether a server or this device answers sooner, by the figures of docs/benchmarks.md for models.
 //
 // Work is measured in the milliseconds that WebAssembly takes for it on the benchmarks' machine. A short run of a kernel
 // tells how much slower this device is.
 
 import { formatDuration } from "../dom.js";
 
-const SANDBOX = { factor: 5.25, fixedMs: 150 }; // a server takes `factor` times the native time, and `fixedMs` more
-const INSTALLED = { factor: 1.2, fixedMs: 120 };
-const FUEL_PER_NATIVE_MS = { installed: 5.5e6, sandbox: 80e6 }; // of a model
+const SANDBOX = { factor: 8, fixedMs: 250 }; // a server takes `factor` times the native time, and `fixedMs` more
+const INSTALLED = { factor: 1.3, fixedMs: 180 };
+const FUEL_PER_NATIVE_MS = { installed: 3e6, sandbox: 50e6 }; // of a model
 const PROBE = { side: 256, fuel: 6.8e6, ms: 2.6 }; // sobel on a gray square: its fuel limit, and its time on that machine
 const SEALED_BITS_PER_BYTE = 8 * (4 / 3); // it travels as base64
 const USUAL_MBITS = 20;
