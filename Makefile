@@ -104,7 +104,7 @@ test-door: $(VENV)/.dev node_modules/.ready ## the gateway's jobs and limit; its
 	$(BIN)/pytest -q -m slow tests/integration/test_gateway.py tests/integration/test_front_door.py tests/integration/test_demo.py
 
 test-study: $(VENV)/.dev ## a sole policy on live servers that are as slow as their scenario
-	$(BIN)/pytest -q -m slow tests/integration/test_study.py tests/integration/test_study_scenarios.py
+	$(BIN)/pytest -q -m slow tests/integration/test_study.py tests/integration/test_study_scenarios.py tests/unit/deploy/virtual
 
 test-once: $(VENV)/.dev node_modules/.ready ## every flow that sends a transaction, with each of its calls lost, delayed, repeated, garbled or killed
 	$(BIN)/pytest -q -m slow tests/chain/test_once.py

@@ -32,8 +32,7 @@ SETTINGS = (
 )
 """Time for proposals beside a browser that draws."""
 PHOTO = Path(__file__).parents[1] / "photos" / "espresso.jpg"
-RIVALS = ("policy=", "market.prefer=exact", "servers.0.policy=exact", "servers.1.policy=random")
-RUSH_ROUNDS = 25
+RUSH_ROUNDS = 14
 
 
 def _new_page(browser: Browser, width: int = 1280, height: int = 800, *, is_phone: bool = False) -> Page:
@@ -122,9 +121,10 @@ def _city(browser: Browser, folder: Path) -> None:
 
 
 def _rush(browser: Browser, folder: Path) -> None:
-    with served("rush", *RIVALS) as platform, _new_page(browser) as page:
+    with served("rush") as platform, _new_page(browser) as page:
         _show(page, f"{platform.url}/#/market")
         expect(page.locator(".rounds tr[data-round]").nth(RUSH_ROUNDS)).to_be_attached()
+        expect(page.locator(".rivals")).to_contain_text("misses fewer")
         _keep(page, folder / "market.png")
 
 

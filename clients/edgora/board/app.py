@@ -133,6 +133,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             "kernels": kernels,
             "models": shelf.listing(),
             "phones": phone_link,
+            "rivals": settings.rivals,
         }
         return Response(
             msgspec.json.encode(document), media_type="application/json", headers={"Cache-Control": "no-store"}

@@ -9,7 +9,7 @@ from edgora.client.models.cards import CARD, DEFAULTS
 from edgora.wire.errors import Refused
 from edgora.wire.urls import shown_url
 
-__all__ = ["CLIENT_HEADER", "BoardSettings", "board_origins", "origin_of", "ready_models"]
+__all__ = ["CLIENT_HEADER", "BoardSettings", "Rival", "board_origins", "origin_of", "ready_models"]
 
 CLIENT_HEADER = "X-Real-IP"
 """The header that passes a phone's address to the nodes, for per-client limits (node.settings, client_header)."""
@@ -44,6 +44,19 @@ def ready_models(sources: Iterable[str]) -> tuple[str, ...]:
     return tuple(source for source in sources if source in DEFAULTS or (Path(source) / CARD).is_file())
 
 
+@dataclass(frozen=True, slots=True)
+class Rival:
+    """A policy's share of missed deadlines in virtual time, as a mean over seeds."""
+
+    policy: str
+    seeds: int
+    missed: float
+    difference: float
+    """From the scenario's own policy, paired by seed."""
+    margin: float
+    """Half the width of the difference's 95 % interval."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BoardSettings:
     """The address that the board listens on, the nodes that it queries, and its optional features."""
@@ -64,6 +77,8 @@ class BoardSettings:
     """A PEM file with key and certificate. If set, the board uses TLS and is the phones' proxy to the nodes."""
     models: tuple[str, ...] = ()
     """What Try it offers first: classify, detect or embed for their default models, or folders of ready models."""
+    rivals: tuple[Rival, ...] = ()
+    """The scenario's own policy, and then others, for the market's view."""
 
     def __post_init__(self) -> None:
         if not self.nodes:

@@ -16,6 +16,7 @@ from pathlib import Path
 from msgspec.structs import replace
 from rich.console import Console
 
+from edgora.board.settings import Rival
 from edgora.client import AsyncClient
 from edgora.client.account.sellers import advertisers
 from edgora.deploy.launch.embedded import Cluster
@@ -219,8 +220,14 @@ async def serve(
     interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)
     tasks = Load.lasting(scenario, per_minute, MAX_MINUTES)
+    rivals: tuple[Rival, ...] = ()
+    if scenario.policy and scenario.workloads:
+        from edgora.deploy.virtual.rivals import compare_rivals  # it loads the solvers
+
+        progress.print("comparing policies in virtual time")
+        rivals = compare_rivals(scenario)  # before the platform starts, which it would slow down
     async with (
-        Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phone_address) as cluster,
+        Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phone_address, rivals=rivals) as cluster,
         play_gateway(scenario.ports.gateway, [*cluster.urls.values()], cluster.setup.genesis.id, progress.print) as url,
     ):
         await _announce_when_live(cluster, progress)

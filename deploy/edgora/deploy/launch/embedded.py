@@ -32,7 +32,7 @@ from edgora.allocator.sole import SolePolicy
 from edgora.board.app import build_board
 from edgora.board.faults import fault_routes
 from edgora.board.nodes import BoardNodes
-from edgora.board.settings import CLIENT_HEADER, BoardSettings, board_origins, ready_models
+from edgora.board.settings import CLIENT_HEADER, BoardSettings, Rival, board_origins, ready_models
 from edgora.client import Done
 from edgora.compute.installed.in_use import BuildsInUse
 from edgora.compute.own_models.runtime import ClassesInUse
@@ -104,6 +104,7 @@ class Cluster:
         phones: str = "",
         network: MemoryNetwork | None = None,
         allocators: bool = True,
+        rivals: tuple[Rival, ...] = (),
     ) -> None:
         """Configure the platform without starting it.
 
@@ -113,9 +114,10 @@ class Cluster:
 
         With `own_ports`, REST is served on the scenario's ports. Otherwise it uses free ports, so that several
         platforms can run at once. `network` connects the nodes; None creates a new one. Without `allocators`, every
-        round takes the plan of the nodes' built-in greedy algorithm.
+        round takes the plan of the nodes' built-in greedy algorithm. The page shows `rivals`.
         """
         self.scenario = scenario
+        self._rivals = rivals
         self._kept_folder = folder
         self.folder = folder or Path()  # without a folder, `start` replaces this with a temporary one
         self.network = network or MemoryNetwork()
@@ -282,7 +284,9 @@ class Cluster:
         """Serve the web page on loopback, and over TLS on the address for phones if there is one."""
         nodes = tuple(self.urls.values())
         name = self.scenario.name
-        common = BoardSettings(nodes=nodes, scenario=name, models=ready_models(self.scenario.models))
+        common = BoardSettings(
+            nodes=nodes, scenario=name, models=ready_models(self.scenario.models), rivals=self._rivals
+        )
         if self._phone_address:
             certificate = await asyncio.to_thread(ensure_certificate, self.folder, self._phone_address)
             settings = replace(common, host=self._phone_address, certificate=certificate)

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import errno
+import logging
 import socket
 from collections.abc import Awaitable, Callable, Iterator, MutableMapping
 from pathlib import Path
@@ -43,6 +44,11 @@ def bind_socket(
         )
         raise Refused(f"{host}:{port} {reason}", field=field, fix=fix) from None
     return sock
+
+
+def _is_no_abort(record: logging.LogRecord) -> bool:
+    """uvicorn logs a request that we abort as an error of the application, with a traceback."""
+    return not (record.exc_info and isinstance(record.exc_info[1], asyncio.CancelledError))
 
 
 class Uvicorn(uvicorn.Server):
@@ -105,6 +111,7 @@ class WebServer:
         self._abort_connections()
 
     def _abort_connections(self) -> None:
+        logging.getLogger("uvicorn.error").addFilter(_is_no_abort)
         for connection in list(self.server.server_state.connections):
             connection.transport.abort()
         for task in list(self.server.server_state.tasks):

@@ -5,6 +5,7 @@ on the timeline, and its constants are the scenario's table `[virtual]` (virtual
 
 run         joins the parts, and runs them: the entry point
 env         a run as a Gymnasium environment
+rivals      a scenario under other policies, for the board
 phones      each task's way from its phone and back
 errands     the tasks of a scenario, from its workloads or its kernels
 plans       the fleet's plans, by the papers tcr and dpe

@@ -1,7 +1,7 @@
 // The policies side by side, over all rounds in the cache. Plans for one round differ by too little to tell apart in a
 // plot of their values, so this shows what each gains or loses against greedy on the same tasks, summed.
 
-import { h, money, setText } from "../dom.js";
+import { h, money, setText, table } from "../dom.js";
 import { LiveTable } from "../live-table.js";
 import { lines } from "../plot.js";
 import { formatGainOverGreedy, formatPercent, weiToGwei } from "./amounts.js";
@@ -41,15 +41,26 @@ export function comparePolicies(rounds) {
   return [...records.values()].sort((a, b) => Number(b.value * a.greedy - a.value * b.greedy));
 }
 
+// Return a table of what other policies would miss in the same scenario. The first rival is the one that runs here.
+function rivalTable(rivals) {
+  const percent = (share) => (100 * share).toFixed(1);
+  const verdict = ({ difference, margin }) => (Math.abs(difference) <= margin ? "no clear difference" : difference < 0 ? "misses fewer" : "misses more");
+  const rows = rivals.map((rival, index) => [rival.policy, `${percent(rival.missed)} %`,
+    ...(index ? [`${rival.difference > 0 ? "+" : ""}${percent(rival.difference)} ± ${percent(rival.margin)} points`, verdict(rival)] : ["", "runs here"])]);
+  return table(`This scenario in virtual time: means of ${rivals[0].seeds} seeds, and paired differences with 95 % intervals`,
+    ["Policy", { text: "Missed deadlines", class: "num" }, { text: `Against ${rivals[0].policy}`, class: "num" }, "Verdict"], rows, { class: "rivals" });
+}
+
 export class PolicyComparison {
-  constructor(rounds) {
+  constructor(rounds, rivals = []) {
     this.rounds = rounds;
     const empty = "no policy has proposed a plan yet";
     this.plot = lines({ title: "Gain over greedy, summed", xLabel: "time of the close", yLabel: "utility, gwei", unit: "gwei", time: true, step: true, series: [], empty });
     const numbers = ["Rounds", "Won", "Better", "Worse", "Utility", "Against greedy"].map((text) => ({ text, class: "num" }));
     this.table = new LiveTable("Each policy against greedy, in the rounds in which its plan was valid", ["Policy", ...numbers], { empty, class: "policies" });
     this.element = h("section", { "aria-labelledby": "policies-title" }, h("h2", { id: "policies-title" }, "Policies"),
-      this.outcome = h("p", { id: "outcome" }), h("div", { class: "plots" }, this.plot.element, this.table.element));
+      this.outcome = h("p", { id: "outcome" }), rivals.length ? rivalTable(rivals) : null,
+      h("div", { class: "plots" }, this.plot.element, this.table.element));
   }
 
   // A plan that is best for its round may fill the servers for the next ones. That shows only in how tasks end.

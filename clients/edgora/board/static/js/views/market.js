@@ -20,7 +20,7 @@ export function mount(root, platform, params) {
 function mountMarket(root, platform) {
   const rounds = new RoundCache(platform);
   const plots = new UtilityPlots(rounds);
-  const policies = new PolicyComparison(rounds);
+  const policies = new PolicyComparison(rounds, platform.config.rivals);
   const list = new RoundTable(rounds);
   const refused = new RefusedTable(rounds);
   const spending = new SpendingPlots(platform);
