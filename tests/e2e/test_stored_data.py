@@ -147,6 +147,9 @@ def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> No
 
     while edgora("consortium", "upgrade", "--node", urls[3])["version"] < NEWEST_VERSION:
         submit(urls, home, home / "edges.png")
+    # Clients follow the adverts, and a server renews its own only after the new rules hold.
+    while not all((get(url, f"/v1/servers/{n}")["advert"] or {}).get("terms") for url in urls for n in range(4)):
+        time.sleep(0.2)
     done = submit(urls, home, home / "edges.png")
     task = get(urls[1], f"/v1/tasks/{done['task']}")
     assert task["offer"]["long"] is not None  # since version 3
