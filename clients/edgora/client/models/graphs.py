@@ -13,6 +13,7 @@ import onnx
 from google.protobuf.message import DecodeError
 
 from edgora.client.files import LocalFile
+from edgora.client.models.element_types import lacked_kernels
 from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.classes import model_digest
@@ -78,6 +79,7 @@ class ModelFile:
         domains = {domain for domain, _ in self.operators}
         opsets = {_domain(opset.domain): opset.version for opset in model.opset_import}
         self.opsets = {domain: version for domain, version in opsets.items() if domain in domains}
+        self._lacked = sorted(set(lacked_kernels(graph, min(max(self.opsets.get("", 0), 0), OPSETS[""]))))
 
     @cached_property
     def digest(self) -> bytes:
@@ -100,6 +102,10 @@ class ModelFile:
         if missing:
             detail = f"{self.path.name} has operators that the runtime lacks: {', '.join(missing)}"
             faults.append(Refused(detail, field="model", fix="export it with the standard operators of ONNX"))
+        if self._lacked:
+            lacked = ", ".join(f"{operator} of {dtype}" for operator, dtype in self._lacked)
+            detail = f"{self.path.name} has operators that the runtime lacks for their type: {lacked}"
+            faults.append(Refused(detail, field="model", fix="export it with float32 there"))
         if self.ir_version > IR_VERSION:
             detail = f"{self.path.name} has version {self.ir_version} of ONNX's format; the runtime reads {IR_VERSION}"
             faults.append(Refused(detail, field="model", fix=f"save it with ir_version = {IR_VERSION} or lower"))

@@ -1,12 +1,12 @@
 """The operators of the runtime `onnx`, so that a client can refuse a model without having the runtime.
 
-A test compares the list with the runtime's own. An operator may still lack one element type; then the model fails to load.
+Tests compare the lists with the runtime itself.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-__all__ = ["EXPANDED", "IR_VERSION", "LAST_OPSET", "OPERATORS", "OPSETS"]
+__all__ = ["EXPANDED", "IR_VERSION", "LACKED_TYPES", "LAST_OPSET", "OPERATORS", "OPSETS"]
 
 IR_VERSION: Final = 13
 """The newest version of the file format."""
@@ -70,3 +70,28 @@ _UP_TO_21: Final = """
 """
 LAST_OPSET: Final[Mapping[str, int]] = {**dict.fromkeys(_UP_TO_21.split(), 21), "Swish": 24}
 """ONNX's own operators that the runtime has only up to this opset."""
+_LACKING: Final = {
+    "float64": """
+        Acos Acosh Asin Asinh Atan Atanh AveragePool Conv ConvTranspose Cosh Det Erf GlobalAveragePool GlobalLpPool
+        GlobalMaxPool Hardmax InstanceNormalization LRN LpPool MaxRoiPool MaxUnpool Mean Multinomial RNN Sinh Tan
+    """,
+    "float64 int8 uint8 int16 uint16 int32 uint32 int64 uint64 bool": "Col2Im",
+    "float64 int8 uint8 int16 uint16 uint32 uint64": "OneHot",
+    "float64 int8 int16 uint16 uint32 uint64": "NonZero",
+    "float64 int16 uint16 uint32 int64 uint64 bool": "Resize",
+    "int8 uint8 int16 uint16 int32 uint32 int64 uint64 bool": "GridSample",
+    "int8 uint8 int16 uint16 uint32 uint64": "Einsum SplitToSequence Trilu",
+    "int8 uint8 int16 uint16 uint32 bool": "EyeLike",
+    "uint8 int16 uint16 int32 uint32 uint64 bool": "Unique",
+    "int16 uint16": "Max Min Pad",
+    "int16 uint16 uint32 uint64": "ArgMax ArgMin",
+    "int16 uint16 int32 uint32 int64 uint64 bool": "DepthToSpace SpaceToDepth",
+    "uint16 uint32 uint64": "TopK",
+    "int32 uint32 int64 uint64": "Gemm",
+    "uint32 uint64": "CumSum ReduceMax ReduceMean ReduceMin ReduceProd ReduceSum",
+    "bool": "BitCast",
+}
+LACKED_TYPES: Final[Mapping[str, Sequence[str]]] = {
+    name: types.split() for types, names in _LACKING.items() for name in names.split()
+}
+"""For ONNX's own operators, the types of the first input that the standard allows and the runtime does not."""

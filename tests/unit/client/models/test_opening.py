@@ -87,6 +87,19 @@ def test_a_missing_operator_is_found_inside_a_branch(edge):
     assert "the runtime lacks: com.example.Frobnicate" in refusal(edge.model, save(model, "m.onnx"))
 
 
+def test_an_operator_is_refused_for_a_type_that_it_lacks(edge):
+    def tangent(given, cast):
+        nodes = [
+            helper.make_node("Cast", ["x"], ["cast"], to=cast),
+            helper.make_node("Neg", ["cast"], ["negative"]),
+            helper.make_node("Tan", ["negative"], ["y"]),
+        ]
+        return save(model_of(nodes, [("x", given, [1])], [("y", cast, [1])]), "m.onnx")
+
+    assert "lacks for their type: Tan of float64" in refusal(edge.model, tangent(FLOAT, TensorProto.DOUBLE))
+    assert edge.model(tangent(TensorProto.DOUBLE, FLOAT)).inputs[0].dtype == "float64"
+
+
 def test_formats_and_types_that_no_server_reads(edge):
     newer, later, halved = small_models.dense(), small_models.dense(), small_models.dense()
     newer.opset_import[0].version, later.ir_version = 99, 99

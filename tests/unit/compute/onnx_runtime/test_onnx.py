@@ -22,7 +22,7 @@ from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput, ProgramOutput, TaskInput
 from edgora.wire.tasks.models import ELEMENT_TYPES, STRING, ModelCall, Tensor, pack_tensors, unpack_tensors
 from edgora.wire.tasks.module import module_digest
-from edgora.wire.tasks.operators import EXPANDED, IR_VERSION, LAST_OPSET, OPERATORS, OPSETS
+from edgora.wire.tasks.operators import EXPANDED, IR_VERSION, LACKED_TYPES, LAST_OPSET, OPERATORS, OPSETS
 from edgora.wire.tasks.runtimes import ONNX
 from onnx_runtime import INSTALL_S, onnx_offered
 from small_models import FLOAT, INT64, model_of, weights
@@ -244,6 +244,36 @@ def test_some_operators_end_at_an_earlier_opset(name):
     last, following = (run(model_of(*parts, [("", LAST_OPSET[name] + more)]), inputs) for more in (0, 1))
     assert last.code is ResultCode.OK
     assert b"Could not find an implementation" in following.log.stderr
+
+
+def alone(operator, dtype):
+    """A model of this one operator, whose first input has this type."""
+    opset = LAST_OPSET.get(operator, OPSETS[""])
+    schema = onnx.defs.get_schema(operator, opset)
+    allowed = {constraint.type_param_str: constraint.allowed_type_strs for constraint in schema.type_constraints}
+    inputs = []
+    for formal in schema.inputs[: schema.min_input]:
+        usual = FLOAT if "tensor(float)" in allowed.get(formal.type_str, ()) else INT64
+        inputs.append((formal.name, NUMBERS[dtype] if formal.type_str == schema.inputs[0].type_str else usual, None))
+    values = {"INT": 2, "INTS": [2, 2], "STRING": "ij->ji"}
+    attributes = {name: values[each.type.name] for name, each in schema.attributes.items() if each.required}
+    if operator == "Resize":
+        inputs += [("roi", FLOAT, None), ("scales", FLOAT, None)]
+    outputs = [f"out{n}" for n in range(max(1, schema.min_output))]
+    only = node(operator, [name for name, *_ in inputs], outputs, **attributes)
+    model = model_of([only], inputs, [], opsets=[("", opset)])
+    model.graph.output.extend(map(helper.make_empty_tensor_value_info, outputs))
+    return model
+
+
+def test_the_runtime_lacks_the_types_that_clients_refuse():
+    sandbox = Sandbox()
+    said = {
+        (operator, dtype): run(alone(operator, dtype), {}, sandbox=sandbox).log.stderr
+        for operator, dtypes in LACKED_TYPES.items()
+        for dtype in dtypes
+    }
+    assert {pair: words for pair, words in said.items() if b"Could not find an implementation" not in words} == {}
 
 
 def test_wrong_inputs_fail_with_their_cause():
