@@ -13,7 +13,7 @@ __all__ = ["describe_gateway", "play_gateway"]
 
 
 def describe_gateway(url: str) -> str:
-    return f"gateway: {url}, with play money; try: {curl_line(url)}"
+    return f"gateway: {url}, with play money. Try:\n{curl_line(url)}"
 
 
 @asynccontextmanager
