@@ -13,11 +13,14 @@ INSTALL = $(BIN)/uv pip install --quiet --python $(BIN)/python --constraint cons
 
 # Six processes keep two cores busy: much of the time, tests of platforms wait.
 PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore tests/browser
+USUAL  = -m 'not slow and not docker and not ray'
+# These files take as long as all others together.
+THOROUGH = $(shell cat tests/thorough.txt)
 
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo vision pictures test test-all test-processes test-programs test-maps test-functions test-ready-models test-door test-study test-once test-docker test-browser test-chains test-kubernetes test-ray test-release test-rest ci-platforms ci-models check layers house \
+.PHONY: help demo vision pictures test test-thorough test-all test-processes test-programs test-maps test-functions test-ready-models test-door test-study test-once test-docker test-browser test-chains test-kubernetes test-ray test-release test-rest ci-platforms ci-models check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -39,7 +42,7 @@ $(VENV)/.dev: pyproject.toml constraints.txt | $(BIN)/uv
 
 $(VENV)/.collected: $(VENV)/.dev | node_modules/.ready
 	@# Python compiles what is imported. Processes of pytest that begin at the same time would each compile all of it.
-	$(BIN)/pytest -q --collect-only --ignore tests/browser >/dev/null
+	$(BIN)/pytest -q --collect-only --ignore tests/browser $(addprefix --ignore=,$(THOROUGH)) >/dev/null
 	@# Or several of them would wait for the first that needs the runtime.
 	$(BIN)/edgora runtime install python
 	@touch $@
@@ -62,7 +65,10 @@ test: $(VENV)/.collected node_modules/.ready ## the quick tests; they need no co
 	@command -v redis-server >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
 	  && { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq redis-server >/dev/null; }; } \
 	  || echo "redis-server is not installed: the Redis tests will be skipped" >&2
-	$(PYTEST) -m 'not slow and not docker and not ray'
+	$(PYTEST) $(USUAL) $(addprefix --ignore=,$(THOROUGH))
+
+test-thorough: $(VENV)/.dev node_modules/.ready ## what `make test` has no time for: faults, fuzzing, simulations, solvers and learners
+	$(PYTEST) $(USUAL) $(THOROUGH)
 
 $(VENV)/.vision: $(VENV)/.lab
 	$(INSTALL) -e '.[models,native]'
