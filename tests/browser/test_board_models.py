@@ -31,10 +31,12 @@ def test_a_phone_learns_what_it_sees_where_it_is_and_which_texts_are_alike(
     with selling_platform.runs_held():
         card = send(page, photo)
         expect(card.locator("[aria-current]")).to_have_text("compute")
+        photo = photo.rename(tmp_path / "where.jpg")  # people tidy up while they wait
         page.reload()
     labels = card.get_by_role("list", name="What it is").get_by_role("listitem")
     expect(labels).to_have_text(["blue 98 %", "green 1 %", "red 0 %"])
     expect(card).to_contain_text(re.compile(r"Computed by server \d, natively, for [\d,.]+ g?wei"))
+    expect(card.get_by_role("img")).to_have_js_property("naturalWidth", 1600)
     expect(card.locator(".slip-checks summary")).to_contain_text("quorum")
     assert task_of(selling_platform, card)["offer"]["long"]["files"] == []
     proof = read_document(saved(page, card, "Save the proof"))
@@ -43,7 +45,7 @@ def test_a_phone_learns_what_it_sees_where_it_is_and_which_texts_are_alike(
     shot("what-is-this")
 
     page.get_by_label("What to do").select_option("detect")
-    card = send(page, photo.rename(tmp_path / "where.jpg"))
+    card = send(page, photo)
     expect(card.locator(".box")).to_have_text(["blue"])
     box, picture = card.locator(".box").bounding_box(), card.get_by_role("img").bounding_box()
     assert box == pytest.approx(picture, abs=1), "this detector's box is the whole picture"

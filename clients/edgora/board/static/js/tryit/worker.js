@@ -57,6 +57,8 @@ const callPage = connectRpc(self, {
   async quote(job) {
     quoteCount += 1;
     const quoteNumber = quoteCount; // quotes may overlap, and only the newest may set `lastQuoted`
+    // A picked file only names a place on the disk. Its card must still show it after it was moved or edited.
+    if (job.picture && job.file) job.file = new File([await job.file.arrayBuffer()], job.file.name, { type: job.file.type });
     const input = job.pixels ?? job.texts ?? await readInput(job);
     const options = { args: job.args, fuelLimit: job.fuelLimit };
     const inputBytes = input?.data?.length ?? input?.size ?? 0;
