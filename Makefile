@@ -5,6 +5,7 @@ PY      ?= python3
 VENV    := .venv
 BIN     := $(VENV)/bin
 DEMO_ARGS ?=
+PAPERS  ?= privacy tcr baas dpe mta
 # Containers often forbid Python to keep what it compiles. Here dozens of processes start, and each would compile all again.
 export PYTHONDONTWRITEBYTECODE =
 
@@ -166,7 +167,7 @@ ci-models: $(VENV)/.dev node_modules/.ready
 	$(BIN)/pytest -q -m slow tests/unit/compute/onnx_runtime/test_onnx.py tests/integration/test_own_models.py \
 	  tests/integration/test_front_door.py tests/integration/test_study.py
 
-test-rest: test-all test-docker test-browser test-chains test-kubernetes test-ray invariants slither ## all that CI has no time for: hours
+test-rest: test-all quick test-docker test-browser test-chains test-kubernetes test-ray invariants slither ## all that CI has no time for: hours
 
 images: ## the platform's container images; needs a running engine
 	@# One after the other: an engine without BuildKit would make the shared layers twice at a time.
@@ -215,7 +216,7 @@ test-release: $(VENV)/.dev node_modules/.ready ## a release made twice and insta
 
 quick: $(VENV)/.references node_modules/.ready ## every table and figure of the papers, and their notebooks, with few seeds; PPO and torch
 	@# Two papers at a time, the longest first. torch is slower for networks this small; its tests follow below.
-	printf '%s\n' privacy tcr baas dpe mta | xargs -P 2 -I PAPER $(BIN)/edgora reproduce PAPER --quick --library numpy --out run/quick
+	printf '%s\n' $(PAPERS) | xargs -P 2 -I PAPER $(BIN)/edgora reproduce PAPER --quick --library numpy --out run/quick
 	$(BIN)/python docs/notebooks.py run/quick/notebooks
 	$(BIN)/pytest -q -m slow tests/integration/test_own_learner.py tests/integration/test_torch_learners.py tests/released/test_restored.py
 
