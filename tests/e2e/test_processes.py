@@ -59,7 +59,8 @@ def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path) -> None:
         assert (tmp_path / "edges.png").read_bytes().startswith(b"\x89PNG")
         gateway = re.search(r"^gateway: (http://[\d.:]+)", (tmp_path / "first.log").read_text(), re.MULTILINE)
         assert gateway is not None
-        assert_curl_returns_edges(gateway[1], tmp_path)
+        (tmp_path / "curl").mkdir()
+        assert_curl_returns_edges(gateway[1], tmp_path / "curl")
         board = re.search(r"^board: (http://\S+)", (tmp_path / "first.log").read_text(), re.MULTILINE)
         assert board is not None
         with urllib.request.urlopen(f"{board[1]}/board.json", timeout=60) as answer:

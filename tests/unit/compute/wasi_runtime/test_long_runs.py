@@ -131,8 +131,10 @@ def test_a_run_takes_no_more_than_is_set_aside_for_it(launch, pages, output):
     )
     launch(command(""))  # the engine is part of the node
     here, done, peaks = psutil.Process(), threading.Event(), []
-    idle = [worker.memory_info().rss for worker in workers()]
-    before = here.memory_info().rss + sum(idle) - max(idle, default=0)
+    for worker in workers():  # those of other tests have other runtimes' code mapped
+        worker.kill()
+        worker.wait()
+    before = here.memory_info().rss
 
     def sample():
         while not done.wait(0.01):
