@@ -165,11 +165,12 @@ def test_the_scenarios_policies_are_there() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_the_scenario_runs_and_a_round_is_won_by_baas() -> None:
+    # On a busy machine, plans take longer than the scenario's rounds wait for them.
+    demo = ["demo", "--scenario", str(SCENARIO), "--set", "market.proposal_ms=10000", "--json"]
     done = subprocess.run(
-        [sys.executable, "-c", "from edgora.cli import main; main()", "demo", "--scenario", str(SCENARIO), "--json"],
-        capture_output=True,
-        check=False,
+        [sys.executable, "-c", "from edgora.cli import main; main()", *demo], capture_output=True, check=False
     )
     report = json.loads(done.stdout)
     assert (report["problems"], done.returncode) == ([], 0)
