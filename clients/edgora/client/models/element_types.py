@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 import onnx
 
 from edgora.wire.tasks.models import ELEMENT_TYPES
-from edgora.wire.tasks.operators import LACKED_TYPES
+from edgora.wire.tasks.operators import LACKED_TYPES, OPERATORS
 
 __all__ = ["lacked_kernels"]
 
@@ -18,7 +18,7 @@ def lacked_kernels(graph: onnx.GraphProto, opset: int) -> Iterator[tuple[str, st
     types = {value.name: value.type.tensor_type.elem_type for value in graph.input}
     types |= {tensor.name: tensor.data_type for tensor in graph.initializer}
     for node in graph.node:
-        if node.domain in {"", "ai.onnx"} and onnx.defs.has(node.op_type, opset):
+        if node.domain in {"", "ai.onnx"} and node.op_type in OPERATORS[""] and onnx.defs.has(node.op_type, opset):
             first = ELEMENT_TYPES.get(types.get(node.input[0], 0)) if node.input else None
             if first is not None and first.name in LACKED_TYPES.get(node.op_type, ()):
                 yield node.op_type, first.name

@@ -174,7 +174,8 @@ def _info(value: onnx.ValueInfoProto) -> TensorInfo:
 def _axis(dim: onnx.TensorShapeProto.Dimension) -> int | str | None:
     if dim.HasField("dim_value"):
         return dim.dim_value if dim.dim_value >= 0 else None
-    return dim.dim_param if _NAMED.fullmatch(dim.dim_param) else None
+    name: object = dim.dim_param  # protobuf gives bytes for what is not UTF-8
+    return name if isinstance(name, str) and _NAMED.fullmatch(name) else None
 
 
 def _all_nodes(model: onnx.ModelProto) -> Iterator[onnx.NodeProto]:

@@ -100,6 +100,17 @@ def test_an_operator_is_refused_for_a_type_that_it_lacks(edge):
     assert edge.model(tangent(TensorProto.DOUBLE, FLOAT)).inputs[0].dtype == "float64"
 
 
+def test_a_damaged_byte_is_refused_or_harmless(edge):
+    whole, refused = small_models.dense(width=1).SerializeToString(), 0
+    for at in range(len(whole)):
+        Path("m.onnx").write_bytes(whole[:at] + b"\xff" + whole[at + 1 :])
+        try:
+            edge.model("m.onnx")
+        except Refused:
+            refused += 1
+    assert refused
+
+
 def test_formats_and_types_that_no_server_reads(edge):
     newer, later, halved = small_models.dense(), small_models.dense(), small_models.dense()
     newer.opset_import[0].version, later.ir_version = 99, 99
