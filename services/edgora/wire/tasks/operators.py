@@ -73,7 +73,8 @@ LAST_OPSET: Final[Mapping[str, int]] = {**dict.fromkeys(_UP_TO_21.split(), 21), 
 _LACKING: Final = {
     "float64": """
         Acos Acosh Asin Asinh Atan Atanh AveragePool Conv ConvTranspose Cosh Det Erf GlobalAveragePool GlobalLpPool
-        GlobalMaxPool Hardmax InstanceNormalization LRN LpPool MaxRoiPool MaxUnpool Mean Multinomial RNN Sinh Tan
+        GlobalMaxPool Hardmax InstanceNormalization LRN LpPool MaxRoiPool MaxUnpool Mean MeanVarianceNormalization
+        Multinomial RNN Sinh Tan
     """,
     "float64 int8 uint8 int16 uint16 int32 uint32 int64 uint64 bool": "Col2Im",
     "float64 int8 uint8 int16 uint16 uint32 uint64": "OneHot",
@@ -88,10 +89,15 @@ _LACKING: Final = {
     "int16 uint16 int32 uint32 int64 uint64 bool": "DepthToSpace SpaceToDepth",
     "uint16 uint32 uint64": "TopK",
     "int32 uint32 int64 uint64": "Gemm",
-    "uint32 uint64": "CumSum ReduceMax ReduceMean ReduceMin ReduceProd ReduceSum",
+    "uint32 uint64": "CumSum ReduceL1 ReduceL2 ReduceMax ReduceMean ReduceMin ReduceProd ReduceSum ReduceSumSquare",
+    "int16": "Relu",
+    "uint64": "PRelu",
     "bool": "BitCast",
 }
 LACKED_TYPES: Final[Mapping[str, Sequence[str]]] = {
     name: types.split() for types, names in _LACKING.items() for name in names.split()
 }
-"""For ONNX's own operators, the types of the first input that the standard allows and the runtime does not."""
+"""For ONNX's own operators, the types of the first input that the standard allows and the runtime does not.
+
+A type that works in some opset, or with some attributes, is left out: Elu of float64 loads in opset 18 alone.
+"""
