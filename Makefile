@@ -43,7 +43,7 @@ $(VENV)/.dev: pyproject.toml constraints.txt | $(BIN)/uv
 
 $(VENV)/.collected: $(VENV)/.dev | node_modules/.ready
 	@# Python compiles what is imported. Processes of pytest that begin at the same time would each compile all of it.
-	$(BIN)/pytest -q --collect-only --ignore tests/browser $(addprefix --ignore=,$(THOROUGH)) >/dev/null
+	@$(BIN)/pytest -q --collect-only --ignore tests/browser $(addprefix --ignore=,$(THOROUGH)) >/dev/null
 	@# Or several of them would wait for the first that needs the runtime.
 	$(BIN)/edgora runtime install python
 	@touch $@
@@ -66,10 +66,10 @@ test: $(VENV)/.collected node_modules/.ready ## the quick tests; they need no co
 	@command -v redis-server >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
 	  && { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq redis-server >/dev/null; }; } \
 	  || echo "redis-server is not installed: the Redis tests will be skipped" >&2
-	$(PYTEST) $(USUAL) $(addprefix --ignore=,$(THOROUGH))
+	@$(PYTEST) $(USUAL) $(addprefix --ignore=,$(THOROUGH))
 
 test-thorough: $(VENV)/.dev node_modules/.ready ## what `make test` has no time for: faults, fuzzing, simulations, solvers and learners
-	$(PYTEST) $(USUAL) $(THOROUGH)
+	@$(PYTEST) $(USUAL) $(THOROUGH)
 
 $(VENV)/.vision: $(VENV)/.lab
 	$(INSTALL) -e '.[models,native]'

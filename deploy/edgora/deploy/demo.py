@@ -232,7 +232,8 @@ async def serve(
     ):
         await _announce_when_live(cluster, progress)
         interrupted = _on_interrupt()
-        progress.print(describe_gateway(url), highlight=False, soft_wrap=True)
+        for line in describe_gateway(url):
+            progress.print(line, highlight=False, soft_wrap=True)
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phone_address:
             print_invitation(cluster.phones_url, interfaces, progress)

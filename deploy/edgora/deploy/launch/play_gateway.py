@@ -12,8 +12,9 @@ from edgora.wire.errors import Refused
 __all__ = ["describe_gateway", "play_gateway"]
 
 
-def describe_gateway(url: str) -> str:
-    return f"gateway: {url}, with play money. Try:\n{curl_line(url)}"
+def describe_gateway(url: str) -> tuple[str, str]:
+    """Return two lines, so that the command can be copied whole."""
+    return f"gateway: {url}, with play money. Try:", curl_line(url)
 
 
 @asynccontextmanager

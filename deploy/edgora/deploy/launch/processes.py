@@ -340,7 +340,8 @@ def run_platform(
                 print_line(f"node {i}: {url}  (API: {url}/docs)")
             print_line(f"allocator: {locations['allocator'] or 'none, because redis-server is not installed'}")
             print_line(f"board: {locations['board']}")
-            print_line(describe_gateway(gateway_url))
+            for line in describe_gateway(gateway_url):
+                print_line(line)
             print_line(f"chain: {locations['chain']}; keys and ledgers in {folder}; Ctrl-C stops everything")
             if phones:
                 print_invitation(phones, interfaces, progress)
