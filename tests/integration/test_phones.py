@@ -3,6 +3,7 @@
 import os
 import ssl
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import httpx2
@@ -36,12 +37,11 @@ def phone(platform: Embedded, folder: Path) -> Iterator[httpx2.Client]:
 
 def test_only_the_page_for_phones_listens_beyond_loopback(platform: Embedded) -> None:
     here = psutil.Process(os.getpid())
-    listening = {
-        (socket.laddr.ip, socket.laddr.port)
-        for process in (here, *here.children(recursive=True))
-        for socket in process.net_connections("inet")
-        if socket.status == psutil.CONN_LISTEN
-    }
+    sockets = []
+    for process in (here, *here.children(recursive=True)):
+        with suppress(psutil.NoSuchProcess):  # other tests leave children that have ended
+            sockets += process.net_connections("inet")
+    listening = {(socket.laddr.ip, socket.laddr.port) for socket in sockets if socket.status == psutil.CONN_LISTEN}
     port = int(platform.cluster.phones_url.rpartition(":")[2])
     assert ("127.0.0.1", port) in listening, "the page for this machine"
     assert {address for address in listening if address[0] != "127.0.0.1"} == {(ADDRESS, port)}

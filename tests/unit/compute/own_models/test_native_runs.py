@@ -2,7 +2,7 @@
 
 import shutil
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -172,7 +172,11 @@ def test_a_model_among_a_tasks_files_is_never_loaded(server):
 
 def test_the_process_is_filtered_and_has_nothing_of_its_node(server, installed):
     server.run(inputs(1))
-    (process,) = [child for child in psutil.Process().children() if str(installed[0]) in child.cmdline()]
+    serving = []
+    for child in psutil.Process().children():
+        with suppress(psutil.NoSuchProcess):  # other tests leave children that have ended
+            serving += [child] if str(installed[0]) in child.cmdline() else []
+    (process,) = serving
     assert {"Seccomp:\t2", "NoNewPrivs:\t1"} <= set(Path(f"/proc/{process.pid}/status").read_text().splitlines())
     assert process.num_fds() == 4, "three for /dev/null, and the socket to the node"
     assert process.environ()["ORT_DISABLE_TELEMETRY"] == "1"
