@@ -1,8 +1,10 @@
 """What is sent: functions with all that they need, and refusals of what cannot run."""
 
 import asyncio
+import datetime as dt
 import importlib
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -68,6 +70,14 @@ def test_the_demos_function_can_be_sent() -> None:
     from edgora.deploy.demo import collatz
 
     assert call(collatz, 27) == 111
+
+
+def test_a_function_may_call_c_code_that_imports() -> None:
+    def reformat(text):
+        day = dt.datetime.strptime(f"{text} +0000", "%Y-%m-%d %z")
+        return re.compile(r"(\d+)$").sub(r"[\1]", day.strftime("%d.%m.%Y"))
+
+    assert call(reformat, "2024-03-01") == "01.03.[2024]"
 
 
 def test_an_async_function_is_awaited() -> None:

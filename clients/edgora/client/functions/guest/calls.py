@@ -43,7 +43,8 @@ def library(name: str) -> ModuleType:
 def module(key: int, name: str, attributes: dict[str, Any]) -> Any:
     if key not in made:
         sys.modules[name] = made[key] = ModuleType(name)
-        vars(made[key]).update(attributes)
+        # C code that imports, such as strftime, looks for `__builtins__` among its caller's globals.
+        vars(made[key]).update(attributes, __builtins__=vars(sys.modules["builtins"]))
     return made[key]
 
 
