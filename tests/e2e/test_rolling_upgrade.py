@@ -1,4 +1,4 @@
-"""Servers of both earlier releases come to this one, one after the other, and tasks go on (upgrades.md).
+"""Servers of all earlier releases come to this one, one after the other, and tasks go on (upgrades.md).
 
 The earlier releases are made from the repository's history, with the libraries that they were released with.
 """
@@ -29,7 +29,7 @@ pytestmark = [
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
 
-FIRST, SECOND = RELEASES = ("398c6e2", "600788a8")
+FIRST, SECOND, THIRD = RELEASES = ("398c6e2", "600788a8", "8239cc09")
 SCENARIO = {
     "market.batch_ms": 3_000,
     "market.margin_ms": 20_000,
@@ -73,14 +73,14 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
     earlier: Mapping[str, Installation], tmp_path: Path
 ) -> None:
     async with founded(earlier[FIRST], tmp_path / "run", SCENARIO) as consortium:
-        await consortium.start({number: earlier[RELEASES[number % 2]] for number in NODES})
+        await consortium.start({number: earlier[RELEASES[(number + 1) % 3]] for number in NODES})
         load = Load(consortium.nodes)
         await load.goes_on()
         for number in NODES:
             await consortium.stop(number)
             await load.goes_on()
             await consortium.start({number: THIS})
-            await load.goes_on(paid=number == 1)  # when nodes of all three releases settle together
+            await load.goes_on(paid=number == 0)  # when nodes of all four releases settle together
             if number == 0:
                 status, said = await approve(consortium.plans[number])
                 assert (status, "install this release on every node first" in said) == (2, True), said

@@ -1,18 +1,13 @@
-"""Consortia of both earlier releases go on with this one: ledgers, snapshots, keys, money and proofs.
-
-tests/released/consortium_*.tar.xz are run folders of `edgora up` after a few tasks, with their UE's key, journal and a
-proof.
-"""
+"""Consortia of all earlier releases go on with this one: ledgers, snapshots, keys, money, journals and proofs."""
 
 import json
 import shutil
-import tarfile
 import time
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import pytest
 from typer.testing import CliRunner
@@ -21,54 +16,18 @@ from e2e.local_platform import platform, submit
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
-from edgora.client import Client, Wallet
+from edgora.client import Client, Journal, Program, Wallet
 from edgora.client.kernels import order_for_kernel
 from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
+from embedded import binary
+from released.consortia import SECOND, STORED, THIRD, Stored
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(240),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
-
-
-class Stored(NamedTuple):
-    """What the release that made the folder said of it."""
-
-    release: str
-    version: int
-    genesis_id: str
-    height: int
-    ue: str
-    tasks: int
-    balance: int
-    spent: int
-    earned: list[int]
-
-
-FIRST = Stored(
-    release="398c6e2",
-    version=1,
-    genesis_id="0x4484f13221c9616a8232b5374098f8ab848f0b5b652fcf058a2d5660ffda648f",
-    height=144,
-    ue="0x4a95f3a151a352c7cd03c395aa80fe845516023b",
-    tasks=6,
-    balance=31_793_520_000,
-    spent=26_530_320_000,
-    earned=[2_653_032_000, 0, 0, 23_877_288_000],
-)
-SECOND = Stored(
-    release="600788a8",
-    version=2,
-    genesis_id="0xdf39777b19c4a01731adef90cadb4164dab5fddb1283402cd8850c4ce544dd0f",
-    height=77,
-    ue="0x4f7da2e045f2150193a21a02ee607976d0ad0dae",
-    tasks=2,
-    balance=2_784_634_000,
-    spent=683_366_000,
-    earned=[68_336_600, 0, 0, 615_029_400],
-)
 
 
 def get(url: str, path: str) -> dict[str, Any]:
@@ -91,7 +50,7 @@ def edgora(*arguments: str, status: int = 0) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.parametrize("stored", [FIRST, SECOND], ids=lambda stored: stored.release)
+@pytest.mark.parametrize("stored", STORED, ids=lambda stored: stored.release)
 def test_a_released_consortium_goes_on_and_is_upgraded(
     stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -102,10 +61,7 @@ def test_a_released_consortium_goes_on_and_is_upgraded(
     for tool in filter(shutil.which, keepers.split()):
         (tools / tool).symlink_to(shutil.which(tool))
     monkeypatch.setenv("PATH", str(tools))
-    with tarfile.open(Path(__file__).parents[1] / "released" / f"consortium_{stored.release}.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
-        archive.extractall(tmp_path)
-    folder = tmp_path / "run"
+    folder = stored.unpack(tmp_path)
     scenario = json.loads((folder / "scenario.json").read_bytes())
     scenario["ports"] |= {"api": 0, "board": 0, "chain": free_port()}
     (folder / "scenario.json").write_text(json.dumps(scenario))
@@ -113,6 +69,11 @@ def test_a_released_consortium_goes_on_and_is_upgraded(
 
     with platform(folder, tmp_path / "up.log") as (_, urls):
         check_opened(stored, urls)
+        if stored is THIRD:
+            check_programs_run_on_the_released_engines(urls, tmp_path)
+            upgrade_while_a_task_runs(stored, urls, tmp_path)
+            check_programs_run_on_the_released_engines(urls, tmp_path)
+            return
         assert "edgora consortium upgrade" in str(edgora("consortium", "raise", "--node", urls[0], status=2))
         upgrade_while_a_task_runs(stored, urls, tmp_path)
         adverts = [get(urls[0], f"/v1/servers/{number}")["advert"] for number in range(4)]
@@ -134,16 +95,17 @@ def check_opened(stored: Stored, urls: list[str]) -> None:
 
 
 def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> None:
+    tasks, spent = len(get(urls[0], "/v1/tasks")["items"]), int(get(urls[0], f"/v1/accounts/{stored.ue}")["spent"])
     with ThreadPoolExecutor(1) as pool:
         submitted = pool.submit(submit, urls, home, home / "edges.png")  # from the old account
-        while not submitted.done() and len(get(urls[0], "/v1/tasks")["items"]) == stored.tasks:
+        while not submitted.done() and len(get(urls[0], "/v1/tasks")["items"]) == tasks:
             time.sleep(0.1)
         for number in range(3):  # a quorum of four
             rules = edgora("consortium", "upgrade", "--home", str(home / "run" / f"node{number}"))
         assert (rules["upcoming"] or rules)["version"] == NEWEST_VERSION
         done = submitted.result()
     assert done["state"] == "SETTLED"
-    assert int(get(urls[0], f"/v1/accounts/{stored.ue}")["spent"]) == stored.spent + int(str(done["cost_wei"]))
+    assert int(get(urls[0], f"/v1/accounts/{stored.ue}")["spent"]) == spent + int(str(done["cost_wei"]))
 
     while edgora("consortium", "upgrade", "--node", urls[3])["version"] < NEWEST_VERSION:
         submit(urls, home, home / "edges.png")
@@ -154,6 +116,24 @@ def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> No
     task = get(urls[1], f"/v1/tasks/{done['task']}")
     assert task["offer"]["long"] is not None  # since version 3
     assert get(urls[1], f"/v1/allocations/{task['round']}")["verdict"]["code"] == "UNBEATABLE"  # since version 2
+
+
+def check_programs_run_on_the_released_engines(urls: list[str], home: Path) -> None:
+    """With the stored key and journal. The journal's tasks are all finished, so none is sent or paid again."""
+    with Client(urls, Wallet.load(home / "ue.key"), journal=Journal(home / "ue.journal")) as edge:
+        while not all(server.live for server in edge.servers()):
+            time.sleep(0.2)
+        spent = int(edge.account().spent)
+        edge.resume()
+        result = edge.run(
+            Program(binary('(module (memory (export "memory") 1) (func (export "_start")))'), verify=True)
+        )
+        assert (result.ok, len(result.servers)) == (True, 2)
+        while edge.task(result.task).state != "SETTLED":
+            time.sleep(0.2)
+        assert int(edge.account().spent) == spent + result.cost
+    counting = {runtime["name"]: runtime["engine"] for runtime in get(urls[0], "/v1/info")["runtimes"]}
+    assert [counting[name].split()[3:] for name in ("", "wasi")] == [["30a26ba3145810f7"], ["574352fd7980c259"]]
 
 
 def sell_processors(home: Path) -> None:

@@ -1,7 +1,8 @@
 """Records what a release offers, and says how today's code differs from a record.
 
-To record a release, run `python tests/released/signatures.py COMMIT` in its checkout. That writes names_COMMIT.json
-(modules with their exported names, commands with their flags, routes with their parameters) and signatures_COMMIT.json.
+To record a release, run `python -m released.signatures COMMIT` in the folder `tests` of its checkout. That writes
+names_COMMIT.json and signatures_COMMIT.json, with what docs/reference lists: names of modules, commands with their flags,
+routes with their parameters, settings and reasons. The records of 398c6e2 and 600788a8 have every exported name.
 
 A signature is recorded as its names in order. `a=` has a default, names before `/` are positional-only, and names after
 `*` are keyword-only. A member that is no method is recorded as null.
@@ -21,6 +22,8 @@ from pathlib import Path
 from unittest.mock import MagicMock
 
 import typer.main
+
+from released import reference
 
 ROOT = Path(__file__).parents[2]
 POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
@@ -147,25 +150,22 @@ def _is_self(load):
     return load.argval == "self" or (isinstance(load.argval, tuple) and load.argval[-1:] == ("self",))  # Python 3.13
 
 
-def _record_signatures(names):
-    """Return, by module, the signature of every function, class and public member. A member is listed once."""
+def _record_signatures(listed):
+    """Return, by module, the signature of every listed function, class and member."""
     recorded = {}
-    for place, listed in names.items():
+    for place, names in listed.items():
         module = importlib.import_module(place)
-        for name in listed.split():
+        for name, members in sorted(names.items()):
             found = getattr(module, name)
-            if not (callable(found) and _is_ours(found)):
+            if not callable(found):
                 continue
             entries = recorded.setdefault(place, {})
-            entries[name] = _spell(_declared_first(module, name))
-            if inspect.isclass(found) and not (
-                (found.__module__, found.__name__) != (place, name)
-                and found.__name__ in names.get(found.__module__, "").split()
-            ):
-                for member in sorted(_members(found)):
-                    value = getattr(found, member, None)
-                    is_method = inspect.isroutine(value) and _is_ours(value)
-                    entries[f"{name}.{member}"] = _spell(_declared_first(found, member)) if is_method else None
+            entries[name] = signature = _spell(_declared_first(module, name))
+            if signature and inspect.isclass(found) and not reference.is_made_by_programs(name, members, signature):
+                entries[name] = None
+            for member in sorted(members):
+                is_method = inspect.isroutine(getattr(found, member, None))
+                entries[f"{name}.{member}"] = _spell(_declared_first(found, member)) if is_method else None
     return recorded
 
 
@@ -245,22 +245,15 @@ def _write(path, entries):
 
 
 def record(commit):
-    modules = [name for name in sources() if not name.endswith("__main__") and not name.startswith("edgora.compat")]
-    names = {name: " ".join(sorted(_exported(importlib.import_module(name)))) for name in modules}
+    listed = reference.python_names()
     offered = {
         "commands": {path: " ".join(sorted(f for f in flags if f[0] == "-")) for path, flags in commands().items()},
-        "names": names,
+        "keys": {heading: " ".join(sorted(names)) for heading, names in reference.keys().items()},
+        "names": {module: " ".join(sorted(names)) for module, names in listed.items()},
         "routes": {route: " ".join(sorted(parameters)) for route, parameters in routes().items()},
     }
     _write(Path(__file__).with_name(f"names_{commit}.json"), offered)
-    _write(Path(__file__).with_name(f"signatures_{commit}.json"), _record_signatures(names))
-
-
-def _exported(module):
-    if hasattr(module, "__all__"):
-        return module.__all__
-    own = {name for name, value in vars(module).items() if getattr(value, "__module__", "") == module.__name__}
-    return [name for name in vars(module) if name[0] != "_" and len(name) > 1 and (name in own or name.isupper())]
+    _write(Path(__file__).with_name(f"signatures_{commit}.json"), _record_signatures(listed))
 
 
 if __name__ == "__main__":

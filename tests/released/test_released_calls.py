@@ -4,6 +4,7 @@ import asyncio
 import copy
 import pickle
 from types import SimpleNamespace
+from typing import Protocol
 
 import msgspec
 import numpy as np
@@ -53,6 +54,31 @@ def test_the_privacy_model_takes_its_released_constants():
 def test_a_miners_tables_optimise_any_reward():
     miner = Miner(make())
     assert miner.relative(2 * miner.metric("reward"), 1e-6)[0] == pytest.approx(2 * miner.optimum[0], rel=1e-3)
+
+
+def test_keccak_takes_its_argument_by_the_name_of_either_release():
+    from edgora.wire.hashing import keccak
+
+    digest = bytes.fromhex("4e03657aea45a94fc7d47ba826c8d667c0d1e6e33a64a036ec44f58fa12d6c45")
+    assert keccak(b"abc") == keccak(input=b"abc") == keccak(data=b"abc") == digest
+
+
+def test_prepared_is_the_protocol_of_all_miners_and_makes_the_papers():
+    from edgora.allocator.privacy.mining import PrivacyMiner
+    from edgora.ue.miner import Prepared
+
+    class Own(Prepared):
+        def should_offload(self, observation):
+            return True
+
+    class OwnProtocol(Prepared, Protocol):
+        pass
+
+    assert Own().should_offload(None)
+    assert not isinstance(Own(), PrivacyMiner)
+    instance = make()
+    made = Prepared(instance, policy="mine")
+    assert (type(made), made.instance, made.policy) == (PrivacyMiner, instance, "mine")
 
 
 def test_a_perceptron_is_made_of_pairs():

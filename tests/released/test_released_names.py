@@ -16,7 +16,7 @@ import pytest
 
 from edgora.compat.modules import TAKEN_BY_ROOMS, today
 from edgora.compat.names import NAMES
-from released import missing
+from released import missing, reference
 from released.signatures import calls_of, commands, difference, routes, sources
 
 SOURCES = sources()
@@ -107,6 +107,13 @@ def test_every_route_takes_the_same_parameters(offered):
     served = routes()
     assert offered["routes"].keys() - served.keys() == set()
     assert {f"{r} {p}" for r, given in offered["routes"].items() for p in given.split() if p not in served[r]} == set()
+
+
+@pytest.mark.parametrize("release", [release for release, offered in missing.OFFERED.items() if "keys" in offered])
+def test_every_setting_and_reason_is_still_listed(release):
+    today = reference.keys()
+    listed = missing.OFFERED[release]["keys"].items()
+    assert [(place, key) for place, keys in listed for key in keys.split() if key not in today.get(place, ())] == []
 
 
 def test_an_alias_is_the_same_module():

@@ -491,7 +491,6 @@ NAMES: dict[str, dict[str, str]] = {
     "edgora.ue.miner": {
         "KERNEL": "PUZZLE_KERNEL",
         "Means": "PolicyMeans",
-        "Prepared": "edgora.allocator.privacy.mining:PrivacyMiner",
         "Sent": "SolvedPuzzle",
         "Site": "MiningUe",
         "beside": "compare_policies",

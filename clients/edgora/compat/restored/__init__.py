@@ -1,1 +1,1 @@
-"""Whole modules of earlier releases that today's code does not need. `modules` gives each its released name."""
+"""Whole modules of earlier releases that today's code does not need. `modules` or a shim gives each its name."""

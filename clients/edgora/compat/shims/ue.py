@@ -71,6 +71,13 @@ def _beside() -> object:
     return miner._find_miners("")[0].baselines
 
 
+@computes("edgora.ue.miner:Prepared")
+def _prepared() -> object:
+    from edgora.compat.restored.miner import Prepared
+
+    return Prepared
+
+
 @adds("edgora.ue.miner:MiningUe.share")
 def _share(self: object) -> object:
     """Only declared: `mine` does not call it."""

@@ -1,5 +1,6 @@
 """Old names of the wire formats."""
 
+from edgora.compat.arguments import accepts_former_keywords
 from edgora.compat.patches import adds, computes
 
 
@@ -11,8 +12,9 @@ def _ledger_codes() -> object:
 
 
 @adds("edgora.wire.hashing:keccak")
+@accepts_former_keywords(input="data")
 def _keccak(data: bytes) -> bytes:
-    """Today's `keccak` is a compiled function, whose argument has another name."""
+    """The argument was `data` in 398c6e2, and `input` in 600788a8, as it is in today's compiled function."""
     from edgora.wire.encoding.hashing import keccak
 
     # Released callers pass any buffer.

@@ -1,0 +1,63 @@
+"""The stored consortia: run folders of `edgora up` after a few tasks, with their UE's key, journal and a proof."""
+
+import tarfile
+from pathlib import Path
+from typing import NamedTuple
+
+
+class Stored(NamedTuple):
+    """What the release that made the folder said of it."""
+
+    release: str
+    version: int
+    genesis_id: str
+    height: int
+    ue: str
+    tasks: int
+    balance: int
+    spent: int
+    earned: list[int]
+
+    def unpack(self, home: Path) -> Path:
+        """Return the run folder. The UE's files are beside it."""
+        with tarfile.open(Path(__file__).with_name(f"consortium_{self.release}.tar.xz")) as archive:
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+            archive.extractall(home)
+        return home / "run"
+
+
+FIRST = Stored(
+    release="398c6e2",
+    version=1,
+    genesis_id="0x4484f13221c9616a8232b5374098f8ab848f0b5b652fcf058a2d5660ffda648f",
+    height=144,
+    ue="0x4a95f3a151a352c7cd03c395aa80fe845516023b",
+    tasks=6,
+    balance=31_793_520_000,
+    spent=26_530_320_000,
+    earned=[2_653_032_000, 0, 0, 23_877_288_000],
+)
+SECOND = Stored(
+    release="600788a8",
+    version=2,
+    genesis_id="0xdf39777b19c4a01731adef90cadb4164dab5fddb1283402cd8850c4ce544dd0f",
+    height=77,
+    ue="0x4f7da2e045f2150193a21a02ee607976d0ad0dae",
+    tasks=2,
+    balance=2_784_634_000,
+    spent=683_366_000,
+    earned=[68_336_600, 0, 0, 615_029_400],
+)
+THIRD = Stored(
+    release="8239cc09",
+    version=3,
+    genesis_id="0xe8c3b5317819b44de91189c5342c412c77ce52a5d18360a6102dcce1dbe794cf",
+    height=85,
+    ue="0x3d062698e41504f233aa2d9c3c6dfb213281defe",
+    tasks=6,
+    balance=736_737_454_000,
+    spent=5_426_000,
+    earned=[388_900, 1_537_000, 0, 3_500_100],
+)
+"""Its servers sell their processors and audit every other task. It ran four kernels and two programs, one of each verified."""
+STORED = (FIRST, SECOND, THIRD)

@@ -1,0 +1,43 @@
+"""Reads what the pages of docs/reference list. Since 8239cc09, that is what a release offers."""
+
+import re
+from pathlib import Path
+
+FOLDER = Path(__file__).parents[2] / "docs/reference"
+_ROW = re.compile(r"^\| `([^`(]+)", re.MULTILINE)
+_ONLY_RETURNED = {"Model": "edgora.client.models.blocking", "Vectors": "edgora.client.models.ready"}
+
+
+def _sections(text, heading):
+    _, *parts = re.split(rf"^{heading} (.+)$", text, flags=re.MULTILINE)
+    return dict(zip(parts[::2], parts[1::2], strict=True))
+
+
+def python_names():
+    """For each module, its listed names, each with its listed members."""
+    import edgora
+
+    sdk = _sections((FOLDER / "sdk.md").read_text(), "##")
+    listed = {"edgora": {name: set(_ROW.findall(sdk.get(name, ""))) for name in edgora.__all__}}
+    methods = set(_sections(sdk["Client"], "###"))
+    listed["edgora"] |= {"Client": methods, "AsyncClient": methods - {"executor", "close"} | {"aclose"}}
+    listed["edgora"]["EdgoraError"] = {"detail", "field", "fix"}
+    listed |= {module: {name: set(_ROW.findall(sdk[name]))} for name, module in _ONLY_RETURNED.items()}
+    for module, text in _sections((FOLDER / "allocator_api.md").read_text(), "##").items():
+        listed[module] = {name: set(_ROW.findall(body)) for name, body in _sections(text, "###").items()}
+    return listed
+
+
+def is_made_by_programs(name, members, signature):
+    """Whether the pages give the constructor of a class: as a signature, as its fields, or in its description."""
+    pages = (FOLDER / "sdk.md").read_text() + (FOLDER / "allocator_api.md").read_text()
+    takes_fields = {word.rstrip("=") for word in signature.split()} - {"*", "/"} <= members
+    return takes_fields or name.endswith("Client") or f"```python\n{name}(" in pages
+
+
+def keys():
+    """The scenario's keys and the variables by their headings, and the names of all reasons."""
+    settings = _sections((FOLDER / "configuration.md").read_text(), "#+")
+    found = {f"configuration: {heading}": set(_ROW.findall(text)) for heading, text in settings.items()}
+    found["reasons"] = set(_ROW.findall((FOLDER / "reasons.md").read_text()))
+    return {heading: names for heading, names in found.items() if names}
