@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest_asyncio
 
-from api.idle_time import IdleTimeLoop
 from api.world import Platform
+from edgora.deploy.simulated.idle_time import IdleTimeLoop
 
 
 def pytest_asyncio_loop_factories() -> dict[str, Callable[[], IdleTimeLoop]]:

@@ -18,8 +18,8 @@ from schemathesis.specs.openapi.checks import (
     status_code_conformance,
 )
 
-from api.idle_time import IdleTimeLoop
 from api.world import Platform
+from edgora.deploy.simulated.idle_time import IdleTimeLoop
 
 STREAMS = "/v1/events"
 """Never ends by itself; tests/api/test_api_stream.py has it."""

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.stand_ins import WASM
 from api.world import Platform
 from edgora.crypto.proof import check_receipt_proof, check_state_proof
 from edgora.crypto.sign import recover
+from edgora.deploy.simulated.echo_runner import WASM
 from edgora.market.model.state import account_key, server_key
 from edgora.ports.consensus import CheckpointView, EvidenceView, ViewStep
 from edgora.wire.consortium.genesis import Genesis

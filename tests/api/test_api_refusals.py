@@ -10,9 +10,9 @@ import pytest_asyncio
 from msgspec.structs import replace
 
 from api.devices import Draft, TestUe
-from api.stand_ins import WASM
 from api.world import Platform
 from edgora.crypto.sign import SigningKey
+from edgora.deploy.simulated.echo_runner import WASM
 from edgora.node.host.settings import LimitSettings
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import keccak

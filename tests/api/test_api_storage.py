@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from api.devices import TestUe
-from api.stand_ins import WASM
 from api.world import Platform
+from edgora.deploy.simulated.echo_runner import WASM
 from edgora.node.host.settings import LimitSettings
 from edgora.ports.blobs import StorageArea
 from edgora.wire.encoding.hashing import keccak

@@ -3,16 +3,13 @@
 from collections.abc import AsyncIterator
 from dataclasses import replace
 
-import httpx2
 import pytest
 import pytest_asyncio
 
-from api.devices import sealing_key
-from api.stand_ins import WASM
 from api.world import ADVERT, Platform
-from edgora.client import AsyncClient, Order, Wallet
+from edgora.client import Order
 from edgora.client.network.steps import Tell
-from edgora.crypto.sign import SigningKey
+from edgora.deploy.simulated.echo_runner import WASM
 from edgora.node.data.peers import decode_request
 from edgora.ports.faults import Lie
 from edgora.wire.chain.settlement import decode_payload
@@ -31,13 +28,9 @@ class User:
     """An SDK client of a platform in this process."""
 
     def __init__(self, platform: Platform) -> None:
-        transports = {
-            url: httpx2.ASGITransport(app=node.app) for url, node in zip(platform.urls, platform.nodes, strict=True)
-        }
         self.platform, self.told = platform, list[Tell]()
-        self.wallet = Wallet(SigningKey.derived("a user of the SDK"), sealing_key("ue"))
-        http = httpx2.AsyncClient(mounts=transports)
-        self.client = AsyncClient(platform.urls, self.wallet, http=http, on_progress=self.told.append)
+        self.client = platform.user(on_progress=self.told.append)
+        self.wallet = self.client.session.wallet
 
     def money(self) -> tuple[int, int]:
         account = self.platform.ledger.market.account(self.wallet.address)

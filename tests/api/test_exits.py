@@ -41,13 +41,15 @@ async def test_only_what_the_user_signed_is_brought(platform: Platform) -> None:
 async def test_the_client_signs_and_a_node_does_the_rest(platform: Platform) -> None:
     ue = await platform.funded_ue()
     wallet = Wallet(ue.key, ue.sealing)
-    client = AsyncClient("http://node", wallet, http=platform.clients[2])
+    client = AsyncClient(platform.urls[2], wallet, http=platform.clients[2])
     left = await client.leave()
     assert left.exit_at_s is not None
     assert (await client.leave()).exit_at_s == left.exit_at_s, "once is enough"
     with pytest.raises(Conflict, match="is locked for another"):
         await client.withdraw()
-    nobody = AsyncClient("http://node", Wallet(SigningKey.derived("no deposit"), ue.sealing), http=platform.clients[2])
+    nobody = AsyncClient(
+        platform.urls[2], Wallet(SigningKey.derived("no deposit"), ue.sealing), http=platform.clients[2]
+    )
     with pytest.raises(Refused, match="has no deposit"):
         await nobody.leave()
 

@@ -1,7 +1,7 @@
 """Servers that sell their processor: what they advertise, and runs that are watched, stopped, verified or slow."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from typing import Any
 from unittest import mock
 
@@ -9,8 +9,8 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from api.stand_ins import SPIN_SPEED
 from api.world import PARAMS, Platform
+from edgora.deploy.simulated.echo_runner import SPIN_SPEED
 from edgora.node.host.settings import AdvertSettings, TaskSettings
 from edgora.ports.faults import Lie
 from edgora.wire.market.events import SlowRunJudged
@@ -27,17 +27,11 @@ NEWER = {CLASSIC: "newer echo", WASI: "newer echo"}
 
 
 def selling(**how: Any) -> Platform:
-    return Platform(params=replace(PARAMS, credit0=DEFAULT_CREDIT), adverts=(ADVERT,) * 4, **how)
-
-
-@pytest.fixture(scope="module")
-def known_speed() -> Iterator[None]:
-    with mock.patch("edgora.node.duties.adverts.ordinary_speed", return_value=SPEED):
-        yield
+    return Platform(params=replace(PARAMS, credit0=DEFAULT_CREDIT), adverts=(ADVERT,) * 4, core_speed=SPEED, **how)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def platform(known_speed: None) -> AsyncIterator[Platform]:
+async def platform() -> AsyncIterator[Platform]:
     async with selling(settings={"tasks": TaskSettings(seconds=300, files="1GB")}) as running:
         yield running
 
@@ -136,7 +130,7 @@ async def test_a_run_is_stopped_at_its_seconds_and_an_auditor_repeats_the_stop(p
 
 async def test_a_short_offer_that_is_stopped_gets_a_code_that_every_client_knows(platform: Platform) -> None:
     draft = (await platform.funded_ue()).sealed(args=b"spin", fuel_limit=SPEED, price=1, flags=OfferFlag.AUDITABLE)
-    with mock.patch("api.stand_ins.SPIN_SPEED", 4_000):
+    with mock.patch("edgora.deploy.simulated.echo_runner.SPIN_SPEED", 4_000):
         end = await ended(platform, await draft.submit())
     assert (end["state"], end["result"]["code"], len(end["confirmed_by"])) == ("SETTLED", "WALL", 1)
     assert draft.open_result(await get(platform, f"/v1/tasks/{end['id']}/result")) == b""

@@ -12,12 +12,7 @@ from edgora.wire.ledger.members import Member, NextMembers
 
 async def join(platform: Platform) -> None:
     """A fifth server registers and sells."""
-    platform.signing.append(SigningKey.derived("the new one"))
-    platform.sealing.append(platform.sealing[0])
-    platform.urls.append("http://node4.test")
-    platform.retired.append(())
-    platform.adverts = (*platform.adverts, platform.adverts[0])
-    node = await platform.add_node(4)
+    node = await platform.add_node(platform.add_server(SigningKey.derived("the new one"), platform.adverts[0]))
     await platform.until(lambda: (own := platform.ledger.market.server(4)) is not None and own.advert is not None)
     await platform.until(lambda: node.follower.height == platform.ledger.head.height)
 

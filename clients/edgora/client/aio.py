@@ -30,6 +30,7 @@ from edgora.client.network.steps import (
     Flow,
     Http,
     NextEvent,
+    Now,
     OpenLock,
     Pause,
     Race,
@@ -43,7 +44,7 @@ from edgora.client.programs import plans, runs
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
-from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, request_arguments
+from edgora.client.shell import Shell, copy_signature, loop_ms, node_urls, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery
 from edgora.client.tasks.locks import unless_open
@@ -316,6 +317,8 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                         answer = await events.next(wait_ms)
                         if isinstance(answer, Unreachable):
                             events = None
+                    case Now():
+                        answer = loop_ms()
                     case Pause(ms):
                         await asyncio.sleep(ms / 1000)
                     case Work(call):
@@ -349,15 +352,15 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
             await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
-        schedule = RaceSchedule(race, now_ms())
+        schedule = RaceSchedule(race, loop_ms())
         in_flight: dict[asyncio.Task[Reply | Unreachable], int] = {}  # the index of each task's request
         try:
             while not schedule.is_over():
-                for index in schedule.start_due(now_ms()):
+                for index in schedule.start_due(loop_ms()):
                     in_flight[asyncio.create_task(self._send(race.requests[index]))] = index
                 if schedule.is_over():  # `start_due` may have found a deadline passed
                     break
-                wait_s = schedule.wait_ms(now_ms()) / 1000
+                wait_s = schedule.wait_ms(loop_ms()) / 1000
                 done, _ = await asyncio.wait(in_flight, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
                     schedule.record_answer(in_flight.pop(task), task.result())

@@ -41,7 +41,7 @@ from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.text import plain
 from edgora.wire.urls import ESCAPE_FIX, HIDDEN, LOCAL_NODES, base_url, shown_url, without_userinfo
 
-__all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "request_arguments"]
+__all__ = ["Shell", "copy_signature", "loop_ms", "node_urls", "now_ms", "request_arguments"]
 
 HttpClient = TypeVar("HttpClient", httpx2.Client, httpx2.AsyncClient)
 Mutex = TypeVar("Mutex", threading.Lock, asyncio.Lock)
@@ -161,6 +161,11 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
 def now_ms() -> int:
     """Return the monotonic clock in milliseconds."""
     return time.monotonic_ns() // 1_000_000
+
+
+def loop_ms() -> int:
+    """Return the running event loop's clock in milliseconds. The asynchronous client's waits pass by this clock."""
+    return int(asyncio.get_running_loop().time() * 1000)
 
 
 def node_urls(nodes: str | Sequence[str]) -> list[str]:

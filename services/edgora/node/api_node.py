@@ -22,6 +22,7 @@ from edgora.adapters.disk.journal_db import JournalDb
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.adapters.workers.pool_runner import PoolRunner
 from edgora.compute.installed.in_use import BuildsInUse
+from edgora.compute.meter import ordinary_speed
 from edgora.compute.own_models.runtime import ClassesInUse
 from edgora.compute.runtimes import engine_ids
 from edgora.compute.sandbox import Sandbox
@@ -31,6 +32,7 @@ from edgora.node.chain.parts import ChainParts
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.parts import DataParts
 from edgora.node.data.records import NodeKeys
+from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.duty import Duty, supervise
 from edgora.node.duties.parts import MarketParts
 from edgora.node.host.settings import NodeSettings
@@ -48,6 +50,8 @@ from edgora.ports.bus import Bus, Skipped
 from edgora.ports.chain import Chain
 from edgora.ports.clock import Clock
 from edgora.ports.consensus import Consensus
+from edgora.ports.files import PeerApi
+from edgora.ports.journal import Journal
 from edgora.ports.runner import Runner
 from edgora.ports.store import BlockReader
 from edgora.telemetry.metrics import NodeMetrics
@@ -102,6 +106,12 @@ class Ports:
     """What the runner runs installed runtimes with. Without it, this node offers none."""
     classes: ClassesInUse | None = None
     """The same, for the models that the operator has installed."""
+    peer_api: Callable[[], PeerApi] = PeerHttp
+    """Opens the way to other servers' files. `ApiNode.stop` closes it."""
+    measure_core: Callable[[], int] = ordinary_speed
+    """Returns the fuel/s of one of the runner's cores on ordinary code."""
+    audit_chains: Callable[[Journal], AuditChains] = AuditChains
+    """Opens the secret numbers of this server's draws."""
 
 
 class ApiNode:
@@ -118,8 +128,9 @@ class ApiNode:
         ports: Ports,
         extra_duties: MoreDuties = no_extra_duties,
         make_task_runner: TaskRunnerFactory = TaskRunner,
+        wrap_member: Callable[[Member], Member] = lambda member: member,
     ) -> None:
-        """`extra_duties` and `make_task_runner` are the hooks through which a node is made to lie (`node.lies`).
+        """`extra_duties`, `make_task_runner` and `wrap_member` are the hooks through which a node is made to lie.
 
         Raises Refused if a key differs from the one in the genesis document.
         """
@@ -149,15 +160,20 @@ class ApiNode:
             self._metrics,
             ChainMap(*(in_use.engines for in_use in (ports.builds, ports.classes) if in_use), dict(ports.engines)),
         )
+        member = wrap_member(member)
         self._outbox = member.outbox
         self._shedder = LoadShedder(member.clock_s, index)
         self.follower.listen(self._observe_block)
         chunks = ChunkFiles(settings.data_dir / "files")
-        self._data = data = DataParts(member, keys, settings, consensus, self._blobs, DEFAULT_QUOTA, chunks, PeerHttp())
+        self._data = data = DataParts(
+            member, keys, settings, consensus, self._blobs, DEFAULT_QUOTA, chunks, ports.peer_api()
+        )
         self._chain = chain = ChainParts(
             member, keys, settings, data.document_hash, ports.chain, consensus, self._journal
         )
-        market = MarketParts(member, settings, data, consensus, ports.bus, self._journal)
+        market = MarketParts(
+            member, settings, data, consensus, ports.bus, ports.audit_chains(self._journal), ports.measure_core
+        )
         runner = make_task_runner(genesis, data.content_keys, ports.runner)
         computing = RunParts(
             member, settings, data.bulk, runner, market.audit_chains, ports.bus, ports.builds, ports.classes

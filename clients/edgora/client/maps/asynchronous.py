@@ -11,7 +11,7 @@ from edgora.client.maps.blocking import pull_from
 from edgora.client.maps.driver import SLICE_MS, Driver, Emit, Perform, Pull, Pulled, Spawn, Wait
 from edgora.client.maps.progress import MapProgress
 from edgora.client.network.steps import Flow
-from edgora.client.shell import now_ms
+from edgora.client.shell import loop_ms, now_ms
 
 __all__ = ["AsyncMap", "AsyncMaps"]
 
@@ -158,7 +158,7 @@ async def _perform(maps: AsyncMaps, driver: Driver, items: Any) -> _Pairs:
                         with suppress(TimeoutError):
                             async with asyncio.timeout(ms / 1000):
                                 reports.append(await posted.get())
-                    answer = now_ms(), reports + [posted.get_nowait() for _ in range(posted.qsize())]
+                    answer = loop_ms(), reports + [posted.get_nowait() for _ in range(posted.qsize())]
                 case Emit(pairs):
                     until_ms = now_ms() + SLICE_MS
                     for pair in pairs:

@@ -25,10 +25,12 @@ _BUSY_PAUSE_S = 0.5
 class PeerHttp:
     """A `ports.files.PeerApi`."""
 
-    def __init__(self) -> None:
+    def __init__(self, transport: httpx2.AsyncBaseTransport | None = None) -> None:
         timeout = httpx2.Timeout(None, connect=_CONNECT_S)
         # `_read_body` counts each reply against the limit of its request.
-        self._http = async_http_client(max_reply_bytes=None, headers={"Accept-Encoding": "identity"}, timeout=timeout)
+        self._http = async_http_client(
+            max_reply_bytes=None, transport=transport, headers={"Accept-Encoding": "identity"}, timeout=timeout
+        )
 
     async def get(
         self, base_url: str, path: str, limit: int, timeout_s: float, headers: Mapping[str, str] | None = None

@@ -186,6 +186,8 @@ class ChainFacts:
     async def _file_head_if_due(self, latest: ChainBlock) -> None:
         """File a Head if rule 3 asks for one."""
         member = self._member
+        if member.market.execution.validator_index(member.index) is None:
+            return  # it would be refused, and so be due again at every poll
         now = member.ledger_ms()
         task_waits = self._member.clock.now_ms() - self._head_requested_ms < TASK_WAIT_MS
         heads = member.market.heads()

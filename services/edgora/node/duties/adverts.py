@@ -57,14 +57,17 @@ class Adverts:
         measure_speed: Callable[[], int],
         supply: Supply | None = None,
         model_files: Callable[[Iterable[bytes]], tuple[bytes, ...]] = tuple,
+        measure_core: Callable[[], int] = ordinary_speed,
     ) -> None:
         """`measure_speed` returns the fuel/s that this server reaches for any module, which caps a short advert.
 
         `supply` makes the adverts of version 3 of the rules. Without it, all adverts are short. `model_files`
-        gets the files that the last advert listed, and returns those for the next.
+        gets the files that the last advert listed, and returns those for the next. `measure_core` returns
+        the fuel/s of one core on ordinary code.
         """
         self._member, self._audit_chains, self._measure_speed = member, audit_chains, measure_speed
         self._settings, self._supply, self._model_files = settings, supply, model_files
+        self._measure_core = measure_core
         self._speeds: dict[Callable[[], int], int] = {}
         """What each way of measuring has found."""
         self._troubled_polls = 0
@@ -93,7 +96,7 @@ class Adverts:
         """Return what this server sells under the rules in force, without an expiry."""
         member = self._member
         if self._supply is not None and member.market.version >= 3:
-            speed, filed = await self._measured(ordinary_speed), member.market.terms(member.index)
+            speed, filed = await self._measured(self._measure_core), member.market.terms(member.index)
             return self._supply.advert(
                 speed, member.engines, credit, self._model_files(filed.model_files if filed else ())
             )

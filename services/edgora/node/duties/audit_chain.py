@@ -10,6 +10,7 @@ until the ledger has the new tip.
 """
 
 import secrets
+from collections.abc import Callable
 
 from edgora.market.audits.draws import LENGTH, AuditChain
 from edgora.ports.journal import Journal
@@ -23,8 +24,10 @@ _SEED_OCTETS = 32
 class AuditChains:
     """The last two audit chains of this server, the newest last."""
 
-    def __init__(self, journal: Journal, length: int = LENGTH) -> None:
-        self._journal, self._length = journal, length
+    def __init__(
+        self, journal: Journal, length: int = LENGTH, *, entropy: Callable[[int], bytes] = secrets.token_bytes
+    ) -> None:
+        self._journal, self._length, self._entropy = journal, length, entropy
         stored = journal.get(_SEEDS_KEY) or b""
         self._seeds = [stored[i : i + _SEED_OCTETS] for i in range(0, len(stored), _SEED_OCTETS)]
         self._chains = [AuditChain(seed, length) for seed in self._seeds]
@@ -51,6 +54,6 @@ class AuditChains:
 
     def renew(self) -> None:
         """Start a new chain; its tip goes into the next ADVERT."""
-        self._seeds = [*self._seeds[-1:], secrets.token_bytes(_SEED_OCTETS)]
+        self._seeds = [*self._seeds[-1:], self._entropy(_SEED_OCTETS)]
         self._journal.put(_SEEDS_KEY, b"".join(self._seeds))
         self._chains = [*self._chains[-1:], AuditChain(self._seeds[-1], self._length)]

@@ -1,5 +1,7 @@
 """Builds the duties with which a server sells, allocates, mines and cleans up."""
 
+from collections.abc import Callable
+
 from edgora.compute.meter import calibrated_speed
 from edgora.node.data.parts import DataParts
 from edgora.node.duties.absences import AbsenceDuty
@@ -15,7 +17,6 @@ from edgora.node.host.supply import PACED_SLOTS, Supply
 from edgora.node.view.member import Member
 from edgora.ports.bus import Bus
 from edgora.ports.consensus import Consensus
-from edgora.ports.journal import Journal
 from edgora.wire.consortium.genesis import work_params
 
 __all__ = ["MarketParts"]
@@ -23,16 +24,29 @@ __all__ = ["MarketParts"]
 
 class MarketParts:
     def __init__(
-        self, member: Member, settings: NodeSettings, data: DataParts, consensus: Consensus, bus: Bus, journal: Journal
+        self,
+        member: Member,
+        settings: NodeSettings,
+        data: DataParts,
+        consensus: Consensus,
+        bus: Bus,
+        audit_chains: AuditChains,
+        measure_core: Callable[[], int],
     ) -> None:
         def measure_speed() -> int:
             return settings.measured_speed or calibrated_speed(settings.advert.slots or PACED_SLOTS)
 
-        self.audit_chains = AuditChains(journal)
+        self.audit_chains = audit_chains
         self.rounds = Rounds(member, bus)
         self.duties: list[Duty] = [
             Adverts(
-                member, self.audit_chains, settings.advert, measure_speed, Supply(settings), data.files.models.to_list
+                member,
+                self.audit_chains,
+                settings.advert,
+                measure_speed,
+                Supply(settings),
+                data.files.models.to_list,
+                measure_core,
             ),
             self.rounds,
             AbsenceDuty(member, consensus),

@@ -2,14 +2,17 @@
 
 `InstantLedger` makes a block as soon as something is submitted or due and keeps it in a `MemoryStore`; each node sees
 it through a `FakeConsensus`, which can be told to refuse or to be away. Calls between nodes go through the ledger,
-too, which can cut nodes off. `LoopClock` shows the event loop's time, which `idle_time` lets pass at once.
+too, which can cut nodes off. It stands still while it is frozen, or while fewer than a quorum of validators run.
 """
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable, Sequence
+from typing import Any
 
 from edgora.crypto.sign import SigningKey
+from edgora.deploy.simulated.idle_time import LoopClock
+from edgora.deploy.simulated.network import OpenRequests
+from edgora.deploy.simulated.seeds import Delays
 from edgora.ledger.config import genesis_header, params_of
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.execution.executor import Executor
@@ -29,24 +32,9 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import merkle_root
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.application import Writes
-from edgora.wire.ledger.blocks import Block, Certificate, Header, Phase, SignedTx, Vote, tx_leaves
-from edgora.wire.units import Millis
+from edgora.wire.ledger.blocks import Block, Certificate, Header, Phase, SignedTx, Vote, quorum, tx_leaves
 
-__all__ = ["FakeConsensus", "InstantLedger", "LoopClock", "MemoryStore"]
-
-
-class LoopClock:
-    """ports.clock.Clock by the running event loop, from the present date on."""
-
-    def __init__(self) -> None:
-        self._loop = asyncio.get_running_loop()
-        self._start_ms, self._began_s = time.time_ns() // 1_000_000, self._loop.time()
-
-    def now_ms(self) -> Millis:
-        return Millis(self._start_ms + int((self._loop.time() - self._began_s) * 1000))
-
-    def call_at(self, deadline_ms: int, call: Callable[[], None]) -> asyncio.TimerHandle:
-        return self._loop.call_later(max(0, deadline_ms - self.now_ms() + 1) / 1000, call)
+__all__ = ["FakeConsensus", "InstantLedger", "MemoryStore"]
 
 
 class MemoryStore:
@@ -105,8 +93,9 @@ class MemoryStore:
 class InstantLedger:
     """One executor for all nodes; a block for whatever is there, at once."""
 
-    def __init__(self, genesis: Genesis, keys: Sequence[SigningKey], clock: LoopClock) -> None:
-        self.genesis, self.keys, self.clock = genesis, keys, clock
+    def __init__(self, genesis: Genesis, keys: Sequence[SigningKey], clock: LoopClock, delays: Delays) -> None:
+        self.genesis, self.keys, self.clock, self.delays = genesis, keys, clock, delays
+        self.quorum = quorum(len(genesis.validators))
         self.domain = genesis.ledger_domain()
         self.market = Market.from_genesis(genesis)
         params = params_of(genesis.consensus)
@@ -115,8 +104,13 @@ class InstantLedger:
         self.head = genesis_header(genesis.id, genesis.time_ms)
         self.pending: dict[bytes, SignedTx] = {}
         self.handlers: dict[int, PeerHandler] = {}
+        self.requests = OpenRequests()
         self.cut: set[int] = set()
         """Nodes whose peer calls fail."""
+        self.down: set[int] = set()
+        """Nodes that were killed. They do not vote either."""
+        self.listeners: list[Callable[[Sequence[Any]], None]] = []
+        """Each is called with the events of every block, before any node sees it."""
         self.frozen = False
         """Nothing is ordered while this is set; submissions wait in the pool."""
         self.changed = asyncio.Event()
@@ -135,9 +129,25 @@ class InstantLedger:
         return Admission(True)
 
     def _schedule(self) -> None:
-        if not self._due and not self.frozen:
+        if not self._due and not self.stands_still:
             self._due = True
-            asyncio.get_running_loop().call_soon(self._block)
+            loop, delay_s = asyncio.get_running_loop(), self.delays.next_s("block")
+            if delay_s:
+                loop.call_later(delay_s, self._block)
+            else:
+                loop.call_soon(self._block)
+
+    @property
+    def stands_still(self) -> bool:
+        return self.frozen or sum(i not in self.down for i in range(len(self.genesis.validators))) < self.quorum
+
+    def rejoin(self, index: int) -> None:
+        if index in self.down:
+            self.down.remove(index)
+            self._schedule()
+
+    def reaches(self, index: int) -> bool:
+        return index not in self.cut and index not in self.down
 
     def thaw(self) -> None:
         self.frozen = False
@@ -183,12 +193,17 @@ class InstantLedger:
         )
         result = self.executor.execute(header, header.hash, txs, hashes)
         vote = Vote(Phase.COMMIT, epoch, 0, height, header.hash)
-        signatures = tuple(key.sign(vote.digest(self.domain)) for key in self.keys[:3])
+        signatures = tuple(key.sign(vote.digest(self.domain)) for key in self.keys[: self.quorum])
         stored = StoredBlock(
-            Block(header, tuple(txs)), Certificate(vote, 0b111, signatures), result.receipts, result.state_root
+            Block(header, tuple(txs)),
+            Certificate(vote, 2**self.quorum - 1, signatures),
+            result.receipts,
+            result.state_root,
         )
         self.store.append(stored, [encode(event) for event in result.events], result.writes)
         self.head = header
+        for listener in self.listeners:
+            listener(result.events)
         self.changed.set()
         self.changed = asyncio.Event()
         if result.substantial:
@@ -217,6 +232,8 @@ class FakeConsensus:
         self.evidence: tuple[EvidenceView, ...] = ()
 
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
+        if self._index in self._ledger.down:
+            raise Unavailable("the consensus half is away")
         return self._ledger.submit(tx, tx_hash) if self.refuse is None else Admission(False, self.refuse)
 
     async def status(self) -> ConsensusStatus:
@@ -224,10 +241,10 @@ class FakeConsensus:
             raise Unavailable("the consensus half is away")
         ledger, height = self._ledger, self._ledger.head.height
         voters = tuple(
-            VoterView(i, address, i not in ledger.cut, 60_000 if i in ledger.cut else 5, height, 0, False)
+            VoterView(i, address, ledger.reaches(i), 5 if ledger.reaches(i) else 60_000, height, 0, False)
             for i, address in enumerate(ledger.genesis.addresses)
         )
-        waiting = "PREPARING" if ledger.frozen else "IDLE"
+        waiting = "PREPARING" if ledger.stands_still else "IDLE"
         return ConsensusStatus(
             0,
             0,
@@ -235,7 +252,7 @@ class FakeConsensus:
             0,
             self._index,
             len(voters),
-            3,
+            ledger.quorum,
             height,
             ledger.head.hash,
             height,
@@ -266,10 +283,16 @@ class FakeConsensus:
                 await changed.wait()
 
     async def call(self, server: int, request: bytes, timeout_ms: int) -> bytes:
-        handler = self._ledger.handlers.get(server)
-        if handler is None or server in self._ledger.cut or self._index in self._ledger.cut:
+        ledger = self._ledger
+        await ledger.delays.wait("call", self._index, server)
+        handler = ledger.handlers.get(server)
+        if handler is None or not ledger.reaches(server) or not ledger.reaches(self._index):
             raise Unavailable(f"server {server} is not reached")
-        return await handler(self._index, request)
+        try:
+            async with asyncio.timeout(timeout_ms / 1000):
+                return await ledger.requests.serve(server, handler(self._index, request))
+        except (TimeoutError, ConnectionError):
+            raise Unavailable(f"server {server} did not answer") from None
 
     def serve(self, handler: PeerHandler) -> None:
         self._ledger.handlers[self._index] = handler

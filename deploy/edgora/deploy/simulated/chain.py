@@ -1,51 +1,25 @@
-"""What stands in for the chain and for the sandbox of a node under test.
+"""What stands in for the chain: a block a call, never reorganised, down when told so."""
 
-`FakeChain` is the chain's port over lab.market_actors.DevChain: a block a call, never reorganised, down when told so.
-`EchoRunner` is the runner's port without a machine: it gives the data back, reversed, or ends as the task's arguments
-say.
-"""
-
-import asyncio
 from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
-from api.instant_ledger import LoopClock
-from edgora.compute.limits import RunResult
 from edgora.crypto.sign import SigningKey, recover
+from edgora.deploy.simulated.idle_time import LoopClock
 from edgora.ports.chain import AccountView, ChainBlock, FoundFact, HeadView, LockView, Mined, ServerView
-from edgora.ports.runner import Job
 from edgora.simulation.market.actors import Consortium, DevChain
 from edgora.wire.chain.settlement import Exit, decode_payload, payload_gas
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import RuleRefused, Unavailable
 from edgora.wire.ledger.pbft import SignedVote
-from edgora.wire.market.transactions import (
-    BatchSettled,
-    ChainFact,
-    ResultCode,
-    ServerMetaChanged,
-    ServerRegistered,
-    ServerSlashed,
-)
-from edgora.wire.tasks.inputs import RunLog, TaskInput
-from edgora.wire.tasks.module import ModuleInfo, inspect
-from edgora.wire.tasks.runtimes import CLASSIC
-from edgora.wire.units import Fuel, Millis
+from edgora.wire.market.transactions import BatchSettled, ChainFact, ServerMetaChanged, ServerRegistered, ServerSlashed
 
-__all__ = ["CODE", "SPIN_SPEED", "WASM", "EchoRunner", "FakeChain"]
+__all__ = ["CODE", "STAKE", "FakeChain"]
 
 CODE = keccak(b"contract")
 STAKE = 10**18
-SPIN_SPEED = 10**9
-WASM = bytes.fromhex(
-    # (module (memory (export "memory") 1) (func (export "alloc") (param i32) (result i32) i32.const 0)
-    #         (func (export "run") (param i32 i32) (result i64) i64.const 0))
-    "0061736d01000000010c0260017f017f60027f7f017e03030200010503010001071803066d656d6f72790200"
-    "05616c6c6f6300000372756e00010a0b02040041000b040042000b"
-)
 
 
 class FakeChain:
@@ -117,7 +91,9 @@ class FakeChain:
         self._up()
         if block is None and self.settled and batch_id <= self.settled[-1][0]:
             raise RuleRefused("out of order", rule="SettlementOutOfOrder")
-        gas = int(self.cost * payload_gas(decode_payload(payload, 4), links=len(proof.headers) - 1))
+        gas = int(
+            self.cost * payload_gas(decode_payload(payload, len(self.genesis.validators)), links=len(proof.headers) - 1)
+        )
         if gas > self.cap:
             raise RuleRefused("gas required exceeds allowance", rule="OutOfGas")
         return gas
@@ -194,8 +170,8 @@ class FakeChain:
         return self.put(ChainFact(bytes(32), 0, 0, ServerSlashed(accused, to_u96(STAKE))))
 
     async def account(self, ue: bytes) -> AccountView:
-        found = self.dev._account(ue)
-        return AccountView(found.balance, found.spent, found.exit_at_s, 0)
+        found = self.dev.accounts.get(ue)
+        return AccountView(0, 0, 0, 0) if found is None else AccountView(found.balance, found.spent, found.exit_at_s, 0)
 
     async def lock_of(self, key: bytes) -> LockView:
         return LockView(*self.dev.locks.get(key, (0, 0)))
@@ -205,64 +181,3 @@ class FakeChain:
 
     async def close(self) -> None:
         pass
-
-
-async def _spin(job: Job) -> RunResult:
-    limits, progress = job.limits, job.progress
-    progress.stage = "running"
-    while not job.stop.asked and progress.fuel != limits.stop_fuel and progress.cpu_ms < (limits.cpu_ms or 0):
-        await asyncio.sleep(0.25)
-        progress.advance(progress.fuel + SPIN_SPEED // 4, progress.cpu_ms + 250)
-    code = ResultCode.CANCELLED if job.stop.asked else ResultCode.SLOW
-    return RunResult(code, b"", Fuel(progress.fuel), trace=b"%d" % progress.fuel, cpu_ms=Millis(progress.cpu_ms))
-
-
-class EchoRunner:
-    """A sandbox that gives the data back, reversed. args say how else a run ends: b"trap", b"wall", b"hang".
-
-    What hangs ends when `released` is set. b"spin" computes at SPIN_SPEED until it is stopped or meets a limit, and
-    b"queue" never begins.
-    """
-
-    slots = 2
-
-    def __init__(self) -> None:
-        self.jobs: list[Job] = []
-        self.begun, self.released = asyncio.Event(), asyncio.Event()
-        self.closed = False
-        self.cpu_ms = 0
-        """What a run that ends well has taken."""
-
-    async def run(self, job: Job) -> RunResult:
-        self.jobs.append(job)
-        self.begun.set()
-        task = TaskInput.unpack(job.plaintext)
-        if task.args == b"hang":
-            await self.released.wait()
-        if task.args == b"spin":
-            return await _spin(job)
-        if task.args == b"queue":
-            stopped = asyncio.Event()
-            job.stop.listen(stopped.set)
-            await stopped.wait()
-            return RunResult(ResultCode.CANCELLED)
-        if task.args == b"wall":
-            return RunResult(ResultCode.WALL, b"", Fuel(0), Millis(1), "wall")
-        if task.args == b"trap":
-            log = RunLog("trap", 3, b"cannot use " + task.data)
-            return RunResult(ResultCode.TRAP, b"", Fuel(77), Millis(1), "trap", log=log)
-        return RunResult(
-            ResultCode.OK, task.data[::-1], Fuel(1_000 + len(task.data)), Millis(1), cpu_ms=Millis(self.cpu_ms)
-        )
-
-    async def check(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
-        return inspect(wasm, runtime)
-
-    async def prepare(self, wasm: bytes, runtime: str = CLASSIC) -> ModuleInfo:
-        return inspect(wasm, runtime)
-
-    def knows(self, digest: bytes, runtime: str = CLASSIC) -> bool:
-        return False
-
-    async def close(self) -> None:
-        self.closed = True
