@@ -84,7 +84,7 @@ def test_limits_grow_within_the_total_and_are_remembered(platform: Embedded, ric
         assert charged(ue) == first.cost + second.cost <= plan.maximum
 
 
-@pytest.mark.parametrize("status", [pytest.param(0, marks=pytest.mark.slow), 1])
+@pytest.mark.parametrize("status", [0, 1])
 def test_a_program_whose_malloc_failed_gets_more_memory(platform: Embedded, rich: Wallet, status: int) -> None:
     with platform.client(rich) as ue:
         result = ue.run(Program(command(MALLOC.format(status=status)))).check()

@@ -9,6 +9,7 @@ import pytest
 
 from edgora import Program
 from edgora.compute.engine import assemble
+from edgora.compute.generations import NEWEST, id_in
 from edgora.compute.installed.installer import install
 from edgora.deploy.launch import embedded
 from edgora.wire.errors import Refused
@@ -81,7 +82,7 @@ def test_members_fetch_the_build_that_two_validators_installed_while_they_ran(tm
         install(PYTHON, tmp_path / "2", wasm=saying("b"))
         (build,) = {install(PYTHON, tmp_path / name, wasm=saying("a")) for name in "01"}
         while [s["advert"]["terms"]["runtimes"].get(PYTHON) for s in platform.get("/v1/servers").json()["items"]] != [
-            build.engine
+            id_in(NEWEST, build.engine)
         ] * 4:
             time.sleep(0.2)
         with platform.client() as newcomer:

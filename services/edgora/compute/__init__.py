@@ -7,6 +7,7 @@ For all runtimes:
 
 sandbox     the entry point: checks, compiles and runs a module
 runtimes    what a runtime is, and the ids of this server's engines
+generations what differs between the generations of engines, and their ids
 limits      the limits, the progress and the result of a run
 stop        ends a run from another thread
 priority    lets short runs go before long ones

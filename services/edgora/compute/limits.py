@@ -85,6 +85,10 @@ class RunResult:
     """A deterministic digest of the final memory. Only a run reveals it, so it proves that a server ran the task."""
     cpu_ms: Millis = field(default=Millis(0))
     """The processor time of the run, without compiling."""
+    tariff_fuel: Fuel | None = None
+    """For a native run whose model began: the fuel of a whole run. However this one ended, another can have been stopped
+    with any fuel up to that.
+    """
 
 
 @dataclass(slots=True)

@@ -11,6 +11,7 @@ there is the fuel count exact: machine code keeps it in a register, where an epo
 import ctypes
 from collections.abc import Callable
 from ctypes import POINTER, byref, c_bool, c_char_p, c_size_t, c_uint64, c_void_p
+from pathlib import Path
 from typing import Any, Final
 
 import wasmtime
@@ -18,6 +19,7 @@ from wasmtime import _ffi as ffi
 from wasmtime._extern import wrap_extern
 
 __all__ = [
+    "LIBRARY",
     "FuelGauge",
     "HostCallback",
     "call_in_slices",
@@ -31,6 +33,8 @@ __all__ = [
 
 # The library is opened again so that these prototypes do not replace the package's. Calls through PyDLL keep the GIL:
 # a thread that releases it may wait 5 ms to get it back.
+LIBRARY: Final = Path(ffi.dll._name)
+"""The file of the wasmtime that this process has loaded."""
 _QUICK: Final = ctypes.PyDLL(ffi.dll._name)
 _BLOCKING: Final = ctypes.CDLL(ffi.dll._name)
 

@@ -55,7 +55,7 @@ class Runtime(Protocol):
 
 
 def engine_ids() -> dict[str, str]:
-    """Return the id of the engine behind each built-in runtime. Servers with the same id agree on every run."""
+    """Return the id of the engine behind each built-in runtime, in the first of the `generations`."""
     from edgora.compute.wasi_runtime.engine import engine_id
 
     return {CLASSIC: ENGINE, WASI: engine_id()}

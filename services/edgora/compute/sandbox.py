@@ -16,6 +16,7 @@ from edgora.compute.cache import ArtifactCache
 from edgora.compute.classic import ClassicRuntime
 from edgora.compute.compiler import compile_bounded
 from edgora.compute.engine import compile_module
+from edgora.compute.generations import FIRST, as_ended_in
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.onnx_runtime.snapshots import Snapshots
 from edgora.compute.packs import run_pack
@@ -50,11 +51,13 @@ class Sandbox:
         clock: Callable[[], float] = time.monotonic,
         builds: "BuildsInUse | None" = None,
         classes: "ClassesInUse | None" = None,
+        generation: int = FIRST,
     ) -> None:
         """Cache compiled modules: `cache_octets` bytes in memory, and `folder_octets` for each runtime on disk.
 
         With `compiler=compile_module`, every runtime compiles in this process and without limits. Without `builds`,
-        installed runtimes are those of this machine. Without `classes`, nothing runs natively.
+        installed runtimes are those of this machine. Without `classes`, nothing runs natively. `generation` is that of
+        its engines.
         """
         self._bundled = frozenset(kernels.load(name).digest for name in kernels.names())
         self._trusts_all = compiler is compile_module
@@ -63,6 +66,7 @@ class Sandbox:
         self._runtimes: dict[str, Runtime] = {CLASSIC: ClassicRuntime(cache, compiler, self._bundled)}
         self._lock = threading.Lock()
         self._clock, self._builds, self._classes = clock, builds, classes
+        self._generation = generation
         self.snapshots = Snapshots()
         """The models that are loaded."""
 
@@ -120,7 +124,7 @@ class Sandbox:
                 self._runtime(runtime).prepare(digest, wasm, stop)
                 result = run_pack(run_once, plaintext, limits, stop, progress)
             else:
-                result = run_once(plaintext, limits, progress)
+                result = as_ended_in(self._generation, runtime, run_once(plaintext, limits, progress))
         except BadModule as error:
             return RunResult(ResultCode.BAD_MODULE, reason=error.detail)
         except Unavailable as error:

@@ -21,6 +21,7 @@ from edgora.adapters.disk.chunk_files import ChunkFiles
 from edgora.adapters.disk.journal_db import JournalDb
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.adapters.workers.pool_runner import PoolRunner
+from edgora.compute.generations import FIRST, EnginesOf, generation_of
 from edgora.compute.installed.in_use import BuildsInUse
 from edgora.compute.meter import ordinary_speed
 from edgora.compute.own_models.runtime import ClassesInUse
@@ -61,7 +62,15 @@ from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind
 
-__all__ = ["ApiNode", "MoreDuties", "Ports", "TaskRunnerFactory", "create_runner", "no_extra_duties"]
+__all__ = [
+    "ApiNode",
+    "MoreDuties",
+    "Ports",
+    "TaskRunnerFactory",
+    "create_runner",
+    "engine_generation",
+    "no_extra_duties",
+]
 
 _log = logging.getLogger("edgora.node")
 RECONNECT_S = 0.2
@@ -77,16 +86,30 @@ def no_extra_duties(_: Member) -> Sequence[Duty]:
     return ()
 
 
+def engine_generation(settings: NodeSettings, genesis: Genesis) -> int:
+    """A new release must not move a consortium to other engines. Its operators do that, by the setting."""
+    return settings.engine_generation or generation_of(genesis.engine)
+
+
 def create_runner(
-    settings: NodeSettings, builds: BuildsInUse | None = None, classes: ClassesInUse | None = None
+    settings: NodeSettings,
+    builds: BuildsInUse | None = None,
+    classes: ClassesInUse | None = None,
+    generation: int = FIRST,
 ) -> PoolRunner:
     """Create a runner with the node's slots and memory. Compiled modules take a tenth of the disk quota, on top of it."""
     supply = Supply(settings)
     folder = settings.compiled_dir or settings.data_dir / "compiled"
     sandbox = Sandbox(
-        cache_folder=folder, folder_octets=settings.limits.disk_octets // 10, builds=builds, classes=classes
+        cache_folder=folder,
+        folder_octets=settings.limits.disk_octets // 10,
+        builds=builds,
+        classes=classes,
+        generation=generation,
     )
-    return PoolRunner(sandbox, settings.worker_processes or supply.slots, memory_bytes=supply.memory_bytes)
+    return PoolRunner(
+        sandbox, settings.worker_processes or supply.slots, memory_bytes=supply.memory_bytes, classes=classes
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +135,8 @@ class Ports:
     """Returns the fuel/s of one of the runner's cores on ordinary code."""
     audit_chains: Callable[[Journal], AuditChains] = AuditChains
     """Opens the secret numbers of this server's draws."""
+    generation: int = FIRST
+    """The generation of the runner's engines. The ids in `engines` and `builds` are those of the first."""
 
 
 class ApiNode:
@@ -149,6 +174,7 @@ class ApiNode:
 
         archive = ArchiveDb(settings.data_dir / "archive.sqlite", settings.limits.history_bytes)
         self.follower = Follower(genesis, ports.store, archive)
+        engines = ChainMap(*(in_use.engines for in_use in (ports.builds, ports.classes) if in_use), dict(ports.engines))
         member = create_member(
             genesis,
             index,
@@ -158,7 +184,7 @@ class ApiNode:
             clock,
             self._ledger_spans,
             self._metrics,
-            ChainMap(*(in_use.engines for in_use in (ports.builds, ports.classes) if in_use), dict(ports.engines)),
+            EnginesOf(ports.generation, engines),
         )
         member = wrap_member(member)
         self._outbox = member.outbox
@@ -172,7 +198,14 @@ class ApiNode:
             member, keys, settings, data.document_hash, ports.chain, consensus, self._journal
         )
         market = MarketParts(
-            member, settings, data, consensus, ports.bus, ports.audit_chains(self._journal), ports.measure_core
+            member,
+            settings,
+            data,
+            consensus,
+            ports.bus,
+            ports.audit_chains(self._journal),
+            ports.measure_core,
+            ports.classes,
         )
         runner = make_task_runner(genesis, data.content_keys, ports.runner)
         computing = RunParts(

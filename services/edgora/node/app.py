@@ -22,7 +22,15 @@ from edgora.adapters.system_clock import SystemClock
 from edgora.compute.installed.in_use import BuildsInUse
 from edgora.compute.own_models.runtime import ClassesInUse
 from edgora.node import consensus_app as consensus_process
-from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, create_runner, no_extra_duties
+from edgora.node.api_node import (
+    ApiNode,
+    MoreDuties,
+    Ports,
+    TaskRunnerFactory,
+    create_runner,
+    engine_generation,
+    no_extra_duties,
+)
 from edgora.node.consensus.link import SocketConsensus
 from edgora.node.data.records import NodeKeys
 from edgora.node.host.process import (
@@ -100,8 +108,8 @@ async def run_api(settings: NodeSettings) -> None:
         bus = _open_bus(settings)
         for port in (consensus, chain, bus):
             cleanup.push_async_callback(port.close)
-        builds, classes = BuildsInUse(), ClassesInUse()
-        runner: Runner = create_runner(settings, builds, classes)
+        builds, classes, generation = BuildsInUse(), ClassesInUse(), engine_generation(settings, genesis)
+        runner: Runner = create_runner(settings, builds, classes, generation)
         extra_duties: MoreDuties = no_extra_duties  # a duty is a background task of the node
         task_runner: TaskRunnerFactory = TaskRunner
         clock = SystemClock()
@@ -117,7 +125,9 @@ async def run_api(settings: NodeSettings) -> None:
             runner = FalsifyingRunner(runner, active_lie)
             extra_duties = false_duties
             task_runner = partial(FalseSeals, active_lie)
-        ports = Ports(consensus, store, chain, bus, runner, clock, builds=builds, classes=classes)
+        ports = Ports(
+            consensus, store, chain, bus, runner, clock, builds=builds, classes=classes, generation=generation
+        )
         node = ApiNode(genesis, keys, settings, ports, extra_duties, task_runner)
         if settings.lie_file is not None:
             from edgora.node.api.middleware.file_faults import FileFaults

@@ -19,6 +19,7 @@ runtime_app = typer.Typer(help="List and install the runtimes that nodes on this
 @cli_command(needs_extra="node")
 def runtime_list() -> CommandResult:
     """List the runtimes, and the engine that this machine has for each."""
+    from edgora.compute.generations import NEWEST, id_in
     from edgora.compute.installed.folder import RuntimeFolder
     from edgora.compute.installed.recipes import RECIPES
     from edgora.compute.runtimes import engine_ids
@@ -37,7 +38,9 @@ def runtime_list() -> CommandResult:
             path = folder.module_path(name, build)
             rows.append({"name": name, "state": "installed", "engine": build.engine, "file": str(path)})
             lines.append(f"{name} is {recipe.title}, in {path}")
-    cells = [(row["name"], row["state"], row["engine"] or "") for row in rows]
+    for row in rows:  # `engine` is the id in the first generation
+        row["newest_engine"] = row["engine"] and id_in(NEWEST, row["engine"])
+    cells = [(row["name"], row["state"], row["newest_engine"] or "") for row in rows]
     table = build_table("runtimes", "name | state | engine", cells)
     return CommandResult({"folder": str(folder.path), "runtimes": rows}, table, *lines)
 

@@ -118,6 +118,7 @@ class _Chunks:
 
 
 def _run(program: Program, runtime: str, wall_ms: Millis) -> "RunResult":
+    from edgora.compute.generations import NEWEST
     from edgora.compute.limits import Limits
     from edgora.compute.sandbox import Sandbox
     from edgora.compute.wasi_runtime.compiler import LARGE_MODULE_BYTES
@@ -132,7 +133,8 @@ def _run(program: Program, runtime: str, wall_ms: Millis) -> "RunResult":
         from edgora.deploy.setup.runtimes import install_with_progress
 
         install_with_progress(runtime, progress)
-    sandbox = Sandbox(cache_folder=_code_folder() if len(program.module) >= LARGE_MODULE_BYTES else None)
+    code_folder = _code_folder() if len(program.module) >= LARGE_MODULE_BYTES else None
+    sandbox = Sandbox(cache_folder=code_folder, generation=NEWEST)
     with progress.status(f"compiling {format_bytes(len(program.module))}"):
         digest = sandbox.prepare(program.module, runtime)
     if runtime == CLASSIC:

@@ -43,9 +43,18 @@ from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, op
 from edgora.deploy.setup.own_models import install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, generate_setup, loopback_endpoints
 from edgora.market.machine import Market
-from edgora.node.api_node import ApiNode, MoreDuties, Ports, TaskRunnerFactory, create_runner, no_extra_duties
+from edgora.node.api_node import (
+    ApiNode,
+    MoreDuties,
+    Ports,
+    TaskRunnerFactory,
+    create_runner,
+    engine_generation,
+    no_extra_duties,
+)
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.node.data.records import NodeKeys
+from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.runs.pacing import Pace
 from edgora.node.runs.task_run import TaskRunner
@@ -188,6 +197,7 @@ class Cluster:
 
     async def start(self) -> None:
         """Start the chain, deploy the contract, and start nodes and allocators. Returns when every node serves REST."""
+        forbid_core_dumps()
         scenario = self.scenario
         clock = SystemClock()
         kind = chain_kind(scenario.chain.kind)
@@ -259,8 +269,8 @@ class Cluster:
             compiled_dir=self.folder / "compiled",
             own_models_dir=scenario_folder(self.scenario, self.folder),
         )
-        builds, classes = BuildsInUse(), ClassesInUse()
-        runner: Runner = create_runner(settings, builds, classes)
+        builds, classes, generation = BuildsInUse(), ClassesInUse(), engine_generation(settings, setup.genesis)
+        runner: Runner = create_runner(settings, builds, classes, generation)
         extra_duties: MoreDuties = no_extra_duties
         task_runner: TaskRunnerFactory = TaskRunner
         if self.faults is not None:
@@ -277,6 +287,7 @@ class Cluster:
             clock,
             builds=builds,
             classes=classes,
+            generation=generation,
         )
         return ApiNode(setup.genesis, node_keys, settings, ports, extra_duties, task_runner)
 

@@ -50,6 +50,7 @@ from edgora.deploy.setup import chain as chains
 from edgora.deploy.setup.own_models import install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
 from edgora.deploy.setup.runtimes import install_offered
+from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.outbound.clients import async_http_client
 from edgora.ports.chain import DEVELOPMENT_CHAIN_ID
 from edgora.wire.errors import Unavailable
@@ -285,6 +286,7 @@ def run_platform(
     def report(line: str) -> None:
         print_line(f"edgora: {line}")
 
+    forbid_core_dumps()  # this process makes the nodes' keys
     scenario = load(scenario_file, settings)
     interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)

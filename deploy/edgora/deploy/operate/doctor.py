@@ -18,6 +18,7 @@ from edgora.adapters.disk.durable import describe_durability
 from edgora.adapters.net.dial import connect
 from edgora.adapters.net.loopback import describe_listener, is_port_free
 from edgora.compute.engine import ENGINE
+from edgora.compute.generations import NEWEST, generation_of, id_in
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.fsync import sync
 from edgora.node.chain.facts import DEV_CHAINS
@@ -102,10 +103,11 @@ def _check_speed(slots: int, advertised: int) -> Finding:
 
 
 def _check_engine(genesis_engine: str | None) -> Finding:
-    if genesis_engine in {None, ENGINE}:
-        return Finding("engine", "ok", f"WASM engine {ENGINE}")
-    sentence = f"this machine runs {ENGINE}, the consortium began with {genesis_engine}"
-    fix = "unless its validators have moved to this one, install that version of wasmtime; --node asks them"
+    own = id_in(NEWEST if genesis_engine is None else generation_of(genesis_engine), ENGINE)
+    if genesis_engine in {None, own}:
+        return Finding("engine", "ok", f"WASM engine {own}")
+    sentence = f"this machine runs {own}, the consortium began with {genesis_engine}"
+    fix = "unless its validators have moved to this one, install that version and build of wasmtime; --node asks them"
     return Finding("engine", "warn", sentence, fix)
 
 

@@ -23,6 +23,7 @@ import msgspec
 
 from edgora.adapters.net.loopback import free_port
 from edgora.compute.engine import ENGINE
+from edgora.compute.generations import NEWEST, id_in
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey
@@ -164,7 +165,7 @@ def make_genesis(
         deployer=deployer,
         consensus=scenario.consensus_params(),
         market=scenario.market_params(),
-        engine=ENGINE,
+        engine=id_in(NEWEST, ENGINE),
         time_ms=time_ms,
         min_stake_gwei=required_stake_gwei(scenario),
         unbond_delay_s=scenario.chain.unbond_delay_s,

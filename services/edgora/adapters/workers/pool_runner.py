@@ -3,7 +3,8 @@
 A job holds a thread only while it computes, or attends the worker process that computes it. It also holds a slot, one of
 the places for concurrent jobs, and its share of the memory. A job with a `speed`, in fuel/s, keeps both for as long as
 the run would take at that speed. A cancelled job keeps them until its thread has left the module, which is soon.
-Loaded models stay in the memory that no job holds.
+One worker of each native model is not part of that memory. Further workers, and the models that the sandbox has loaded,
+stay in what no job holds.
 """
 
 import asyncio
@@ -17,6 +18,7 @@ from typing import Any, Final
 
 from edgora.compute.limits import RunResult
 from edgora.compute.meter import release_ms
+from edgora.compute.own_models.runtime import ClassesInUse
 from edgora.compute.sandbox import Sandbox
 from edgora.compute.stop import Stop, Stopped
 from edgora.ports.runner import Job
@@ -51,8 +53,8 @@ class _Claim:
 class _Room:
     """Hands out slots and memory in arrival order. A job that needs more than all memory runs alone."""
 
-    def __init__(self, slots: int, memory: int | None) -> None:
-        self._slots, self._memory = slots, memory
+    def __init__(self, slots: int, memory: int | None, classes: ClassesInUse) -> None:
+        self._slots, self._all_memory, self._classes = slots, memory, classes
         self._waiting: list[_Claim] = []
         self._holding: list[_Claim] = []
 
@@ -67,6 +69,10 @@ class _Room:
         finally:
             (self._holding if claim in self._holding else self._waiting).remove(claim)
             self._grant()
+
+    @property
+    def _memory(self) -> int | None:
+        return None if self._all_memory is None else self._classes.left_of(self._all_memory)
 
     @property
     def free_bytes(self) -> int | None:
@@ -102,17 +108,22 @@ class PoolRunner:
         slots: int,
         *,
         memory_bytes: int | None = None,
+        classes: ClassesInUse | None = None,
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
-        """`memory_bytes` limits the sum of the jobs' `host_bytes`. `clock` and `sleep`, for tests, use seconds."""
+        """`memory_bytes` limits the sum of the jobs' `host_bytes` and of the workers of `classes`.
+
+        `clock` and `sleep`, for tests, use seconds.
+        """
         if slots < 1:
             raise ValueError(f"{slots} slots; at least one is needed")
         self.slots = slots
         self._sandbox = sandbox
         self._clock = clock
         self._sleep = sleep
-        self._room = _Room(slots, memory_bytes)
+        self._classes = classes or ClassesInUse()
+        self._room = _Room(slots, memory_bytes, self._classes)
         self._pool = ThreadPoolExecutor(slots, thread_name_prefix="edgora-slot")
         self._stop_handles: set[Stop] = set()
         """The cancellation handles of the jobs that are computing."""
@@ -139,15 +150,18 @@ class PoolRunner:
     async def _hold_room(self, job: Job) -> AsyncIterator[None]:
         try:
             async with self._room.hold(host_bytes(job.limits.memory_pages, job.limits.output_octets, job.runtime)):
-                self._limit_snapshots(at_once=job.runtime != ONNX)  # that one trims them once it has taken its own
+                self._limit_models(at_once=job.runtime != ONNX)  # that one trims them once it has taken its own
                 yield
         finally:
-            self._limit_snapshots(at_once=False)
+            self._limit_models(at_once=False)
 
-    def _limit_snapshots(self, *, at_once: bool) -> None:
-        # A caller's own sandbox needs nothing but `run`.
-        if (free_bytes := self._room.free_bytes) is not None and hasattr(self._sandbox, "snapshots"):
-            self._sandbox.snapshots.room_bytes = free_bytes
+    def _limit_models(self, *, at_once: bool) -> None:
+        if (free_bytes := self._room.free_bytes) is None:
+            return
+        self._classes.room_bytes = free_bytes
+        self._classes.trim()
+        if hasattr(self._sandbox, "snapshots"):  # a caller's own sandbox needs nothing but `run`
+            self._sandbox.snapshots.room_bytes = free_bytes - self._classes.extra_bytes
             if at_once:
                 self._sandbox.snapshots.trim()
 

@@ -93,6 +93,8 @@ class Worker:
             self.mark = ready.mark
             memory = self._process.memory_info()
             self.loaded_bytes: int = memory.rss
+            self.resident_bytes = self.loaded_bytes
+            """What it held when it last became idle."""
             self._most_address_bytes: int = memory.vms + 2 * _KEPT_BYTES
 
     @contextmanager
@@ -129,7 +131,9 @@ class Worker:
                     return None, b"", used_ms
             answer, output = receive(self._channel, Answer, request.most_bytes)
             used_ms = self._cpu_ms() - began_ms
-            if answer.end == "no memory" or self._process.memory_info().vms > self._most_address_bytes:
+            memory = self._process.memory_info()
+            self.resident_bytes = memory.rss
+            if answer.end == "no memory" or memory.vms > self._most_address_bytes:
                 self.end()
             return answer, output, used_ms
 
@@ -157,6 +161,12 @@ class Pool:
 
     def __init__(self, home: Path, mark: bytes, cores: int, first: Worker | None = None) -> None:
         self._home, self._mark, self._cores = home, mark, cores
+        self.loaded_bytes = first.loaded_bytes if first else 0
+        """The memory of one worker with the weights. 0 until the first has started."""
+        self.spare_bytes: Callable[[], int] = lambda: sys.maxsize
+        """Says how much more its workers may hold. Negative if they hold too much."""
+        self.extra_bytes = 0
+        """What they hold beyond `loaded_bytes`: further workers, and what was kept from earlier runs."""
         self._changed = threading.Condition()
         self._idle = [first] if first else []
         """The one that has been idle longest comes first."""
@@ -202,13 +212,20 @@ class Pool:
         for worker in [worker for worker in self._idle if not worker.is_alive]:
             self._idle.remove(worker)
             worker.end()
+            self._count()
         return bool(self._idle)
+
+    def _count(self) -> None:
+        held = sum(worker.resident_bytes for worker in (*self._idle, *self._busy) if worker.is_alive)
+        self.extra_bytes = max(0, held - self.loaded_bytes)
 
     def _has_room(self) -> bool:
         if not self._busy:
             return True
         short = sum(time.monotonic() - worker.since_s < LONG_MS / 1000 for worker in self._busy)
         if short >= self._cores or len(self._busy) > 2 * self._cores:
+            return False
+        if self.spare_bytes() < self.loaded_bytes:
             return False
         available: int = psutil.virtual_memory().available
         return available > 3 * max(worker.loaded_bytes for worker in self._busy)  # loading takes more than staying
@@ -219,6 +236,8 @@ class Pool:
         else:
             worker.since_s = time.monotonic()
             self._idle.append(worker)
+            self.loaded_bytes = self.loaded_bytes or worker.loaded_bytes
+        self._count()
         self._changed.notify()
 
     def _start(self) -> None:
@@ -250,6 +269,15 @@ class Pool:
                 self._start()
             while len(self._idle) > 1 and self._idle[0].since_s + _IDLE_S < time.monotonic():
                 self._idle.pop(0).end()
+            self._count()
+        self.trim()
+
+    def trim(self) -> None:
+        """End idle workers while they hold memory that tasks need. One worker stays."""
+        with self._changed:
+            while self._idle and len(self._idle) + len(self._busy) > 1 and self.spare_bytes() < 0:
+                self._idle.pop(0).end()
+                self._count()
 
     def close(self) -> None:
         """End the idle workers now, and the busy ones after their runs."""

@@ -12,13 +12,14 @@ How a run ends, and what it is charged:
   UNAVAILABLE  the process ran out of memory or died. A warm one might not have, so this is no result
 """
 
+import sys
 import time
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
-from edgora.compute.own_models.messages import Request
+from edgora.compute.own_models.messages import Answer, Request
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Refused, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_RUN_MS, ResultCode
@@ -41,6 +42,8 @@ _REFUSAL_FUEL: Final = 100_000
 _STOPPED_FUEL_PER_MS: Final = 1_000_000
 """Nobody can say how far a killed process got. This is about what the slowest ordinary code uses."""
 _MAX_SHOWN_NAME: Final = 100
+_LEAST_LEFT_BYTES: Final = 2**28
+"""With less, a validator could audit next to nothing."""
 
 
 class ServedModel(NamedTuple):
@@ -56,10 +59,27 @@ class ClassesInUse:
         self._served: dict[str, ServedModel] = {}
         self.engines: dict[str, str] = {}
         """What the server's advert lists for them."""
+        self.room_bytes = sys.maxsize
+        """The sold memory that no task holds. Further workers may have it meanwhile."""
+
+    def left_of(self, memory_bytes: int) -> int:
+        """Return what is left for tasks of a server's memory, beside one worker of each model."""
+        loaded_bytes = sum(model.pool.loaded_bytes for model in tuple(self._served.values()))
+        return max(memory_bytes - loaded_bytes, min(memory_bytes, _LEAST_LEFT_BYTES))
+
+    @property
+    def extra_bytes(self) -> int:
+        return sum(model.pool.extra_bytes for model in tuple(self._served.values()))
+
+    def trim(self) -> None:
+        """End idle workers until the others fit `room_bytes`."""
+        for model in tuple(self._served.values()):
+            model.pool.trim()
 
     def add(self, model: ServedModel) -> None:
         runtime = model.model_class.runtime
         self._served[runtime], self.engines[runtime] = model, model.model_class.engine
+        model.pool.spare_bytes = lambda: self.room_bytes - self.extra_bytes
 
     def drop(self, model: ServedModel) -> None:
         self._served.pop(model.model_class.runtime, None)
@@ -131,17 +151,21 @@ class ClassRuntime:
             progress.stage = "running"
             request = Request(outputs, limits.output_octets)
             answer, output, cpu_ms = worker.run(request, tensors, memory_bytes, most_cpu_ms, goes_on)
-        if answer is None:
-            return _stopped(limits, stop, fuel, cpu_ms)
-        if answer.end == "no memory":
-            raise Unavailable(f"the model needs more than the {memory_bytes:,} bytes that the offer allows")
-        if answer.end == "failed":
-            return replace(_refusal(limits, answer.failure), cpu_ms=Millis(cpu_ms))
-        result = RunResult(ResultCode.OK, output, Fuel(fuel), trace=answer.trace, cpu_ms=Millis(cpu_ms))
-        if answer.end == "too long":
-            reason = f"the output is longer than the limit of {limits.output_octets:,} bytes"
-            return replace(result, code=ResultCode.OUTPUT, reason=reason, log=RunLog(reason, output_wanted=answer.size))
-        return result  # it has no log, whose storing would delay every answer
+        result = _stopped(limits, stop, fuel, cpu_ms) if answer is None else _answered(limits, answer, output, fuel)
+        return replace(result, cpu_ms=Millis(cpu_ms), tariff_fuel=Fuel(fuel))
+
+
+def _answered(limits: Limits, answer: Answer, output: bytes, fuel: int) -> RunResult:
+    if answer.end == "no memory":
+        reason = f"the model needs more than the {limits.memory_pages * PAGE:,} bytes that the offer allows"
+        return RunResult(ResultCode.UNAVAILABLE, reason=reason)
+    if answer.end == "failed":
+        return _refusal(limits, answer.failure)
+    result = RunResult(ResultCode.OK, output, Fuel(fuel), trace=answer.trace)
+    if answer.end == "too long":
+        reason = f"the output is longer than the limit of {limits.output_octets:,} bytes"
+        return replace(result, code=ResultCode.OUTPUT, reason=reason, log=RunLog(reason, output_wanted=answer.size))
+    return result  # it has no log, whose storing would delay every answer
 
 
 def _checked_shapes(card: "Card", packed: bytes) -> Shapes:

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from edgora.compute.meter import calibrated_speed
+from edgora.compute.own_models.runtime import ClassesInUse
 from edgora.node.data.parts import DataParts
 from edgora.node.duties.absences import AbsenceDuty
 from edgora.node.duties.adverts import Adverts
@@ -32,6 +33,7 @@ class MarketParts:
         bus: Bus,
         audit_chains: AuditChains,
         measure_core: Callable[[], int],
+        classes: ClassesInUse | None = None,
     ) -> None:
         def measure_speed() -> int:
             return settings.measured_speed or calibrated_speed(settings.advert.slots or PACED_SLOTS)
@@ -44,7 +46,7 @@ class MarketParts:
                 self.audit_chains,
                 settings.advert,
                 measure_speed,
-                Supply(settings),
+                Supply(settings, left_for_tasks=(classes or ClassesInUse()).left_of),
                 data.files.models.to_list,
                 measure_core,
             ),

@@ -12,6 +12,7 @@ from edgora import user_files
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
+from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import EdgoraError, Refused
@@ -102,6 +103,7 @@ def run_main(work: Callable[[], Coroutine[object, object, None]]) -> int:
 
     The status is 0 after a normal stop, 2 if the node refused to start, and 1 if an error stopped the node.
     """
+    forbid_core_dumps()
     try:
         with short_gc_pauses(), asyncio.Runner(loop_factory=_new_loop) as runner:
             runner.run(work())

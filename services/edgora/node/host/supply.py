@@ -4,7 +4,7 @@ A server whose settings state a speed is paced. It stands for a slower machine, 
 one. Under versions 1 and 2 of the rules every server is paced, at a speed that no module can fall below.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
@@ -54,7 +54,11 @@ def _fine_ask(settings: AdvertSettings, default: int) -> int:
 class Supply:
     """A node's slots, cores and memory, and the adverts that offer them under version 3 of the rules."""
 
-    def __init__(self, settings: NodeSettings, machine: Machine | None = None) -> None:
+    def __init__(
+        self, settings: NodeSettings, machine: Machine | None = None, left_for_tasks: Callable[[int], int] = int
+    ) -> None:
+        """`left_for_tasks` says what the node's native models leave of so much memory."""
+        self._tasks, self._left_for_tasks = settings.tasks, left_for_tasks
         machine = machine or this_machine(settings.containers_per_machine)
         advert = self._advert = settings.advert
         self._measured_speed = settings.measured_speed
@@ -66,7 +70,10 @@ class Supply:
         # A quarter stays free for compilers, data in transit, and whatever else the machine runs.
         spare_bytes = machine.memory_bytes // settings.nodes_per_machine * 3 // 4 - _OWN_MEMORY_BYTES
         self.memory_bytes = int(advert.memory or 0) or max(spare_bytes, _OWN_MEMORY_BYTES)
-        self.limits = _task_limits(settings.tasks, self.memory_bytes)
+
+    @property
+    def limits(self) -> TaskLimits:
+        return _task_limits(self._tasks, self._left_for_tasks(self.memory_bytes))
 
     def advert(
         self, core_speed: int, engines: Mapping[str, str], credit: int, model_files: tuple[bytes, ...] = ()
@@ -83,7 +90,8 @@ class Supply:
             forward = _FORWARD if settings.forward is None else settings.forward
             short = Advert(core_speed, capacity, self.slots, whole_price(fine_ask), settings.uplink, forward, 0)
             limits = replace(limits, fuel=min(limits.fuel, min(capacity, credit) * 3 // 4))  # room for short tasks
-        terms = Terms(fine_ask, cores, self.memory_bytes // _MIB, tuple(sorted(engines.items())), limits, model_files)
+        memory_mib = self._left_for_tasks(self.memory_bytes) // _MIB
+        terms = Terms(fine_ask, cores, memory_mib, tuple(sorted(engines.items())), limits, model_files)
         return LongAdvert(**{name: getattr(short, name) for name in Advert.__struct_fields__}, terms=terms)
 
 

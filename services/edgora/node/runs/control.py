@@ -64,8 +64,12 @@ class AuditControl(RunControl):
 
     def conclude(self, result: RunResult) -> RunResult:
         duty = self._duty
+        if duty.stopped is not None and result.tariff_fuel is not None:
+            # A native stop has its fuel from the clock, so no ending here refutes it: a model may fail late, for little
+            # fuel. What refutes it is more fuel than a whole run has, or an ending before the model began.
+            return replace(result, code=duty.stopped, output=b"", fuel_used=Fuel(min(duty.fuel, result.tariff_fuel)))
         if duty.stopped is not None and not self._repeats_stop:
-            # A classic or native run cannot be stopped at a given fuel. Only an earlier end refutes the executor.
+            # A classic run cannot be stopped at a given fuel. Only an earlier end refutes the executor.
             got_as_far = result.code in PAID_CODES and result.fuel_used >= duty.fuel
             if got_as_far or result.code in STOPPED_CODES:
                 return replace(result, code=duty.stopped, output=b"", fuel_used=Fuel(duty.fuel))

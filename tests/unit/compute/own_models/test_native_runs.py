@@ -1,10 +1,13 @@
 """An installed model in its confined process: results, fuel, proofs and limits."""
 
+import math
 import shutil
 import threading
-from contextlib import contextmanager, suppress
+import time
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import onnx
@@ -21,6 +24,10 @@ from edgora.compute.own_models.pool import Pool
 from edgora.compute.own_models.runtime import ClassesInUse, ServedModel
 from edgora.compute.sandbox import Sandbox
 from edgora.compute.stop import Stop
+from edgora.node.host.settings import AdvertSettings, NodeSettings
+from edgora.node.host.supply import Supply
+from edgora.node.runs.control import AuditControl
+from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput, ProgramOutput
 from edgora.wire.tasks.module import module_digest
@@ -65,7 +72,7 @@ def inputs(*ids, side=1):
 class Server:
     def __init__(self, home, card, mark):
         self.model_class, self.pool = card.model_class(mark), Pool(home, mark, cores=1)
-        classes = ClassesInUse()
+        self.classes = classes = ClassesInUse()
         classes.add(ServedModel(self.model_class, card, self.pool))
         self.sandbox = Sandbox(classes=classes)
 
@@ -204,6 +211,65 @@ def test_a_cancel_ends_a_run(server):
 
     result = server.run(inputs(1, side=3_500), stop=stop, progress=CancelsOnceRunning())
     assert (result.code, result.output) == (ResultCode.CANCELLED, b"")
+
+
+def audited(server, stopped, fuel, result):
+    """What an auditor with this result files about an executor that says it stopped with this fuel."""
+    offer = SimpleNamespace(runtime=server.model_class.runtime)
+    duty = SimpleNamespace(offer=offer, stopped=stopped, fuel=fuel, budget_ms=60_000, stop_ms=60_000)
+    filed = AuditControl(duty).conclude(result)
+    return filed.code, filed.fuel_used, filed.output
+
+
+@pytest.mark.parametrize("stopped", [ResultCode.CANCELLED, ResultCode.SLOW])
+def test_no_ending_of_the_model_refutes_a_stop_and_each_refutes_more_fuel_than_a_whole_run(server, stopped):
+    whole = server.run(inputs(1))
+    endings = {
+        ResultCode.OK: whole,
+        ResultCode.TRAP: server.run(inputs(100)),
+        ResultCode.OUTPUT: server.run(inputs(1), output_octets=1),
+        ResultCode.UNAVAILABLE: server.run(inputs(1, side=8_000)),
+        ResultCode.SLOW: server.run(inputs(1, side=3_500), cpu_ms=30),
+    }
+    for code, result in endings.items():
+        assert result.code is code
+        assert audited(server, stopped, whole.fuel_used, result) == (stopped, whole.fuel_used, b"")
+        assert audited(server, stopped, whole.fuel_used + 1, result) == (stopped, whole.fuel_used, b"")
+
+
+def test_a_run_whose_model_never_began_refutes_a_stop(server):
+    refused = server.run({"ids": np.array([1])})
+    assert audited(server, ResultCode.CANCELLED, 1_000_000, refused)[:2] == (ResultCode.TRAP, 100_000)
+
+
+def test_a_server_sells_what_its_models_leave(server, tmp_path):
+    server.run(inputs(1))
+    settings = NodeSettings(data_dir=tmp_path, index=0, advert=AdvertSettings(memory="1GiB"))
+    bare, beside = (
+        Supply(settings, left_for_tasks=c.left_of).advert(10**9, {}, 10**12).terms
+        for c in (ClassesInUse(), server.classes)
+    )
+    assert server.pool.loaded_bytes > 2**24
+    assert (bare.memory_mib, beside.memory_mib) == (1024, (2**30 - server.pool.loaded_bytes) // 2**20)
+    assert beside.limits.memory_pages < bare.limits.memory_pages
+
+
+def test_further_workers_have_only_the_memory_that_no_task_holds(installed):
+    home, card, mark = installed
+    pool, classes = Pool(home, mark, cores=2), ClassesInUse()
+    classes.add(ServedModel(card.model_class(mark), card, pool))
+    with closing(pool):
+        with pool.lend(Stop(), math.inf) as first:
+            classes.room_bytes = pool.loaded_bytes - 1
+            with pytest.raises(Unavailable, match="in time"), pool.lend(Stop(), time.monotonic() + 3):
+                pass
+            assert pool.extra_bytes == 0
+            classes.room_bytes = 2 * pool.loaded_bytes
+            with pool.lend(Stop(), math.inf) as second:
+                assert classes.extra_bytes == second.loaded_bytes
+        classes.room_bytes = 0
+        classes.trim()
+        assert first.is_alive != second.is_alive
 
 
 @pytest.mark.slow

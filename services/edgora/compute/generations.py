@@ -1,0 +1,72 @@
+"""The generations of engines. What a run yields never changes under an id, so each change begins a generation.
+
+1  the engines of all releases up to 8239cc09
+2  a program that was refused memory ends as MEMORY even if it exits with 0, so that a quorum certifies the refusal.
+   The id has a digest of wasmtime's library: two builds of one version may overflow the stack at different depths.
+
+A later generation's id is the first one's with more words, so a consortium's genesis document says which it began with.
+"""
+
+import hashlib
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from functools import cache
+from typing import Final
+
+from edgora.compute import native
+from edgora.compute.limits import RunResult
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.runtimes import ONNX
+
+__all__ = ["FIRST", "NEWEST", "EnginesOf", "as_ended_in", "generation_of", "id_in"]
+
+FIRST: Final = 1
+NEWEST: Final = 2
+_WORDS: Final = re.compile(r" generation ([0-9]{1,4}) build ")
+
+
+def generation_of(engine: str) -> int:
+    """Return the generation that an id names, or the newest that this release has."""
+    found = _WORDS.search(engine)
+    return min(int(found[1]), NEWEST) if found else FIRST
+
+
+def id_in(generation: int, first_id: str) -> str:
+    """Return the id of an engine in a generation. What follows a comma names an installed runtime, and stays last."""
+    if generation == FIRST:
+        return first_id
+    wasmtime, comma, installed = first_id.partition(", ")
+    return f"{wasmtime} generation {generation} build {_library_digest()}{comma}{installed}"
+
+
+@cache
+def _library_digest() -> str:
+    with native.LIBRARY.open("rb") as library:
+        return hashlib.file_digest(library, "sha256").hexdigest()[:16]
+
+
+def as_ended_in(generation: int, runtime: str, result: RunResult) -> RunResult:
+    """Return how a run of the first generation ends in this one. Its output, fuel and trace are the same."""
+    # A model never gives up quietly, and what was refused while it loaded is not known to a server that has it loaded.
+    if generation > FIRST and runtime != ONNX and result.code is ResultCode.OK and result.log.memory_wanted:
+        return replace(result, code=ResultCode.MEMORY)
+    return result
+
+
+class EnginesOf(Mapping[str, str]):
+    """A server's engine for each runtime, in one generation. It follows `first_ids` as runtimes come and go."""
+
+    def __init__(self, generation: int, first_ids: Mapping[str, str]) -> None:
+        self._generation, self._first_ids = generation, first_ids
+
+    def __getitem__(self, runtime: str) -> str:
+        first_id = self._first_ids[runtime]
+        return first_id if is_class(runtime) else id_in(self._generation, first_id)  # a class has no wasmtime
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._first_ids)
+
+    def __len__(self) -> int:
+        return len(self._first_ids)
