@@ -42,7 +42,7 @@ CITATION = re.compile(r"(?<!\]\()(?<![\w/.`])(?:docs/)?(\w+)\.md(?: (\d+))?")  #
 VARIABLE_COLUMNS = ("variable", "default", "what")
 
 INTERNAL_MEMBERS = {
-    edgora.Plan: {"first", "ladder", "order", "reserve", "affordable_fuel"},
+    edgora.Plan: {"first", "ladder", "too_little_bytes", "order", "reserve", "affordable_fuel"},
     edgora.Client: {"quote_kernel"},
     edgora.KernelResult: {"tiles", "trust"},
     **{kind: {"__init__"} for kind in (edgora.Map, edgora.AsyncMap, edgora.Executor)},

@@ -15,6 +15,8 @@ import pytest
 import small_models
 from edgora.compute.own_models.folder import ModelFolder
 from edgora.compute.own_models.installer import install
+from edgora.node.host.settings import NodeSettings
+from edgora.node.host.supply import Supply
 from edgora.node.lies import FalsifyingRunner
 from edgora.ports.faults import Lie
 from edgora.wire.encoding.codec import from_u96
@@ -116,6 +118,12 @@ def test_an_installed_model_runs_natively_for_its_tariff_and_auditors_agree(plat
     (model,) = [runtime["model"] for runtime in platform.get("/v1/info").json()["runtimes"] if runtime["model"]]
     assert verdict.fuel_used == sum(math.ceil(t["factor"] * 2 ** len(t["axes"]) / t["divisor"]) for t in model["fuel"])
     assert not platform.get(f"/v1/tasks/0x{task.hex()}").json()["offer"]["long"]["files"]
+
+
+def test_servers_sell_the_memory_that_the_weights_leave(platform):
+    for index in range(4):
+        settings = NodeSettings(data_dir=platform.cluster.folder, index=index, nodes_per_machine=4)
+        assert platform.terms()[index]["memory_mib"] < Supply(settings).memory_bytes // 2**20 - 16
 
 
 def test_a_strangers_model_runs_in_the_sandbox_and_servers_then_list_its_file(platform, edge, tmp_path):

@@ -2,16 +2,20 @@
 
 import asyncio
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import msgspec
 import pytest
+from msgspec import structs
 from typer.testing import CliRunner, Result
 
 from edgora.cli import app
 from edgora.client import Client, Journal, Program, ProgramFailed, Tell, Wallet
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import RunLog
 from embedded import ECHO, Embedded, binary, wallet
 
 Edgora = Callable[..., Result]
@@ -89,6 +93,38 @@ def test_a_program_whose_malloc_failed_gets_more_memory(platform: Embedded, rich
     with platform.client(rich) as ue:
         result = ue.run(Program(command(MALLOC.format(status=status)))).check()
     assert (result.stdout, result.attempts, result.reason) == (b"answer\n", 2, "")
+
+
+def with_log(change: Callable[[RunLog], RunLog]) -> AbstractContextManager[object]:
+    """Executors seal this log instead of the true one."""
+    pack = RunLog.pack
+    return mock.patch.object(RunLog, "pack", lambda log: pack(change(log)))
+
+
+def test_a_false_log_buys_no_second_attempt(platform: Embedded, rich: Wallet) -> None:
+    program = Program(command("(call $say)"))
+    with platform.client(rich) as ue, with_log(lambda log: structs.replace(log, memory_wanted=1)):
+        result = ue.run(program)
+        assert (result.ok, result.stdout, result.attempts) == (True, b"answer\n", 1)
+        assert "its server says" in result.reason
+        assert ue.fetch_result(result.task).fix == result.fix
+        (mapped,) = ue.map(program, [b""])
+        assert (mapped.ok, len(ue.journal.tasks())) == (True, 2)
+
+
+def test_a_program_that_gave_up_is_not_ok_when_the_log_is_empty(platform: Embedded, rich: Wallet) -> None:
+    with platform.client(rich) as ue, with_log(lambda _: RunLog()):
+        cramped = ue.run(Program(command(MALLOC.format(status=0)), memory="64MiB"))
+        assert (cramped.code, cramped.exit_status) == (ResultCode.MEMORY, 0)
+        assert ue.run(Program(command(MALLOC.format(status=0)))).check().stdout == b"answer\n"
+
+
+def test_a_log_that_hides_the_memory_used_is_not_paid_for_again(platform: Embedded, rich: Wallet) -> None:
+    program = Program(command(MALLOC.format(status=1)))
+    with platform.client(rich) as ue, with_log(lambda log: structs.replace(log, peak_memory=1, cpu_ms=10**9)):
+        fuel = ue.plan(program).first.fuel
+        assert [ue.run(program).check().attempts for _ in range(3)] == [2, 1, 1]
+        assert ue.plan(program).first.fuel < 4 * fuel, "nor does a false time raise the next reserve"
 
 
 def test_your_own_limit_is_named_with_its_numbers_and_its_option(platform: Embedded, rich: Wallet) -> None:
@@ -201,6 +237,13 @@ def test_the_command_stands_in_for_the_program(edgora: Edgora) -> None:
     assert (again["uploaded_bytes"], again["stdout"], again["files"]) == (0, "copy\0", ["copy.txt"])
     assert edgora("tasks", "fetch", again["task"][:14], "--out", "copy.txt").exit_code == 10
     assert Path("copy.txt").read_text() == "the content"
+
+
+@pytest.mark.parametrize("work", [("--module", "copy.wasm"), ("--kernel", "spin", "--arg", "rounds=9")])
+def test_a_quote_says_what_a_missed_deadline_can_cost(edgora: Edgora, work: tuple[str, ...]) -> None:
+    quote = document(edgora("quote", *work, "--deadline", "600", "--json"))
+    assert int(quote["late_wei"]) == int(quote["maximum_wei"]) > 0
+    assert "past the deadline" in edgora("quote", *work, "--deadline", "600").stdout
 
 
 def test_a_verified_result_has_a_proof_that_shows_it(edgora: Edgora) -> None:

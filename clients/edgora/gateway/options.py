@@ -18,7 +18,9 @@ class Limits(BaseModel):
     max_cost: str | None = Field(default=None, description="The most to pay, such as `5000gwei`.")
     seconds: _Seconds | None = Field(default=None, description="The most processor time.")
     deadline: _Seconds | None = Field(
-        default=None, description="Pay nothing if it takes longer than this many seconds."
+        default=None,
+        description="Stop a task after this many seconds. It is free if its server was late. If it has had its processor "
+        "time by then, that time is paid, up to `max_cost` and the gateway's limit.",
     )
     memory: str | None = Field(default=None, description="The most memory of a program or model, such as `1GB`.")
 

@@ -134,7 +134,12 @@ class Job:
         ),
     ] = None
     deadline: Annotated[
-        float | None, _limit("--deadline", "Pay nothing if the result takes longer than this many seconds.")
+        float | None,
+        _limit(
+            "--deadline",
+            "Stop a task after this many seconds. It is free if its server was late. If it has had its processor time by "
+            "then, that time is paid, up to the quote's maximum cost.",
+        ),
     ] = None
     fuel_limit: Annotated[int | None, _limit("--fuel-limit", "The most fuel. Default: as much as is needed.")] = None
     max_output: Annotated[

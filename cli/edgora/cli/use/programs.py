@@ -139,6 +139,8 @@ def plan_table(program: Program, plan: Plan) -> Table:
     if program.verify:
         rows.append(("verified", f"by {quote.runs} servers, each of which is paid that price"))
     rows.append(("maximum cost", f"{format_money(plan.maximum)}; you pay for what is used"))
+    if program.patience_ms is not None:
+        rows.append(deadline_row(plan.late_cost))
     if quote.settling:
         rows.append(("of that for gas", f"{format_money(quote.settling)} a task; less if settled with others"))
     if plan.expected_cost is not None:
@@ -150,6 +152,11 @@ def plan_table(program: Program, plan: Plan) -> Table:
         *(("not", refusal) for refusal in quote.refusals),
     ]
     return build_table(f"quote for your {'module' if program.module else 'script'}", "what | value", rows)
+
+
+def deadline_row(late_cost: int) -> tuple[str, str]:
+    paid = f"up to {format_money(late_cost)} if the run has had its processor time; free if its server was late"
+    return "past the deadline", paid if late_cost else "free"
 
 
 def takers(servers: int) -> str:

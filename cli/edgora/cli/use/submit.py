@@ -31,6 +31,7 @@ from edgora.cli.use.programs import (
     STDOUT,
     build_program,
     check_out_dir,
+    deadline_row,
     exit_status_of,
     is_short_text,
     plan_table,
@@ -113,6 +114,7 @@ def quote(job: Job, node: NodeUrls = None, key: KeyFile = None, genesis_id: Gene
     limits = {
         "fuel_limit": plan.ladder.top.fuel,
         "maximum_wei": str(plan.maximum),
+        "late_wei": str(plan.late_cost),
         "expected_ms": plan.expected_ms,
         "expected_wei": None if plan.expected_cost is None else str(plan.expected_cost),
         "seconds": plan.seconds,
@@ -165,6 +167,7 @@ def _quote_document(total: Quote) -> dict[str, Any]:
         "max_price_gwei_per_mfuel": total.max_price,
         "runs": total.runs,
         "maximum_wei": str(total.maximum),
+        "late_wei": str(total.late_cost),
         "settling_wei": str(total.settling),
         "expected_ms": total.expected_ms,
         "desired_ms": total.desired_ms,
@@ -183,6 +186,8 @@ def _quote_table(job: Job, tasks: int, total: Quote) -> Table:
     if job.verify:
         rows.append(("verified", f"by {total.runs} servers, each of which is paid that price"))
     rows.append(("maximum cost", format_money(total.maximum)))
+    if job.deadline is not None:
+        rows.append(deadline_row(total.late_cost))
     if total.settling:  # the highest fee for settling on the chain; 0 where gas is free
         rows.append(("of that for gas", f"{format_money(total.settling)}; less if settled with other tasks"))
     rows += [

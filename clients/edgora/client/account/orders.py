@@ -87,7 +87,10 @@ class Order:
     desired_ms: int | None = None
     """How soon you want the result. None means twice the expected time, and at least one second."""
     patience_ms: int | None = None
-    """The time from submission to the deadline. None means four times `desired_ms`, and at least a minute."""
+    """The time from submission to the deadline. None means four times `desired_ms`, and at least a minute.
+
+    A run that is stopped there can cost up to `Quote.late_cost`.
+    """
     source: int | None = None
     """The number of the server to upload the input to. None lets the client choose one that answers."""
     auditable: bool = True
@@ -140,6 +143,14 @@ class Quote:
     """The most processor time. 0 where the consortium's rules have no such limit."""
     runs: int = 1
     """The runs that `maximum` covers. Those of further servers are paid only if they verify a result or a slow run."""
+
+    @property
+    def late_cost(self) -> Wei:
+        """The most that the task can cost if no result comes by its deadline: `maximum`, or 0 before version 3 of the rules.
+
+        It is free if its server was late. If the run has had its processor time by then, that time is paid.
+        """
+        return self.maximum if self.run_ms else Wei(0)
 
 
 def exact_price(price: Price, field: str) -> int:

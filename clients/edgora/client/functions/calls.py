@@ -15,11 +15,13 @@ from typing import Any, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
 from edgora.client.functions.capture import PROTOCOL, Capture
+from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.functions.values import decode, malformed
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
 from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import ceil_div
 
@@ -79,8 +81,9 @@ class Batch(NamedTuple):
     packages: frozenset[str]
 
     def outcomes(self, result: Result) -> list[Outcome]:
-        """Return an outcome for each call that was made. Raises ProgramFailed if the task met a limit or crashed."""
-        return self.read(result.check().stdout)
+        """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
+        has_answered = result.code in {ResultCode.MEMORY, ResultCode.TRAP} and result.exit_status in {0, OUT_OF_MEMORY}
+        return self.read((result if has_answered else result.check()).stdout)
 
     def read(self, stdout: bytes) -> list[Outcome]:
         """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer.

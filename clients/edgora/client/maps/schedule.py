@@ -403,7 +403,9 @@ class Schedule:
         self._drop_rivals(span)
         sizer = self._sizer(units[0])
         if ending.needs is not None and (ending.outcomes or ending.met):
-            sizer.learn(len(ending.outcomes) or len(units), ending.needs, is_cut_short=not ending.outcomes)
+            # Output beyond the limit is the executor's word. It would make tasks small, and each pays for its start.
+            proven = ending.needs._replace(output_bytes=min(ending.needs.output_bytes, attempt.rung.output_bytes))
+            sizer.learn(len(ending.outcomes) or len(units), proven, is_cut_short=not ending.outcomes)
         if ending.outcomes:
             if attempt.accepted_ms is not None and attempt.recalled is None and ending.needs is not None:
                 self._times.append((now_ms - attempt.accepted_ms, ending.needs.fuel))

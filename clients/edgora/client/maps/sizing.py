@@ -95,14 +95,15 @@ class Measured:
         self._recent = deque[_Sample](maxlen=_SAMPLES)
         self._packs = deque[_Sample](maxlen=_SAMPLES)
         """The latest samples with several units. Only they tell the start from the units."""
-        self._cheapest = self._largest = self._tasks = 0
+        self._cheapest = self._largest = self._tasks = self._least_memory = 0
 
     @property
     def is_probing(self) -> bool:
         return self._tasks == 1 and not self._recent
 
     def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
-        fuel = max(1, needs.fuel, self._fuel_of(needs.run_ms) // 4)  # a run is stopped once its time is worth its fuel
+        fuel = max(1, needs.fuel, self._ladder.worth_of_time(needs))
+        self._least_memory = max(self._least_memory, needs.least_memory_bytes)
         sample = _Sample(count, fuel + self._surcharge * (count == 1), needs.memory_bytes, needs.output_bytes)
         self._recent.append(sample)
         if is_cut_short:
@@ -128,7 +129,7 @@ class Measured:
         if self._recent:
             dearest = max(sample.fuel // sample.units for sample in self._recent)
             fuel = _MARGIN * (self._start() + len(units) * self._per_unit()) + dearest
-            memory = 2 * max(sample.memory_bytes for sample in self._recent)
+            memory = max(self._least_memory, *(2 * sample.memory_bytes for sample in self._recent))
             needs = Needs(fuel, memory, _MARGIN * len(units) * self._output_per_unit(), 0)
         return self._ladder.first(needs, same_input=True)
 

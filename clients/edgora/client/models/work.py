@@ -166,7 +166,8 @@ class _Priced:
         one, two = self._needs([unit]), self._needs([unit, unit])
         allowed = min(PACK_MS * self._ladder.speed // 1000, self._ladder.top.fuel), _BATCH_MEMORY, _BATCH_OUTPUT
         further = (
-            (most - first) // max(1, second - first) for most, first, second in zip(allowed, one, two, strict=False)
+            (most - first) // max(1, second - first)
+            for most, first, second in zip(allowed, one[:3], two[:3], strict=True)
         )
         return max(1, min(1 + min(further), MAX_RUNS))
 

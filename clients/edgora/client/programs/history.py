@@ -6,7 +6,8 @@ A run is one call of `run`, and each of its attempts is a task. An attempt's ent
     request        the job with its limits; only an equal request takes up an interrupted run
     run, attempt   the run's id, and the attempt's number from 1
     total, spent   the wei that the run may cost, and that the attempts before this one may have cost
-    needs, ended   once it is delivered: its `Needs`, and whether the program came to its own end
+    needs, ended   once it is delivered: the first four of its `Needs`, and whether the program came to its own end
+    certified      the other two. Released clients that share the journal take no more than four in `needs`
     closed         set on the last attempt once its result is safe with the caller
 """
 
@@ -16,7 +17,7 @@ from typing import Any, NamedTuple
 
 from edgora.client.programs.ladder import Needs
 
-__all__ = ["Entries", "Known", "known_needs", "newest_attempt"]
+__all__ = ["Entries", "Known", "known_needs", "needs_fields", "newest_attempt"]
 
 Entries = dict[bytes, Mapping[str, Any]]
 
@@ -31,12 +32,16 @@ class Known(NamedTuple):
     same_input: bool
 
 
+def needs_fields(needs: Needs, *, ended: bool) -> Mapping[str, Any]:
+    return {"needs": list(needs[:4]), "certified": list(needs[4:]), "ended": ended}
+
+
 def known_needs(entries: Entries, module: str, job: str) -> Known | None:
     """Return what the same job needed last time, or else what the module needed with another input."""
     newest = None
     for _, fields in _newest_first(entries):
         if fields.get("module") == module and "needs" in fields:
-            known = Known(Needs(*fields["needs"]), fields["ended"], fields["job"] == job)
+            known = Known(Needs(*fields["needs"], *fields.get("certified", ())), fields["ended"], fields["job"] == job)
             if known.same_input and known.ended:
                 return known
             newest = newest or known

@@ -8,6 +8,7 @@ starts from the beginning.
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
+from edgora.wire.market.times import spent_fuel
 from edgora.wire.tasks.runtimes import PAGE
 
 __all__ = ["LONG_OUTPUT", "Ladder", "Limit", "Needs", "Rung"]
@@ -40,13 +41,26 @@ class Rung(NamedTuple):
 
 
 class Needs(NamedTuple):
-    """What a run used, or wanted when it met a limit."""
+    """What a run used, or wanted when it met a limit.
+
+    Only the executor vouches for `memory_bytes`, for `run_ms`, and for output beyond the limit. They are hints, which
+    spare attempts if they are true. If they are not, `too_little_bytes` keeps a mistake from being paid for twice.
+    """
 
     fuel: int
     memory_bytes: int
     output_bytes: int
     run_ms: int
     """Processor time, or 0 if the server did not report it."""
+    spent: int | None = None
+    """What the ledger says that its processor time was worth, in fuel. None for a run that no ledger has."""
+    too_little_bytes: int = 0
+    """A limit on memory under which a quorum certified that it fails."""
+
+    @property
+    def least_memory_bytes(self) -> int:
+        """What no hint can go below."""
+        return 2 * self.too_little_bytes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,9 +84,10 @@ class Ladder:
         if known is None:
             return self._rung(fuel)
         # Processor time is limited to a multiple of what the fuel is worth, so a slow program needs spare fuel.
-        needed = max(known.fuel, self._fuel_of(known.run_ms) // 2)
+        needed = max(known.fuel, 2 * self.worth_of_time(known))
         if same_input:  # runs repeat exactly
-            return self._rung(short_fuel + needed * 5 // 4, known.memory_bytes, known.output_bytes, exact=True)
+            memory = max(known.memory_bytes, known.least_memory_bytes)
+            return self._rung(short_fuel + needed * 5 // 4, memory, known.output_bytes, exact=True)
         return self._rung(max(fuel, _LEAST_STEP * needed), 2 * known.memory_bytes, 2 * known.output_bytes)
 
     def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
@@ -99,6 +114,10 @@ class Ladder:
         while steps[-1] < self.top.fuel:
             steps.append(min(self._more_fuel(steps[-1]), self.top.fuel))
         return steps
+
+    def worth_of_time(self, needs: Needs) -> int:
+        """Return the fuel that a run's processor time is worth. A run is stopped once that reaches its limit."""
+        return spent_fuel(needs.run_ms, self.speed) if needs.spent is None else needs.spent
 
     def _fuel_of(self, ms: int) -> int:
         return ms * self.speed // 1000

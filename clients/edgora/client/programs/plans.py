@@ -61,6 +61,13 @@ class Plan:
     """The quote for the first attempt."""
     first: Rung = field(repr=False)
     ladder: Ladder = field(repr=False)
+    too_little_bytes: int = field(default=0, repr=False)
+    """That of the same job's last `Needs`."""
+
+    @property
+    def late_cost(self) -> Wei:
+        """The most that it can cost if no result comes by the deadline. See `Quote.late_cost`."""
+        return self.maximum if self.quote.late_cost else Wei(0)
 
     def order(self, program: Program, rung: Rung, uploaded: Sequence[Uploaded] | None = None) -> Order:
         """Return the order of an attempt. Without `uploaded` it is only good for a quote."""
@@ -146,6 +153,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         quote=quote,
         first=first,
         ladder=ladder,
+        too_little_bytes=known.needs.too_little_bytes if known is not None and known.same_input else 0,
     )
 
 

@@ -57,7 +57,8 @@ class Program:
     max_price: The highest price to offer, in gwei per Mfuel. None means twice the median ask.
     price: The price to offer. None picks the lowest that f + 1 servers accept.
     verify: Whether to deliver the result only after f + 1 servers computed the same. Each of them is paid.
-    deadline: Pay nothing for an attempt that takes longer than this many seconds.
+    deadline: Stop an attempt after this many seconds. It is free if its server was late. If it has had its processor time by
+    then, that time is paid, up to `Plan.late_cost`.
     fuel_limit: The most fuel. None raises it as needed.
     output_bytes: The most output, written files included. None raises it as needed.
     lock: Whether to pay from money locked for each attempt, instead of from your deposit.

@@ -106,6 +106,7 @@ def result_of(ticket: Ticket, delivery: Delivery) -> Result:
         stderr=log.stderr,
         files={file.path: file.content for file in written.files},
         reason=_reason(ticket.offer, delivery, written.exit_status),
+        fix="if it gave up for that, allow more with --memory (memory=)" if _is_said_to_lack_memory(delivery) else "",
         fuel_used=delivery.fuel_used,
         cost=delivery.cost,
         servers=(delivery.executor, *delivery.confirmed_by),
@@ -115,16 +116,27 @@ def result_of(ticket: Ticket, delivery: Delivery) -> Result:
 
 
 def limit_met(delivery: Delivery) -> Limit | None:
-    """Return the limit that a run met. One that was refused memory may have given up and still exited with 0."""
-    if delivery.code is ResultCode.OK and delivery.log is not None and delivery.log.memory_wanted:
-        return "memory"
+    """Return the limit that a run met. Another attempt is paid for that, so the executor's log has no say in it."""
     return _LIMIT_OF.get(delivery.code)
 
 
 def needs_of(offer: Offer, delivery: Delivery) -> Needs:
-    log = delivery.log or RunLog()
-    memory = max(log.peak_memory, log.memory_wanted) or offer.memory_pages * PAGE
-    return Needs(delivery.fuel_used, memory, max(len(delivery.output), log.output_wanted), log.cpu_ms)
+    """Return what is certified, and the log's figures as far as they agree with that."""
+    log, met, limit = delivery.log or RunLog(), limit_met(delivery), offer.memory_pages * PAGE
+    memory, output = max(log.peak_memory, log.memory_wanted) or limit, len(delivery.output)
+    if met == "memory":
+        memory = max(memory, limit)
+    elif met is None:
+        memory = min(memory, limit)
+    elif met == "output":
+        output = max(log.output_wanted, offer.output_octets)
+    too_little = limit if met == "memory" else 0
+    return Needs(delivery.fuel_used, memory, output, log.cpu_ms, delivery.certified.spent, too_little)
+
+
+def _is_said_to_lack_memory(delivery: Delivery) -> bool:
+    """The first generation of engines certifies no refusal of memory if the program exits with 0."""
+    return delivery.code is ResultCode.OK and delivery.log is not None and delivery.log.memory_wanted > 0
 
 
 def _reason(offer: Offer, delivery: Delivery, exit_status: int | None) -> str:
@@ -132,14 +144,18 @@ def _reason(offer: Offer, delivery: Delivery, exit_status: int | None) -> str:
     if offer.runtime == CLASSIC:
         return log.reason
     match delivery.code:
-        case ResultCode.OK if not log.memory_wanted:
+        case ResultCode.OK if _is_said_to_lack_memory(delivery):
+            return (
+                f"its server says that it was refused more than its {format_bytes(offer.memory_pages * PAGE)} of memory"
+            )
+        case ResultCode.OK:
             return ""
         case ResultCode.OUT_OF_FUEL:
             took = f" in {format_ms(log.cpu_ms)}" if log.cpu_ms else ""
             return f"it used all of its {offer.fuel_limit:,} fuel{took}"
         case ResultCode.SLOW:
             return f"it used all of its {format_ms(min(log.cpu_ms or offer.run_ms, offer.run_ms))} of processor time"
-        case ResultCode.MEMORY | ResultCode.OK:
+        case ResultCode.MEMORY:
             wanted = f"at least {format_bytes(log.memory_wanted)}" if log.memory_wanted else "more"
             return f"it had {format_bytes(offer.memory_pages * PAGE)} of memory and wanted {wanted}"
         case ResultCode.OUTPUT:

@@ -16,7 +16,7 @@ from edgora.client.files import LocalFile, Uploaded, upload_files
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import connect, demote_node
 from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, UnixTime, Work, WriteJournal
-from edgora.client.programs.history import newest_attempt
+from edgora.client.programs.history import needs_fields, newest_attempt
 from edgora.client.programs.ladder import Limit, Rung
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
@@ -137,6 +137,7 @@ def _climb(
     ended = yield from _take_up(session, state, fields["request"], patience_ms)
     rung, cost, result = agreed.first, state.spent, None
     lost, is_repeat, vigil = 0, False, Vigil(0)
+    too_little = agreed.too_little_bytes
     while True:
         if ended is None:
             wanted = rung
@@ -177,7 +178,9 @@ def _climb(
         result = replace(result_of(ticket, delivery), cost=Wei(cost), attempts=state.attempts)
         if delivery.code in _MEASURED_CODES:
             has_ended = delivery.code in {ResultCode.OK, ResultCode.TRAP}
-            yield WriteJournal(ticket.task, "delivered", {"needs": list(needs), "ended": has_ended})
+            too_little = max(too_little, needs.too_little_bytes)
+            remembered = needs_fields(needs._replace(too_little_bytes=too_little), ended=has_ended)
+            yield WriteJournal(ticket.task, "delivered", remembered)
         if vigil.is_given_up and delivery.code is ResultCode.CANCELLED:  # its server came back just too late
             lost, is_repeat = lost + 1, True
             continue

@@ -6,7 +6,15 @@
 import { PAGE_BYTES } from "../wire/amounts.js";
 
 /** @typedef {{fuel: number, memoryPages: number, outputBytes: number}} Rung the limits of one attempt */
-/** @typedef {{fuel: number, memoryBytes: number, outputBytes: number, runMs: number}} Needs what a run used, or wanted at a limit */
+/**
+ * @typedef {object} Needs what a run used, or wanted at a limit
+ * @property {number} fuel
+ * @property {number} memoryBytes a hint: only the executor vouches for it, as for `runMs` and for output beyond the limit
+ * @property {number} outputBytes
+ * @property {number} runMs
+ * @property {number} [spent] what the ledger says that its processor time was worth, in fuel
+ * @property {number} [tooLittleBytes] a limit on memory under which a quorum certified that it fails
+ */
 /**
  * @typedef {object} Ladder
  * @property {Rung} top what no attempt exceeds: the user's limits, or else the servers'
@@ -45,8 +53,9 @@ export function firstRung(ladder, known, isSameInput) {
   const fuel = shortFuel + FUEL_PER_INPUT_BYTE * ladder.inputBytes;
   if (!known) return rung(ladder, fuel);
   // Processor time is limited to a multiple of what the fuel is worth, so a slow program needs spare fuel.
-  const needed = Math.max(known.fuel, fuelOf(ladder, known.runMs) / 2);
-  if (isSameInput) return rung(ladder, shortFuel + 1.25 * needed, known.memoryBytes, known.outputBytes, true); // runs repeat exactly
+  const needed = Math.max(known.fuel, known.spent === undefined ? fuelOf(ladder, known.runMs) / 2 : 2 * known.spent);
+  const memory = Math.max(known.memoryBytes, 2 * (known.tooLittleBytes ?? 0)); // a false hint is not paid for twice
+  if (isSameInput) return rung(ladder, shortFuel + 1.25 * needed, memory, known.outputBytes, true); // runs repeat exactly
   return rung(ladder, Math.max(fuel, LEAST_STEP * needed), 2 * known.memoryBytes, 2 * known.outputBytes);
 }
 

@@ -14,17 +14,23 @@ const MAX_NAME_BYTES = 255;
 /** @type {Record<string, keyof Rung | undefined>} a run's processor time follows its fuel */
 const LIMIT_OF = { OUT_OF_FUEL: "fuel", SLOW: "fuel", MEMORY: "memoryPages", OUTPUT: "outputBytes" };
 
-/** How a run ended. One that was refused memory may have given up and still exited with 0. @param {Delivery} delivery */
-const endingOf = ({ certified: { codeName }, log }) => (codeName === "OK" && log?.figures?.memoryWanted ? "MEMORY" : codeName);
+/** The limit that a run met. Another attempt is paid for that, so the executor's log has no say in it. @param {Delivery} delivery */
+export const limitMet = ({ certified }) => LIMIT_OF[certified.codeName];
 
-/** @param {Delivery} delivery */
-export const limitMet = (delivery) => LIMIT_OF[endingOf(delivery)];
-
-/** @param {Delivery} delivery @returns {Needs} */
-export function needsOf({ offer, certified, output, log }) {
+/** What is certified, and the log's figures as far as they agree with that. @param {Delivery} delivery @returns {Needs} */
+export function needsOf(delivery) {
+  const { offer, certified, output, log } = delivery;
   const { peakMemory = 0, memoryWanted = 0, outputWanted = 0, cpuMs = 0 } = log?.figures ?? {};
-  const memoryBytes = Math.max(peakMemory, memoryWanted) || offer.memoryPages * PAGE_BYTES;
-  return { fuel: certified.fuelUsed, memoryBytes, outputBytes: Math.max(output.length, outputWanted), runMs: cpuMs };
+  const [met, limit] = [limitMet(delivery), offer.memoryPages * PAGE_BYTES];
+  const said = Math.max(peakMemory, memoryWanted) || limit;
+  return {
+    fuel: certified.fuelUsed,
+    memoryBytes: met === "memoryPages" ? Math.max(said, limit) : met ? said : Math.min(said, limit),
+    outputBytes: met === "outputBytes" ? Math.max(outputWanted, offer.outputOctets) : output.length,
+    runMs: cpuMs,
+    spent: certified.spent,
+    tooLittleBytes: met === "memoryPages" ? limit : 0,
+  };
 }
 
 /** Whether a path stays below the folder that it is joined to. @param {string} path */
@@ -45,8 +51,9 @@ export function written({ offer, output, log }) {
 export function reasonOf(delivery, exitStatus) {
   const { offer, certified, log } = delivery;
   const { memoryWanted = 0, cpuMs = 0 } = log?.figures ?? {};
-  switch (endingOf(delivery)) {
-    case "OK": return "";
+  switch (certified.codeName) {
+    // The first generation of engines certifies no refusal of memory if the program exits with 0.
+    case "OK": return memoryWanted ? `its server says that it was refused more than its ${formatBytes(offer.memoryPages * PAGE_BYTES)} of memory` : "";
     case "OUT_OF_FUEL": return `it used all of its ${formatCount(offer.fuelLimit)} fuel${cpuMs ? ` in ${formatMs(cpuMs)}` : ""}`;
     case "SLOW": return `it used all of its ${formatMs(Math.min(cpuMs || Infinity, offer.long?.runMs ?? 0))} of processor time`;
     case "MEMORY": return `it had ${formatBytes(offer.memoryPages * PAGE_BYTES)} of memory and wanted ${memoryWanted ? `at least ${formatBytes(memoryWanted)}` : "more"}`;

@@ -67,7 +67,7 @@ export async function climb(session, storage, plan, first, isSigned, attempt, re
     const mostFuel = Math.min(offer.fuelLimit, Math.max(fuelUsed, spent));
     left -= (mayBeSlow ? maxCost({ ...offer, fuelLimit: mostFuel }) : last.cost) + plan.settling;
     if (codeName !== "CANCELLED" && plan.module.length) { // a model has no module, and its needs are known
-      await Promise.resolve(storage.set(needsKey(plan.module), { job: plan.job, needs, ended: ["OK", "TRAP"].includes(codeName) })).catch(() => {}); // it only saves attempts
+      await remember(storage, plan, needs, ["OK", "TRAP"].includes(codeName)).catch(() => {}); // it only saves attempts
     }
     if (!met) return { attempts, fix: "" };
     const tried = { fuel: offer.fuelLimit, memoryPages: offer.memoryPages, outputBytes: offer.outputOctets };
@@ -93,6 +93,13 @@ export async function climb(session, storage, plan, first, isSigned, attempt, re
       return { attempts, fix: `a larger attempt failed: ${error.detail}` }; // the earlier ones are paid, so they are reported
     }
   }
+}
+
+/** @param {Storage} storage @param {Plan} plan @param {import("./ladder.js").Needs} needs @param {boolean} ended */
+async function remember(storage, { module, job }, needs, ended) {
+  const known = /** @type {import("./plans.js").KnownRun | undefined} */ (await storage.get(needsKey(module)));
+  const tooLittleBytes = Math.max(needs.tooLittleBytes ?? 0, (known?.job === job && known.needs.tooLittleBytes) || 0);
+  await storage.set(needsKey(module), { job, needs: { ...needs, tooLittleBytes }, ended });
 }
 
 /** @param {Plan} plan @param {Rung} rung @param {keyof Rung} met */

@@ -132,7 +132,8 @@ export interface Options {
   agreed?: Quote;
   /** The highest price to offer, in gwei per Mfuel, such as 0.02. The default is twice the median ask plus forwarding cost. */
   maxPrice?: number;
-  /** The deadline, in milliseconds after submission. A later result is not paid for. */
+  /** The deadline, in milliseconds after submission. It is free if its server was late. If the run has had its processor
+   * time by then, that time is paid, up to the quote's `maximum`. */
   deadlineMs?: number;
   /** Free text of your own. It is stored with the ticket, and returned by `resume` and `tasks`. */
   remark?: string;

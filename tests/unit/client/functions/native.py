@@ -14,7 +14,7 @@ def content(file) -> bytes:
     return b"".join(map(file.read_chunk, range(chunk_count(file.size))))
 
 
-def run(program) -> bytes:
+def run(program, status=0) -> bytes:
     """Return its output. It sees the standard library and what it was sent, and nothing of the tests or of edgora."""
     given, uploads = ProgramInput.unpack(program.plaintext()), list(map(content, program.files))
     with tempfile.TemporaryDirectory() as root:
@@ -25,7 +25,7 @@ def run(program) -> bytes:
         env = dict(variable.replace("=/", f"={root}/").split("=", 1) for variable in given.env)
         command = [sys.executable, "-S", *given.argv[1:]]
         done = subprocess.run(command, input=program.stdin_bytes(), env=env, cwd=root, capture_output=True, check=False)
-    assert done.returncode == 0, done.stderr.decode()
+    assert done.returncode == status, done.stderr.decode()
     return done.stdout
 
 

@@ -14,14 +14,17 @@ from dataclasses import dataclass
 from os import environ
 from pathlib import Path
 from random import random
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
 from edgora import Refused
 from edgora.client.functions.calls import Function, single_call
+from edgora.client.functions.guest.calls import OUT_OF_MEMORY
+from edgora.wire.market.transactions import ResultCode
 from unit.client.functions import specimens
-from unit.client.functions.native import call, outcomes
+from unit.client.functions.native import call, outcomes, run
 
 CASES = {name: case for name, case in vars(specimens).items() if name.startswith("case_")}
 
@@ -78,6 +81,15 @@ def test_a_function_may_call_c_code_that_imports() -> None:
         return re.compile(r"(\d+)$").sub(r"[\1]", day.strftime("%d.%m.%Y"))
 
     assert call(reformat, "2024-03-01") == "01.03.[2024]"
+
+
+def test_a_memory_error_fails_the_task_so_that_any_engine_certifies_it_and_the_answers_stay() -> None:
+    function = Function(lambda size: len(bytes(size)))
+    batch = function.batch([function.encode((size,)) for size in (2**62, 3)])
+    stdout = run(batch.program, status=OUT_OF_MEMORY)
+    for code in (ResultCode.MEMORY, ResultCode.TRAP):
+        failed, other = batch.outcomes(SimpleNamespace(code=code, exit_status=OUT_OF_MEMORY, stdout=stdout))
+        assert (type(failed.error), other.value) == (MemoryError, 3)
 
 
 def test_an_async_function_is_awaited() -> None:

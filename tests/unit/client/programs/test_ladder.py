@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
+from edgora.client.maps.sizing import Measured
 from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
 from edgora.wire.tasks.runtimes import PAGE
 
@@ -62,3 +63,14 @@ def test_a_limit_that_the_user_set_is_given_at_once_and_never_raised() -> None:
     )
     (rung,), ended = climb(ladder, Needs(1, 2**31, 0, 0))
     assert (rung.memory_pages, ended) == (20_000, False)
+
+
+def test_a_map_sizes_its_tasks_by_what_is_certified_whatever_the_logs_say() -> None:
+    honest, fooled = Measured(LADDER), Measured(LADDER)
+    for sizer, run_ms in ((honest, 3), (fooled, 10**9)):
+        sizer.learn(1, Needs(10**7, 2**28, 0, run_ms, spent=10**6, too_little_bytes=2**28), is_cut_short=True)
+        for _ in range(1_000):
+            sizer.learn(1, Needs(10**7, 1, 0, run_ms, spent=10**6), is_cut_short=False)
+    assert fooled.rung([None]) == honest.rung([None])
+    assert fooled.count(None, is_plenty=True) == honest.count(None, is_plenty=True) > 1
+    assert fooled.rung([None]).memory_pages * PAGE > 2**28

@@ -11,6 +11,8 @@ from typing import Any
 
 GUEST = "edgora.client.functions.guest."
 PLAIN = frozenset((float, str, bool, type(None)))
+OUT_OF_MEMORY = 12
+"""The exit status after a MemoryError. Every engine then certifies a refusal of memory, and the client allows more."""
 parts: dict[str, str] = {}
 made: dict[int, Any] = {}
 """The caller's modules, functions, cells, classes and sets, by their numbers. Those of one item are negative."""
@@ -117,7 +119,7 @@ def main() -> None:
     sys.stdout = stdout = io.TextIOWrapper(out, "utf-8", "backslashreplace", write_through=True)
     sys.stderr = stderr = io.TextIOWrapper(err, "utf-8", "backslashreplace", write_through=True)
     began_ns = checked_ns = time.monotonic_ns() if stop_ns else 0
-    values, errors, printed, broken = [], [], [], None
+    values, errors, printed, broken, status = [], [], [], None, 0
     size, next_check, stride, to_json = 0, 0, 1, json.JSONEncoder(separators=(",", ":")).encode
     try:
         call, *_ = [
@@ -144,6 +146,7 @@ def main() -> None:
             del blobs[mark:]
             text = to_json(part("errors").failure(error))
             errors.append(index)
+            status = OUT_OF_MEMORY if isinstance(error, MemoryError) else status
         values.append(text)
         size += len(text) + sum(map(len, blobs[mark:]))
         if out.tell() or err.tell():
@@ -164,7 +167,7 @@ def main() -> None:
     answer.flush()
     answer.buffer.write(b"".join((data, document, len(data).to_bytes(4), len(document).to_bytes(4))))
     answer.flush()
-    os._exit(0)  # nobody sees what an orderly end would tidy up
+    os._exit(status)  # nobody sees what an orderly end would tidy up
 
 
 if __name__ == "__main__":
