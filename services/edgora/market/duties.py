@@ -9,15 +9,17 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from edgora.market.audits.auditors import budget_ms_at
+from edgora.market.audits.auditors import budget_ms_at, fetch_ms_at
 from edgora.market.machine import BatchView, Market
 from edgora.market.model import rules
-from edgora.market.model.records import ENDED_UNPAID, Lock, Task
-from edgora.market.tasks.checks import tasks_awaiting_draw
+from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, Lock, Task
+from edgora.market.tasks import debts
+from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, tasks_awaiting_draw
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import times
 from edgora.wire.market.instances import LongInstance, short_form
 from edgora.wire.market.transactions import (
+    MAX_MODULE,
     SEALED_CODES,
     STOPPED_CODES,
     Allocation,
@@ -53,6 +55,8 @@ IDLE_MS = 600_000
 
 _AUDIT_BUDGETS = 4
 """A run that just met the executor's budget must also end on an auditor whose memory is slower."""
+_LAST_AUDIT_BUDGETS = 16
+"""Giving up in the last draw gets the executor fined, which a host that is slow today must not cause."""
 
 
 class RunDuty(NamedTuple):
@@ -98,6 +102,12 @@ class AuditDuty(NamedTuple):
     fuel: int = 0
     stop_ms: int = 0
     """The processor time of the stopped run at this server's speed, for a runtime that cannot stop at a given fuel."""
+    fetch_ms: int = 0
+    """An auditor that has less time than this cannot blame the executor for what comes too slowly."""
+    patience_ms: int = 0
+    """How long the auditor asks for what the run needs before it complains; 0 for as long as the audit lasts."""
+    grace_ends_ms: int = 0
+    """In the last draw it asks at least until this time; 0 in the others."""
 
 
 class SettlementDuty(NamedTuple):
@@ -172,11 +182,23 @@ def _audit_duty(market: Market, task: Task, server: int, by_ms: int) -> AuditDut
     assert advert is not None
     assert task.executor is not None
     assert task.result is not None
+    assert task.audit is not None
     needs_proof = task.offer_id in execution.state.run_proofs
     duty = AuditDuty(task.offer_id, offer, task.executor, by_ms, needs_proof, execution.engine_of(task), advert.speed)
+    duty = duty._replace(fetch_ms=fetch_ms_at(execution, task, advert, offer.file_bytes))
+    if market.rules.grace:
+        octets = offer.input_octets + offer.file_bytes + (offer.module_bytes or MAX_MODULE)
+        patience_ms = AUDIT_RUN_FACTOR * fetch_ms_at(execution, task, advert, octets) + AUDIT_EXTRA_MS
+        if task.audit.number == LAST_DRAW:  # the executor's advert, which it can change, has no say any more
+            patience_ms = AUDIT_RUN_FACTOR * times.transfer_ms(octets, advert.uplink) + AUDIT_EXTRA_MS
+            duty = duty._replace(fetch_ms=patience_ms)
+        duty = duty._replace(patience_ms=patience_ms, grace_ends_ms=task.audit.grace_ends_ms)
     if not run.speed:
         return duty
-    budget_ms = _AUDIT_BUDGETS * budget_ms_at(task, advert.speed)
+    own_budget_ms = budget_ms_at(task, advert.speed)
+    budget_ms = _AUDIT_BUDGETS * own_budget_ms
+    if duty.grace_ends_ms:  # as far as the grace leaves time for it
+        budget_ms = max(budget_ms, min(_LAST_AUDIT_BUDGETS * own_budget_ms, times.grace_ms(market.params) // 4))
     stop_ms = times.BASE_MS + ceil_div(1000 * run.spent, max(1, times.spent_fuel(1000, advert.speed)))
     return duty._replace(
         budget_ms=budget_ms,
@@ -261,8 +283,10 @@ def advert_due(market: Market, server: int, now_ms: int, lead_ms: int) -> bool:
     record = market.server(server)
     if record is None or not record.registered or record.leaving:
         return False
-    # A failure clears `fit`, and only a new ADVERT sets it again.
-    return record.advert is None or record.advert.until_ms <= now_ms + lead_ms or not record.fit
+    if record.advert is None or record.advert.until_ms <= now_ms + lead_ms:
+        return True
+    # A failure clears `fit`, and only a new ADVERT sets it again, once the server owes nothing.
+    return not record.fit and not debts.owes(market.execution, server)
 
 
 def head_due(market: Market, server: int, now_ms: int, *, posted_ms: int = 0) -> bool:

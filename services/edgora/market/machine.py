@@ -4,9 +4,9 @@ The same state and block give byte-identical results. A refused operation has no
 recorded, such as those of proposals and of proofs of work that come after the winner's. A timeout fires in the first
 block whose header time has reached it.
 
-A block is executed in this order: restore credits and lift expired bans, execute the transactions, handle task
-timeouts, close the open round, open the next round, freeze a batch, delete old tasks. A server's credit limits the fuel
-that it may take on. Freezing a batch fixes the set of finished tasks that are paid together.
+A block is executed in this order: notice a standstill, restore credits and lift expired bans, execute the transactions,
+handle task timeouts, close the open round, open the next round, freeze a batch, delete old tasks. A server's credit
+limits the fuel that it may take on. Freezing a batch fixes the set of finished tasks that are paid together.
 
 The read-only queries are in `queries`.
 """
@@ -16,27 +16,29 @@ from typing import Self, TypeVar
 
 from msgspec.structs import replace
 
-from edgora.market.audits import audit, engines
+from edgora.market.audits import admission, audit, engines
 from edgora.market.mining import grants, rewards, work_rounds
-from edgora.market.model import since
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import Conviction, Server, Task
 from edgora.market.model.rules import Refusal
 from edgora.market.payments import facts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
-from edgora.market.tasks import absence, checks, lifecycle, rounds
+from edgora.market.tasks import absence, checks, debts, lifecycle, rounds, standstills
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.application import Applied, Outcome, Writes
-from edgora.wire.ledger.blocks import BlockContext, Kind, LedgerCode, OrderedTx, first_version
+from edgora.wire.ledger.blocks import BlockContext, Kind, LedgerCode, OrderedTx
 from edgora.wire.ledger.pbft import Evidence
 from edgora.wire.market import events
 from edgora.wire.market.gas import GasReport
 from edgora.wire.market.terms import AnyAdvert, LongAdvert, RaiseCredit, Terms
 from edgora.wire.market.transactions import (
+    FILING_COUNTS,
+    FILING_OF_STRANGER,
     Absent,
+    Admit,
     Advert,
     Allocation,
     Cancel,
@@ -53,6 +55,7 @@ from edgora.wire.market.transactions import (
 )
 from edgora.wire.market.work import GrantsPayload, WorkPayload
 from edgora.wire.units import Millis
+from edgora.wire.versions import VERSIONS, rules_of
 
 __all__ = ["BatchView", "Market", "RoundView"]
 
@@ -86,6 +89,7 @@ class Market(MarketView):
             Kind.POOL: self._with_payload(VoucherPart, self._pool),
             Kind.RAISE: self._with_payload(RaiseCredit, self._raise),
             Kind.GAS: self._with_payload(GasReport, self._gas),
+            Kind.ADMIT: self._with_payload(Admit, self._admit),
         }
 
     @classmethod
@@ -99,6 +103,7 @@ class Market(MarketView):
         self._begin_block(block)
         if block.validators:  # empty in the first epoch, whose validators the genesis document names
             execution.set_validators(block.validators)
+        standstills.notice(execution)
         self._lift_sanctions()
         outcomes = [self._execute(tx, dry=False) for tx in txs]
         if self._speeds_changed:
@@ -128,7 +133,7 @@ class Market(MarketView):
     def _begin_block(self, block: BlockContext) -> None:
         execution = self.execution
         execution.now_ms, execution.height, execution.block_hash = block.time_ms, block.height, block.hash
-        execution.events = []
+        execution.events, execution.proposer = [], block.proposer
         execution.version = block.version
 
     def knows(self, sender: bytes) -> bool:
@@ -161,8 +166,9 @@ class Market(MarketView):
         execution.recount_validators()
         execution.now_ms, execution.height = execution.state.meta.time_ms, execution.state.meta.height
         execution.events = []
-        if execution.state.terms:  # so that long offers are not refused until the next block names the version
-            execution.version = max(execution.version, since.LONG_FORMS)
+        if execution.state.terms and not execution.rules.long_forms:
+            # So that long offers are not refused until the next block names the version.
+            execution.version = min(version for version in VERSIONS if rules_of(version).long_forms)
         self._rebuild_round_cache()
 
     def _rebuild_round_cache(self) -> None:
@@ -179,8 +185,8 @@ class Market(MarketView):
         if kind == Kind.NOOP:
             return Outcome(LedgerCode.OK)
         handler = self._handlers.get(kind)
-        first = since.EVIDENCE if kind == Kind.EVIDENCE else first_version(kind)
-        if handler is None or self.execution.version < first:
+        rules = self.execution.rules
+        if handler is None or not rules.has_kind(kind) or (kind == Kind.EVIDENCE and not rules.evidence):
             return Outcome(Code.KIND_UNSUPPORTED, encode((kind,)))
         try:
             return Outcome(LedgerCode.OK, handler(tx, dry))
@@ -211,6 +217,8 @@ class Market(MarketView):
                 )
             )
             self.execution.emit(events.AdvertFiled(server.id, advert))
+            if debts.owes(self.execution, server.id):
+                lifecycle.mark_not_live(self.execution, server.id, "OWES")
             if previous is None or (previous.speed, previous.uplink) != (advert.speed, advert.uplink):
                 self._speeds_changed = True
             if terms != self.execution.state.terms.get(server.id):
@@ -240,13 +248,13 @@ class Market(MarketView):
 
     def _result(self, sender: bytes, filing: ResultHash, dry: bool) -> bytes:
         checked = checks.result(self.execution, sender, filing)
-        if dry:
-            return b""
-        if isinstance(checked, checks.ExecutorFiling):
+        if isinstance(checked, checks.ExecutorFiling) and not dry:
             audit.file_result(self.execution, checked)
-        else:
+        elif isinstance(checked, checks.AuditFiling) and not dry:
             audit.file_audit(self.execution, checked)
-        return b""
+        if not self.execution.rules.admission:
+            return b""
+        return FILING_COUNTS if self.execution.counts(self.execution.state.signers[sender]) else FILING_OF_STRANGER
 
     def _settlement(self, sender: bytes, payload: SettlementPayload, dry: bool) -> bytes:
         checks.settlement(self.execution, sender, payload)
@@ -317,6 +325,10 @@ class Market(MarketView):
             self.execution.state.gas_reports.put(server.id, report)
         return b""
 
+    def _admit(self, sender: bytes, vote: Admit, dry: bool) -> bytes:
+        admission.vote(self.execution, checks.sender_validator(self.execution, sender).id, vote, dry=dry)
+        return b""
+
     # ---- time
 
     def _lift_sanctions(self) -> None:
@@ -341,11 +353,13 @@ class Market(MarketView):
             if execution.now_ms > offer.deadline_ms + execution.params.file_ms:
                 lifecycle.free_room(execution, task.executor, task.weight)
                 audit.end_late(execution, task, Reason("NOTHING_FILED", subject, (task.executor,)))
-            elif lifecycle.can_reassign(execution, task, task.executor):
+            elif not lifecycle.can_reassign(execution, task, task.executor):  # it keeps the task until filing closes
+                execution.state.put_task(replace(task, file_by_ms=0))  # 0: never reassign
+            elif standstills.excuses(execution, task):
+                lifecycle.take_back(execution, task, "STANDSTILL")
+            else:
                 lifecycle.count_late(execution, task, task.executor, "LATE")
                 lifecycle.reopen(execution, task, "OVERDUE")
-            else:  # no other server can take the task, so the executor keeps it until filing closes
-                execution.state.put_task(replace(task, file_by_ms=0))  # 0: never reassign
 
     def _next_wake_ms(self, freeze_ms: int | None) -> int:
         """The next time at which the state changes without a transaction; 0 if there is none.
@@ -354,7 +368,7 @@ class Market(MarketView):
         """
         execution = self.execution
         state = execution.state
-        instants = [state.timers.next_ms(), freeze_ms]
+        instants = [state.timers.next_ms(), freeze_ms, standstills.next_beat_ms(execution)]
         if state.round is not None:
             instants.append(state.round.closes_ms)
         elif state.open:

@@ -8,6 +8,7 @@ from edgora.market.model.costs import price_of
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import (
     Account,
+    AdmissionRecord,
     BatchRecord,
     Conviction,
     Entry,
@@ -25,6 +26,7 @@ from edgora.wire.market.gas import GasReport
 from edgora.wire.market.terms import Terms
 from edgora.wire.market.transactions import ChainFact, MarketParams, Offer, RoundInstance, TaskState
 from edgora.wire.units import Digest
+from edgora.wire.versions import RuleSet
 
 __all__ = ["BatchView", "MarketView", "RoundView"]
 
@@ -62,6 +64,10 @@ class MarketView:
     def version(self) -> int:
         """The version of the rules that applied to the last block."""
         return self.execution.version
+
+    @property
+    def rules(self) -> RuleSet:
+        return self.execution.rules
 
     @property
     def now_ms(self) -> int:
@@ -111,6 +117,11 @@ class MarketView:
         """By server id, the votes for more than the `credit0` in force."""
         votes = self.execution.state.credit_votes
         return {server: votes[server].credit for server in votes.ordered() if votes[server].credit > self.credit0}
+
+    def admissions(self) -> dict[int, AdmissionRecord]:
+        """By server id: whether a quorum has admitted it to audit, and who has voted to change that."""
+        admissions = self.execution.state.admissions
+        return {server: admissions[server] for server in admissions.ordered()}
 
     def terms(self, server_id: int) -> Terms | None:
         """The terms of the server's newest advert; None if that has none."""

@@ -10,6 +10,7 @@ from edgora.market.machine import Market
 from edgora.market.model.records import Server, Task
 from edgora.market.model.rules import exclusion, pair_value, room_of
 from edgora.market.payments.settlement import freeze_at_ms
+from edgora.market.tasks import debts
 from edgora.wire.codes import Code, refusal_sentence
 from edgora.wire.encoding.codec import from_u128
 from edgora.wire.market import events
@@ -71,7 +72,7 @@ def _task_reasons(market: Market, task: Task, subject: str, now_ms: int) -> Iter
         estimated_fuel = min(task.offer.fuel_limit, elapsed_ms * speed // 1000)
         yield Reason("RUNNING", subject, (task.executor, estimated_fuel, task.offer.fuel_limit))
     elif state == TaskState.DONE and task.audit is not None:
-        yield _explain_audit(task, subject)
+        yield _explain_audit(market, task, subject)
     elif state == TaskState.FINAL:
         yield from _explain_final(market, task, subject)
     elif state == TaskState.CERTIFIED:
@@ -151,11 +152,14 @@ def _first_room_ms(market: Market) -> int | None:
     return min(running, default=None)
 
 
-def _explain_audit(task: Task, subject: str) -> Reason:
+def _explain_audit(market: Market, task: Task, subject: str) -> Reason:
     audit = task.audit
     assert audit is not None
     if audit.number:  # auditors were drawn at least once
         waiting = tuple(a.server for a in audit.auditors if not a.closed)
+        if waiting and audit.grace_ends_ms > market.now_ms and task.executor is not None:
+            owing = (task.executor,) if debts.is_owing(market.execution, task) else waiting
+            return Reason("GRACE", subject, (audit.grace_ends_ms, *owing))
         return Reason("AUDIT" if waiting else "AUDIT_ENDS", subject, (audit.ends_ms, *waiting))
     if audit.is_spared:  # the draw chose no audit; `draw_by_ms` is now the deadline for a dispute
         return Reason("DISPUTABLE", subject, (audit.draw_by_ms,))
@@ -190,4 +194,6 @@ def server_reason(market: Market, server: Server) -> str:
         return refusal_sentence(Code.SERVER_UNBONDING, (server.id,))
     if server.advert is None or server.advert.until_ms <= market.now_ms:
         return "it has no live advert"
+    if debts.owes(market.execution, server.id):
+        return reason_sentence(Reason("OWES"))
     return "it has withdrawn" if not server.advert.capacity else "it must file a new advert after a fault"

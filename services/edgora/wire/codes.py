@@ -178,13 +178,17 @@ class Code(_ReceiptCode):
         "result code {0} is unknown here; executors file 0..8, auditors 0..9, and both 10 or 11 for a stopped run",
     )
     FUEL_OVER = 116, "fuel_used {0} is above the offer's limit {1}"
-    HELD_SHORT = 117, "{0} valid Held by other servers, {1} are needed; spread the sealed result further"
+    HELD_SHORT = (
+        117,
+        "{0} valid Held by other validators or admitted servers, {1} are needed; spread the sealed result further",
+    )
     AUDIT_FORM = (
         118,
         "an executor files cipherDigest, Held of others and the proof of its run; an auditor the last alone",
     )
     FILING_CLOSED = 119, "filing for this task closed at {0}"
     AUDIT_CLOSED = 120, "the audit of this task is over, or this server's deadline for it has passed"
+    GRACE_RUNS = 121, "the executor has until {0} to hand over what the audit needs; keep asking for it"
 
     # Settlement of a batch of finished tasks. A batch is frozen once its tasks are fixed.
     NO_BATCH = 128, "no batch is frozen; wait for one"
@@ -220,6 +224,8 @@ class Code(_ReceiptCode):
 
     KIND_UNSUPPORTED = 160, "kind {0} is not executed by this version"
     CANCEL_GIVEN = 161, "the task's server has been told to stop already; nothing to do"
+
+    ADMIT_UNKNOWN = 162, "the ledger knows no registered server {0}; start its node, which registers, and vote again"
 
     # Work rounds: races by proof of work for the first turn to publish a batch. A grant is a server's hash power.
     NO_WORK_ROUND = 168, "no work round is open; the next one opens when a batch freezes"

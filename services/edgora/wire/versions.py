@@ -1,19 +1,87 @@
-"""Versions of the rules by which replicas execute a block.
+"""The rules by which replicas execute a block, as one record for each version.
 
 A consortium starts with the version in its genesis document. It switches to a newer version at a height that a quorum
-of its validators approved. Blocks below that height keep their results. So every change to execution results needs a
-new version here, and the code checks `BlockContext.version` to see which one applies.
+of its validators approved. Blocks below that height keep their results. So every change to execution results is a new
+field of `RuleSet` that a new version turns on. Other modules read these fields, and compare no versions.
 """
 
 from collections.abc import Mapping
+from dataclasses import dataclass, replace
 
 from edgora.wire.errors import Refused
+from edgora.wire.ledger.blocks import Kind
 
-__all__ = ["NEWEST_VERSION", "VERSIONS", "check_version"]
+__all__ = ["NEWEST_VERSION", "VERSIONS", "RuleSet", "check_version", "rules_of"]
 
-VERSIONS: Mapping[int, str] = {
-    1: "The rules of the first release.",
-    2: "A round of allocation closes in the block that opens it if no plan can be worth a thousandth more than the "
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RuleSet:
+    """One version of the rules (market.md 12). The defaults are those of version 1."""
+
+    changes: str
+    """What this version changed, for the operators who approve it."""
+    last_kind: Kind = Kind.CANCEL
+    """A block holds no transaction of a later kind: nodes of an earlier release would not vote for it."""
+
+    # ---- version 2
+
+    proofs_of_runs: bool = False
+    """Executor and auditors prove that they ran the task."""
+    patient_audits: bool = False
+    """A missing key counts only after a second draw, which lasts a minute and may select the same auditors."""
+    live_draws: bool = False
+    """A draw selects among live servers only."""
+    deterrent_fines: bool = False
+    """Fines follow what a lie can gain, and small stakes raise the audit rate. A missing key and an idle auditor cost too."""
+    dispute_window: bool = False
+    """A result that is not drawn stays DONE until its UE has had time to dispute it."""
+    withheld_inputs: bool = False
+    """A source that does not forward an input gets neither the task nor its fee."""
+    evidence: bool = False
+    """Evidence against a validator is executed, and not only ordered."""
+    instant_rounds: bool = False
+    """A round closes at once if greedy's plan cannot be beaten."""
+    short_retention: bool = False
+    """Ended tasks leave the state a minute after their deadline."""
+    any_server_ids: bool = False
+    """The number of live servers is limited, and no longer their ids."""
+    changing_validators: bool = False
+    work_rounds: bool = False
+
+    # ---- version 3
+
+    long_forms: bool = False
+    """Long offers, and adverts with terms."""
+    timed_runs: bool = False
+    """An assigned task has a `Run`. Slow runs, cancelling and verifying depend on that record."""
+    engine_changes: bool = False
+    """Nobody is blamed for work that another engine made impossible."""
+    exact_pool: bool = False
+    """The reward shares a section with the deployer's tasks, and can leave the pool with a shortfall."""
+    measured_gas: bool = False
+    """Fees and the size of batches follow what validators measure, and a batch that is too large is withdrawn."""
+    policy_bytes: bool = False
+    """The name of a refused policy is cut by bytes, and not by characters."""
+
+    # ---- version 4
+
+    admission: bool = False
+    """Only validators and admitted servers witness, audit, hold results, run verified tasks and count towards f + 1."""
+    grace: bool = False
+    """An audit without a verdict gets a last draw, in which servers have up to half an hour to bring what they owe."""
+    fines_follow_asks: bool = False
+    """The least fine follows the validators' asks, and `audit_pay` only caps it."""
+    standstills: bool = False
+    """The time in which the ledger made no block counts against no server."""
+
+    def has_kind(self, kind: int) -> bool:
+        return 1 <= kind <= self.last_kind
+
+
+_FIRST = RuleSet(changes="The rules of the first release.")
+_SECOND = replace(
+    _FIRST,
+    changes="A round of allocation closes in the block that opens it if no plan can be worth a thousandth more than the "
     "built-in one. "
     "Ended tasks leave the state a minute after their deadline; nodes keep them in their archives. "
     "Auditors compare what was sealed to the user, too, and prove that they ran the task. "
@@ -25,7 +93,23 @@ VERSIONS: Mapping[int, str] = {
     "A source that does not forward an input gets neither the task nor its fee. "
     "Validators can be replaced by others, and servers' numbers may pass 63. "
     "A consortium can have work rounds: proof of work finds who may publish a batch first.",
-    3: "A longer offer names a runtime, files and processor time, and allows minutes and gigabytes. "
+    last_kind=Kind.ABSENT,
+    proofs_of_runs=True,
+    patient_audits=True,
+    live_draws=True,
+    deterrent_fines=True,
+    dispute_window=True,
+    withheld_inputs=True,
+    evidence=True,
+    instant_rounds=True,
+    short_retention=True,
+    any_server_ids=True,
+    changing_validators=True,
+    work_rounds=True,
+)
+_THIRD = replace(
+    _SECOND,
+    changes="A longer offer names a runtime, files and processor time, and allows minutes and gigabytes. "
     "Prices and asks have three decimals. "
     "Adverts list cores, memory, limits and runtimes; an engine counts while enough validators have it. "
     "Memory is allocated, and long tasks leave room for short ones. "
@@ -33,10 +117,37 @@ VERSIONS: Mapping[int, str] = {
     "A running task can be cancelled, and a user can have a result verified. "
     "Validators measure gas on the chain: fees and the size of batches follow it, and one too large is withdrawn. "
     "A quorum can raise the credit of servers as far as their stakes cover.",
-}
+    last_kind=Kind.GAS,
+    long_forms=True,
+    timed_runs=True,
+    engine_changes=True,
+    exact_pool=True,
+    measured_gas=True,
+    policy_bytes=True,
+)
+_FOURTH = replace(
+    _THIRD,
+    changes="Only validators, and servers that a quorum has admitted, audit and count towards a verdict. "
+    "An executor that owes its auditors something gets no work, and is fined only after a grace of up to half an hour. "
+    "The least fine follows the asks. "
+    "An auditor that was busy or away pays nothing, and a standstill of the ledger makes no server late.",
+    last_kind=Kind.ADMIT,
+    admission=True,
+    grace=True,
+    fines_follow_asks=True,
+    standstills=True,
+)
+_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH}
+
+VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RULES.items()}
 """What each version changed."""
 
 NEWEST_VERSION = max(VERSIONS)
+
+
+def rules_of(version: int) -> RuleSet:
+    """Return a version's rules. A client can meet a version that is newer than its release, and gets the newest."""
+    return _RULES[min(version, NEWEST_VERSION)]
 
 
 def check_version(version: int, height: int = 0) -> None:

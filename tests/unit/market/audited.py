@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from edgora.wire.market.transactions import TaskState, code_name
+from edgora.wire.versions import NEWEST_VERSION
 from unit.market.world import TEST_PARAMS, World
 
 ALWAYS = replace(TEST_PARAMS, audit_bps=10_000)
@@ -13,9 +14,9 @@ def code(outcome) -> str:
     return code_name(outcome.code)
 
 
-def made(params=ALWAYS, servers=4, source=None, **fields):
+def made(params=ALWAYS, servers=4, source=None, version=NEWEST_VERSION, **fields):
     """A world with one assigned task, to be run by another server than its source (the last one, which is too dear)."""
-    w = World(params=params, servers=servers)
+    w = World(params=params, servers=servers, version=version)
     source = servers - 1 if source is None else source
     w.advertise()
     w.advertise(source, ask=10**6)
@@ -26,8 +27,8 @@ def made(params=ALWAYS, servers=4, source=None, **fields):
     return w
 
 
-def done(params=ALWAYS, servers=4, **fields):
-    w = made(params, servers)
+def done(params=ALWAYS, servers=4, version=NEWEST_VERSION, **fields):
+    w = made(params, servers, version=version)
     assert w.file(w.id, **fields).code == 0
     assert w.task(w.id).state == TaskState.DONE
     return w

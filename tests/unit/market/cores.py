@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.events import TaskSettled
-from edgora.wire.market.transactions import Cancel, MarketParams, TaskState, code_name
+from edgora.wire.market.events import TaskEnded, TaskSettled
+from edgora.wire.market.transactions import Cancel, Dispute, MarketParams, TaskState, code_name
 from unit.market.world import TEST_PARAMS, World
 
 M = 10**6
@@ -62,10 +62,17 @@ class Cores(World):
     def cancel(self, after_ms: int) -> str:
         return code_name(self.send(self.ue.key, Kind.CANCEL, Cancel(self.id), after_ms).code)
 
+    def dispute(self) -> None:
+        self.accepted(self.ue.key, Kind.DISPUTE, Dispute(self.id))
+
     def state(self) -> TaskState:
         """The task's state, or the one in which it ended without pay."""
-        task = self.task(self.id)
-        return TaskState(task.cause or task.state)
+        ended = self.ending()
+        return TaskState(ended.state if ended else self.task(self.id).state)
+
+    def ending(self) -> TaskEnded | None:
+        """A task that ends long after its deadline leaves the state at once, and only its event tells how."""
+        return next((e for e in self.events if isinstance(e, TaskEnded) and e.offer_id == self.id), None)
 
     def bill(self) -> int:
         """Have the chain settle the task, and return the wei that it took from the deposit."""

@@ -175,7 +175,7 @@ class Model:
     def on_TaskReopened(self, event: TaskReopened, now) -> None:
         task = self.tasks[event.offer_id]
         assert task.state == (S.DONE if event.reason.code == "UNVERIFIABLE" else S.ASSIGNED)
-        if event.reason.code not in {"ENGINE_CHANGED", "UNVERIFIABLE"}:
+        if event.reason.code not in {"ENGINE_CHANGED", "UNVERIFIABLE", "STANDSTILL"}:
             task.reopened += 1
             task.first_code = task.code if event.reason.code != "OVERDUE" else None
             task.first = event.server
@@ -293,9 +293,12 @@ class Model:
         }[event.state]
         assert task.state == legal, f"{task.state.name} -> {S(event.state).name}"
         desired, measured = task.offer.desired_ms, max(1, task.done_ms - task.assigned_ms)
-        if (event.state == S.LATE and cause != "DEADLINE_SHORT") or cause in {"WALL", "STOP_REFUTED"}:
+        if (event.state == S.LATE and cause not in {"DEADLINE_SHORT", "STANDSTILL"}) or cause in {
+            "WALL",
+            "STOP_REFUTED",
+        }:
             self._late(task.executor, task, now)
-        elif cause in {"BAD_INPUT", "BAD_MODULE", "NO_VERDICT"}:
+        elif cause in {"BAD_INPUT", "BAD_MODULE", "NO_VERDICT", "AUDIT_OWED"}:
             self._counts(task.executor, desired, measured)
         elif cause == "LOST_DISPUTE":
             self._counts(task.executor, desired, 4 * desired)

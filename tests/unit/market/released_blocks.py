@@ -16,7 +16,6 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 from edgora.simulation.market.load import MarketLoad
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.ledger.blocks import first_version
 from unit.market.test_market_machine import step, variant
 
 _REPLAY = """
@@ -40,7 +39,7 @@ class _KnownKinds(MarketLoad):
     """The ledger orders no transaction of a kind that the rules lack."""
 
     def orders(self, market, now_ms):
-        return [order for order in super().orders(market, now_ms) if first_version(order.kind) <= market.version]
+        return [order for order in super().orders(market, now_ms) if market.rules.has_kind(order.kind)]
 
 
 def record(seed: int, version: int, blocks: int = 120) -> tuple[str, bytes]:

@@ -6,11 +6,13 @@ from edgora.simulation.market.strategies import STRATEGIES, compare_strategies
 from edgora.simulation.market.time_strategies import compare_time_strategies
 
 
-def test_lying_earns_less_than_honest_work():
+@pytest.mark.parametrize(("version", "gaining"), [(3, set()), (4, {"says that it got no key"})])
+def test_lying_earns_less_than_honest_work(version, gaining):
+    """Since version 4 an auditor's complaint costs it nothing, because an executor can give an honest one cause."""
     # Fines fall as audits rise, so a lie is worth the same on average. But a short run then depends less on luck.
-    honest, *lies = compare_strategies(tasks=70, audit_bps=2_000)
+    honest, *lies = compare_strategies(tasks=70, audit_bps=2_000, version=version)
     assert honest.gain > 0
-    assert {o.strategy: o.gain - o.honest for o in lies if o.gain >= o.honest} == {}
+    assert {o.strategy for o in lies if o.gain >= o.honest} == gaining
 
 
 @pytest.mark.slow

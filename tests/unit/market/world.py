@@ -13,11 +13,13 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
+from edgora.crypto.sign import SigningKey
 from edgora.market.machine import Market
 from edgora.market.model.costs import max_fuel_cost
 from edgora.market.model.records import Server, Task
 from edgora.simulation.market.actors import Consortium, DevChain, Seller, Ue, make_ordered_tx
 from edgora.simulation.market.invariants import Watch
+from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.application import Applied, Outcome
 from edgora.wire.ledger.blocks import BlockContext, Kind, OrderedTx
@@ -28,6 +30,7 @@ from edgora.wire.market.transactions import (
     Offer,
     OfferFlag,
     ResultCode,
+    ServerRegistered,
     SettlementPayload,
     TaskState,
     refusal_numbers,
@@ -143,6 +146,17 @@ class World:
         assert found is not None
         return found
 
+    def register(self, count: int) -> list[int]:
+        """Servers that are no validators register with the contract. Returns their numbers."""
+        sellers = self.consortium.sellers
+        numbers = list(range(len(sellers), len(sellers) + count))
+        for number in numbers:
+            key = SigningKey.derived(f"stranger {number}")
+            sellers.append(Seller(self.consortium, number, key))
+            fact = ServerRegistered(number, key.address, key.address, bytes(32), stake=to_u96(10**18))
+            self.attest(ChainFact(keccak(b"registered %d" % number), 0, 0, fact))
+        return numbers
+
     def seller(self, number: int) -> Seller:
         return self.consortium.sellers[number]
 
@@ -202,7 +216,10 @@ class World:
         return offer_id
 
     def others(self, number: int, count: int) -> list[int]:
-        return [i for i in range(len(self.consortium.sellers)) if i != number][:count]
+        """Other servers whose word counts."""
+        return [i for i in range(len(self.consortium.sellers)) if i != number and self.market.execution.counts(i)][
+            :count
+        ]
 
     def file(self, offer_id: bytes, **fields: object) -> Outcome:
         """The executor files its result, held by f+1 others."""

@@ -11,6 +11,7 @@ from edgora.wire.market.terms import Terms, memory_mib
 from edgora.wire.market.transactions import Advert, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE
+from edgora.wire.versions import rules_of
 
 __all__ = ["Seller", "advertisers", "live_sellers", "upgrade_needed"]
 
@@ -91,10 +92,10 @@ def _terms_of(advert: rest.Advert) -> Terms:
 def upgrade_needed(info: rest.Info, what: str, field: str) -> Refused | Unavailable:
     """Return the error for something that no server offers yet, because it came with version 3 of the rules."""
     version, newest = (1, 1) if info.rules is None else (info.rules.version, info.rules.newest)
-    if version >= 3:
+    if rules_of(version).long_forms:
         detail = f"no server has advertised its terms of version 3 yet, which {what} needs"
         return Unavailable(detail, field="servers", fix="ask again in a few seconds")
-    install = "" if newest >= 3 else "install the newest release on their nodes and "
+    install = "" if rules_of(newest).long_forms else "install the newest release on their nodes and "
     return Refused(
         f"{what} needs version 3 of the rules, and this consortium follows version {version}",
         field=field,

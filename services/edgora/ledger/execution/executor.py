@@ -26,7 +26,7 @@ from edgora.wire.errors import Broken
 from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Application, Applied, Outcome, Writes
 from edgora.wire.ledger.blocks import BlockContext, Header, Kind, LedgerCode, OrderedTx, Receipt, SignedTx, Tx
 from edgora.wire.units import Digest
-from edgora.wire.versions import check_version
+from edgora.wire.versions import check_version, rules_of
 
 __all__ = ["BlockResult", "Executor", "Lane"]
 
@@ -200,7 +200,7 @@ class Executor:
             if outcome is None:  # it approves no validator set, so it may approve an upgrade
                 outcome = self.upgrades.approve(tx.sender, tx.payload, writes)
             return outcome
-        if tx.kind == Kind.EVIDENCE and version < 2:  # version 2 of the rules introduced this kind
+        if tx.kind == Kind.EVIDENCE and not rules_of(version).evidence:
             return Outcome(LedgerCode.BAD_PAYLOAD)
         return Outcome(LedgerCode.OK) if tx.kind == Kind.NOOP else None
 

@@ -22,6 +22,7 @@ from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Outcome
 from edgora.wire.ledger.blocks import LedgerCode, Tx, max_faulty, quorum
 from edgora.wire.ledger.members import MIN_MEMBERS, EpochRecord, Member, NextMembers
 from edgora.wire.units import ZERO_ADDRESS
+from edgora.wire.versions import rules_of
 
 __all__ = ["ValidatorSets"]
 
@@ -72,7 +73,7 @@ class ValidatorSets:
 
     def can_change(self, version: int) -> bool:
         """Whether this version of the rules allows the validator set to change."""
-        return version >= 2
+        return rules_of(version).changing_validators
 
     @property
     def elected_addresses(self) -> tuple[bytes, ...]:

@@ -15,7 +15,8 @@ from enum import StrEnum, auto
 from edgora.ledger.config import Params
 from edgora.ledger.execution.executor import Executor, Lane
 from edgora.wire.encoding.codec import encode
-from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, first_version
+from edgora.wire.ledger.blocks import SignedTx, Tx
+from edgora.wire.versions import rules_of
 
 __all__ = ["Admission", "Entry", "Pool", "Selection", "find_defect"]
 
@@ -43,10 +44,6 @@ class Admission(StrEnum):
     POOL_FULL = auto()
 
 
-_FIRST_VERSIONS = {int(kind): first_version(kind) for kind in Kind}
-"""Nodes of an earlier release vote for no block with a kind that their rules lack."""
-
-
 def find_defect(signed: SignedTx, octets: int, height: int, version: int, params: Params) -> Admission | None:
     """Run the stateless checks: return why a block of this height must not hold the transaction, or None if it may.
 
@@ -55,7 +52,7 @@ def find_defect(signed: SignedTx, octets: int, height: int, version: int, params
     tx = signed.tx
     if octets > params.tx_octets:
         return Admission.TOO_LARGE
-    if tx.kind not in _FIRST_VERSIONS or version < _FIRST_VERSIONS[tx.kind]:
+    if not rules_of(version).has_kind(tx.kind):
         return Admission.BAD_KIND
     if tx.valid_until < height:
         return Admission.EXPIRED

@@ -14,41 +14,35 @@ The cases, where k is the parameter `auditors`:
     DISPUTE by the task's UE        -> k auditors, whatever the draw said
     f+1 agree with the executor     -> FINAL; auditors that disagree are fined
     f+1 agree against the executor  -> DISPUTED; the executor is fined
-    f+1 auditors got no input key   -> DISPUTED; the executor loses credit, and is fined since version 2
-    all auditors done, no verdict   -> a second draw, then DISPUTED without a fine
-    an auditor skipped its run      -> since version 2 it pays what its run would have cost
+    f+1 auditors complain (`debts`) -> the executor gets no work; the last draw, which has a grace
+    all auditors done, no verdict   -> a second draw, then the last one
+    f+1 complain after the grace    -> DISPUTED; the executor is fined
+    no verdict after the grace      -> DISPUTED; auditors that stayed silent pay what their run would have cost
 
-A task that has no verdict in time becomes DISPUTED without a fine. The module `auditors` draws the auditors, `verdicts`
-counts their filings, and `stakes` computes and splits the fines.
+The module `auditors` draws the auditors, `verdicts` counts their filings, and `stakes` computes and splits the fines.
+`slow_runs` and `engines` have the rest, and `wire.versions` says what earlier rules lack.
 
-Version 2 of the rules adds the following. A result that was filed under version 1 is compared as in version 1.
-
+- Only validators and admitted servers are witnesses and auditors. Any other executor is not among the f+1.
 - Two filings are equal only if their sealed results are equal and both servers proved that they ran the task.
-- A missing key counts only after the second draw, because the executor may have been offline.
 - A result that the draw spares becomes FINAL only after its UE has had time to decrypt and dispute it.
 - A UE that disputes a correct result pays the auditors from the rest of the task's reservation.
 - UNAVAILABLE also excludes the source, which did not forward the input. The new executor gets the source's fee.
-
-Version 3 adds the following, for tasks that were assigned under it. `slow_runs` and `engines` have the rest.
-
 - A run that was stopped for its time or by a CANCEL is filed, audited and paid like one with a result.
 - A claim that a run was slow, and a result that its UE wants verified, are audited at once.
-- If f+1 auditors use up several times the executor's processor time without an end, the executor is fined.
-- A server that sells whole cores is not at fault for a deadline that left it less time than it may take.
+- A server is not at fault for a deadline that left it less time than it may take, nor after a standstill of the ledger.
 """
 
 from msgspec.structs import replace
 
 from edgora.market.audits import slow_runs
 from edgora.market.audits.auditors import draw_auditors, hash_to_int, witness_of
-from edgora.market.audits.verdicts import close_auditors, end_without_verdict, evaluate_filings, file_audit
-from edgora.market.model import since
+from edgora.market.audits.verdicts import close_auditors, evaluate_filings, file_audit, run_out_of_time
 from edgora.market.model.costs import auditable
 from edgora.market.model.execution import BAN_MS, Execution
-from edgora.market.model.records import Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
+from edgora.market.model.records import LAST_DRAW, Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.market.payments import stakes
-from edgora.market.tasks import checks, lifecycle
+from edgora.market.tasks import checks, lifecycle, standstills
 from edgora.market.tasks.checks import ExecutorFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
@@ -153,6 +147,9 @@ def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: R
         lifecycle.free_room(execution, executor, task.weight)
         _end_excused(execution, task, executor)
         return
+    if code == ResultCode.WALL and standstills.excuses(execution, task):
+        lifecycle.take_back(execution, replace(task, result=None), "STANDSTILL")
+        return
     if code == ResultCode.WALL:  # the run exceeded its wall-clock limit
         lifecycle.count_late(execution, task, executor, "WALL")
     elif code == ResultCode.UNAVAILABLE:  # the executor could not fetch the input
@@ -165,7 +162,7 @@ def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: R
         end_late(execution, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
         return
     source_withheld = code == ResultCode.UNAVAILABLE and executor != task.offer.source
-    if source_withheld and execution.version >= since.WITHHELD_INPUTS and not task.reopened:
+    if source_withheld and execution.rules.withheld_inputs and not task.reopened:
         task = replace(task, excluded=(task.offer.source,))  # a source must gain nothing by withholding an input
     if not task.reopened and lifecycle.can_reassign(execution, task, executor):
         lifecycle.reopen(execution, replace(task, result=None), code.name, accused=code in _BAD_TASK_CODES)
@@ -183,8 +180,12 @@ def _end_excused(execution: Execution, task: Task, executor: int) -> None:
 
 
 def end_late(execution: Execution, task: Task, reason: Reason) -> None:
-    """The task ends as LATE: the executor is not paid, and loses credit and reputation."""
+    """The task ends as LATE: the executor is not paid, and loses credit and reputation unless it has an excuse."""
     assert task.executor is not None
+    if standstills.excuses(execution, task):
+        reason = Reason("STANDSTILL", task.offer_id.hex(), (task.executor,))
+        lifecycle.end_unpaid(execution, task, TaskState.LATE, reason)
+        return
     lifecycle.count_late(execution, task, task.executor, "LATE")
     lifecycle.mark_not_live(execution, task.executor, "LATE", task.offer_id.hex())
     lifecycle.end_unpaid(execution, task, TaskState.LATE, reason)
@@ -222,7 +223,7 @@ def _skip_audit(execution: Execution, task: Task, seed: bytes) -> None:
     assert audit is not None
     window_ms = min(execution.params.batch_ms, _DISPUTE_WINDOW_MS + task.offer.output_octets // 1024)
     until_ms = result.filed_ms + window_ms
-    if execution.version < since.DISPUTE_WINDOW or execution.now_ms >= until_ms:
+    if not execution.rules.dispute_window or execution.now_ms >= until_ms:
         lifecycle.finalise(execution, task)
     else:  # storing the seed makes `Audit.is_spared` true
         execution.state.put_task(replace(task, audit=replace(audit, witness=None, seed=seed, draw_by_ms=until_ms)))
@@ -244,10 +245,11 @@ def handle_timeout(execution: Execution, task: Task) -> None:
     """Handle the timeout of a DONE task: the deadline for a dispute, the verdict, the DRAW or an auditor has passed."""
     audit = task.audit
     assert audit is not None
+    resolved_ms = execution.resolved_ms(task.offer.deadline_ms, task.offer.run_ms, task.offer.file_bytes)
     if audit.is_spared:  # nobody disputed it
         lifecycle.finalise(execution, task)
-    elif execution.now_ms >= execution.resolved_ms(task.offer.deadline_ms, task.offer.run_ms, task.offer.file_bytes):
-        end_without_verdict(execution, task)
+    elif audit.number != LAST_DRAW and execution.now_ms >= resolved_ms:
+        run_out_of_time(execution, task)
     elif audit.number == 0:  # no DRAW came, so the result is audited
         if audit.witness is not None:
             execution.emit(events.DrawMissed(task.offer_id, audit.witness))

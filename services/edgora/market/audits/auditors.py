@@ -1,24 +1,24 @@
 """Selects a task's witness, and the auditors that compute the task again (market.md 5).
 
 The witness is a server that reveals a random number in a DRAW transaction. That number decides whether there is an
-audit. A "draw" in lower case is one selection of auditors; a second draw follows if the first gives no verdict. The
+audit. A "draw" in lower case is one selection of auditors; further draws follow while there is no verdict. The
 executor ran the task, and the source is the server that its UE uploaded to. "Version" is that of the ledger's rules.
 """
 
 from msgspec.structs import replace
 
 from edgora.market.audits import slow_runs
-from edgora.market.model import since
 from edgora.market.model.execution import Execution
-from edgora.market.model.records import Audit, Auditor, Server, Task, with_run
+from edgora.market.model.records import LAST_DRAW, Audit, Auditor, Filing, Server, Task, with_run
 from edgora.market.model.rules import ceil_div, pair_weight, room_of
 from edgora.market.tasks import lifecycle
 from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, audit_time_ms, can_audit_in_time
+from edgora.market.tasks.debts import JUDGING_CODES
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events, times
-from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, ResultCode
+from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, Advert, ResultCode
 
-__all__ = ["budget_ms_at", "draw_auditors", "hash_to_int", "let_stand", "may_stand", "witness_of"]
+__all__ = ["budget_ms_at", "draw_auditors", "fetch_ms_at", "hash_to_int", "let_stand", "may_stand", "witness_of"]
 
 _OFFLINE_GRACE_MS = 60_000
 """The minimum duration of a second draw, and the duration of a draw without auditors. `audit_max_ms` caps it."""
@@ -31,36 +31,52 @@ def hash_to_int(digest: bytes) -> int:
 
 def witness_of(execution: Execution, task: Task) -> int | None:
     """Pick the witness by the hash of the offer id: a live server other than executor and source, or else None."""
-    live = execution.live()
+    assert task.executor is not None
+    live = [server for server in execution.live() if execution.counts(server.id)]
     if not live:
         return None
+    barred = {task.executor, task.offer.source}
+    if not execution.counts(task.executor):
+        # A witness that proposes the result's block can try hashes until its number spares the result. For an executor
+        # that counts, that takes a second fault.
+        barred.add(execution.state.signers.get(execution.proposer, task.executor))
     first = hash_to_int(keccak(task.offer_id)) % len(live)
     for offset in range(len(live)):
         server = live[(first + offset) % len(live)]
-        if server.id not in {task.executor, task.offer.source}:
+        if server.id not in barred:
             return server.id
     return None
 
 
-def _eligible_auditors(execution: Execution, task: Task, audit: Audit, seed: bytes) -> list[Server]:
+def _may_be_drawn_again(execution: Execution, filing: Filing, number: int) -> bool:
+    if number == LAST_DRAW:
+        return filing.code not in JUDGING_CODES
+    return execution.rules.patient_audits and filing.code == ResultCode.NO_KEY
+
+
+def _eligible_auditors(execution: Execution, task: Task, audit: Audit, number: int, seed: bytes) -> list[Server]:
     """The servers that can audit the task, starting at the one that `seed` selects. The source comes last."""
     # Since version 2 the seed selects among live servers only. Among all servers, it would favour a server whose
     # predecessors in the list have left.
-    servers = execution.live() if execution.version >= since.LIVE_DRAWS else list(execution.state.servers.values())
+    servers = execution.live() if execution.rules.live_draws else list(execution.state.servers.values())
+    servers = [server for server in servers if execution.counts(server.id)]
     first = hash_to_int(seed) % max(1, len(servers))
-    # Since version 2 an auditor whose filing (its report) says that it got no key to the input may be drawn again.
+    servers = servers[first:] + servers[:first]
+    if number == LAST_DRAW:  # the grace is also for auditors that are away
+        others = (server for server in execution.state.servers.values() if not execution.is_live(server))
+        servers += [server for server in others if execution.counts(server.id) and not server.leaving]
     already_filed = {
         a.server
         for a in audit.auditors
-        if a.filing is not None and (execution.version < since.PATIENT_AUDITS or a.filing.code != ResultCode.NO_KEY)
+        if a.filing is not None and not _may_be_drawn_again(execution, a.filing, number)
     }
     offer, engine = task.offer, execution.engine_of(task)
     eligible = [
         server
-        for server in servers[first:] + servers[:first]
+        for server in servers
         if server.id != task.executor
         and server.id not in already_filed
-        and execution.is_live(server)
+        and (execution.is_live(server) or number == LAST_DRAW)
         and can_audit_in_time(execution, server, offer)
         and (not execution.is_long(offer) or execution.can_run(server, offer, engine))
     ]
@@ -77,13 +93,20 @@ def _eligible_auditors(execution: Execution, task: Task, audit: Audit, seed: byt
     if task.run.cores:  # `run_ms` bounds the executor's time, and says little about a much slower server's
         most_ms = times.audit_max_ms(execution.params, offer.run_ms, offer.file_bytes)
         eligible.sort(key=lambda server: server.advert is None or budget_ms_at(task, server.advert.speed) > most_ms)
-    return eligible
+    return sorted(eligible, key=lambda server: not execution.is_live(server))
 
 
 def budget_ms_at(task: Task, speed: int) -> int:
     """The executor's budget on an auditor of this speed. A slower one needs more time, and a faster one gets no less."""
     run = task.run
     return ceil_div(run.budget_ms * run.speed, min(speed, run.speed))
+
+
+def fetch_ms_at(execution: Execution, task: Task, advert: Advert, octets: int) -> int:
+    """The time in which the executor sends this much to all auditors of a draw, one of which has `advert`."""
+    assert task.executor is not None
+    sender = execution.state.servers[task.executor].advert or advert
+    return times.transfer_ms(octets, min(advert.uplink, ceil_div(sender.uplink, execution.params.auditors)))
 
 
 def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int:
@@ -94,12 +117,9 @@ def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int
     if not cores and not offer.run_ms:
         return audit_time_ms(execution, offer.fuel_limit, advert.speed)
     run_time_ms = times.allowed_ms(offer.fuel_limit, offer.run_ms, offer.module_bytes, advert, cores)
-    assert task.executor is not None
-    sender = execution.state.servers[task.executor].advert or advert
-    uplink = min(advert.uplink, ceil_div(sender.uplink, execution.params.auditors))
     if task.run.cores and not offer.run_ms:  # its budget follows its price too
         run_time_ms = max(run_time_ms, budget_ms_at(task, advert.speed))
-    fetch_ms = times.transfer_ms(offer.input_octets + offer.file_bytes, uplink)
+    fetch_ms = fetch_ms_at(execution, task, advert, offer.input_octets + offer.file_bytes)
     duration_ms = AUDIT_RUN_FACTOR * (run_time_ms + fetch_ms) + AUDIT_EXTRA_MS
     return min(duration_ms, times.audit_max_ms(execution.params, offer.run_ms, offer.file_bytes))
 
@@ -107,28 +127,30 @@ def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int
 def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, witness: int | None) -> None:
     """Assign the audit to the first eligible servers and reserve capacity for it on each.
 
-    `number` is the draw's number, 1 or 2. `witness` is the server whose DRAW gave `seed`; None if a block hash gave it.
+    `number` is 1, 2 or `LAST_DRAW`. `witness` is the server whose DRAW gave `seed`; None if a block hash gave it.
     """
     audit = task.audit
     assert audit is not None
-    eligible = _eligible_auditors(execution, task, audit, seed)
-    if len(eligible) < execution.f and may_stand(execution, task):
+    eligible = _eligible_auditors(execution, task, audit, number, seed)
+    has_too_few = sum(map(execution.is_live, eligible)) < execution.confirmations_needed(task)
+    if has_too_few and may_stand(execution, task):
         let_stand(execution, task)
         return
     runs_again = slow_runs.is_verified(task) and not task.run.cancel_ms and _has_old_engine(execution, task)
-    if len(eligible) < execution.f and runs_again:
+    if has_too_few and runs_again:
         lifecycle.take_back(execution, task, "UNVERIFIABLE")
         return
-    # The UE pays for an audit that is drawn at once, so it begins with as few auditors as can confirm the result.
-    count = execution.f if number == 1 and slow_runs.is_audited_at_once(task) else execution.params.auditors
+    grace_ms = times.grace_ms(execution.params) if number == LAST_DRAW else 0
+    if grace_ms:
+        audit = replace(audit, draw_by_ms=execution.now_ms + grace_ms)
     drawn = []
-    for server in eligible[:count]:
+    for server in eligible[: _auditor_count(execution, task, number)]:
         seller = execution.as_seller(server)
         weight = pair_weight(execution.as_open(task), seller)
         duration_ms = _audit_duration_ms(execution, task, server)
-        if number == 2 and execution.version >= since.PATIENT_AUDITS:
+        if number > 1 and execution.rules.patient_audits:
             duration_ms = max(duration_ms, _offline_grace_ms(execution))
-        by_ms = execution.now_ms + duration_ms
+        by_ms = execution.now_ms + grace_ms + duration_ms
         drawn.append(Auditor(server.id, number, by_ms, weight))
         execution.state.put_server(replace(server, used=server.used + weight))
     ends_ms = max((a.by_ms for a in drawn), default=execution.now_ms + _offline_grace_ms(execution))
@@ -138,10 +160,17 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
     execution.emit(events.AuditDrawn(task.offer_id, number, witness, audited=True, auditors=drawn_parts))
 
 
+def _auditor_count(execution: Execution, task: Task, number: int) -> int:
+    needed, usual = execution.confirmations_needed(task), execution.params.auditors
+    if number == 1 and slow_runs.is_audited_at_once(task):  # the UE pays, so as few as can confirm the result
+        return needed
+    if number > 1 and execution.rules.grace:  # f + 1 of these are honest, and they agree or complain
+        return max(usual, 2 * execution.f + 1)
+    return usual if needed == execution.f else max(usual, needed)
+
+
 def _has_old_engine(execution: Execution, task: Task) -> bool:
-    return execution.version >= since.ENGINE_CHANGES and execution.engines().get(
-        task.offer.runtime
-    ) != execution.engine_of(task)
+    return execution.rules.engine_changes and execution.engines().get(task.offer.runtime) != execution.engine_of(task)
 
 
 def may_stand(execution: Execution, task: Task) -> bool:
@@ -164,6 +193,6 @@ def _offline_grace_ms(execution: Execution) -> int:
     """The time to wait for offline servers to come back: the executor, which has the input's key, or auditors."""
     return (
         execution.params.audit_max_ms
-        if execution.version < since.PATIENT_AUDITS
+        if not execution.rules.patient_audits
         else min(execution.params.audit_max_ms, _OFFLINE_GRACE_MS)
     )

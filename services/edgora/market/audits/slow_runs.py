@@ -120,8 +120,8 @@ def judge(execution: Execution, task: Task, auditors: Sequence[int], *, last: bo
     f, run = execution.f, task.run
     claim, fuel = run.spent, task.result.filing.fuel_used
     timings = {server: spent for server, spent in run.timings if server in auditors}
-    # With the executor's, f + 1 figures are at least this large, so one of them is honest.
-    found = min(claim, _largest(f, timings.values()))
+    # With the executor's, if it counts, f + 1 figures are at least this large. So one of them is honest.
+    found = min(claim, _largest(execution.confirmations_needed(task), timings.values()))
     backed = _BACKING_FACTOR * found >= claim
     noise = times.spent_fuel(times.BASE_MS, run.speed)
     refuting = [server for server, spent in timings.items() if _REFUTING_FACTOR * spent + noise < claim]
@@ -136,9 +136,9 @@ def judge(execution: Execution, task: Task, auditors: Sequence[int], *, last: bo
     charge = max(run.charge, min(charge, _reserve_share(task, f + 1)))
     if not backed and charge == run.charge:
         return Judgement(charge, {}, (), refuted=False)
-    timed = {}
+    timed, counted_claim = {}, claim if execution.counts(task.executor) else 0
     for server in auditors:
-        others = _largest(f, (claim, *(spent for other, spent in timings.items() if other != server)))
+        others = _largest(f, (counted_claim, *(spent for other, spent in timings.items() if other != server)))
         earned = _earned(timings.get(server, 0), min(claim, others) if backed else agreed)
         timed[server] = _payable(task, times.charged_fuel(fuel, earned, run.speed))
     return Judgement(charge, timed, (), refuted=False)

@@ -1,7 +1,7 @@
-"""Evaluates auditors' filings, which lead to a verdict, a second draw, or no verdict (market.md 5).
+"""Evaluates auditors' filings, which lead to a verdict, another draw, or no verdict (market.md 5).
 
 The `audit` module describes the whole procedure. A filing is a server's report of its run, and f is the number of
-faulty validators that the ledger tolerates. An auditor files NO_KEY if the executor did not give it the input's key. A
+faulty validators that the ledger tolerates. An auditor files NO_KEY if it did not get what the run needs. A
 draw is a random choice of auditors.
 """
 
@@ -11,31 +11,19 @@ from msgspec.structs import replace
 
 from edgora.market.audits import slow_runs
 from edgora.market.audits.auditors import draw_auditors, let_stand, may_stand
-from edgora.market.model import since
 from edgora.market.model.execution import Execution
-from edgora.market.model.records import Audit, Filing, Task, with_run
+from edgora.market.model.records import LAST_DRAW, Audit, Filing, Task, with_run
 from edgora.market.payments import stakes
-from edgora.market.tasks import lifecycle
+from edgora.market.tasks import debts, lifecycle
 from edgora.market.tasks.checks import AuditFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
-from edgora.wire.market.transactions import (
-    DETERMINISTIC_CODES,
-    STOPPED_CODES,
-    Reason,
-    ResultCode,
-    TaskState,
-    audit_digest,
-)
+from edgora.wire.market.transactions import Reason, ResultCode, TaskState, audit_digest
 
-__all__ = ["close_auditors", "end_without_verdict", "evaluate_filings", "file_audit"]
+__all__ = ["close_auditors", "end_without_verdict", "evaluate_filings", "file_audit", "run_out_of_time"]
 
 _WRONG_RESULT_FACTOR = 4
 """For the executor's reputation, a lost audit counts as having taken this many times the desired time."""
-
-
-_JUDGING_CODES = DETERMINISTIC_CODES | STOPPED_CODES
-"""Other codes, such as a timeout, depend on the server and say nothing about the task."""
 
 
 def file_audit(execution: Execution, given: AuditFiling) -> None:
@@ -75,31 +63,33 @@ def close_auditors(execution: Execution, task: Task, servers: set[int], filing: 
 
 
 def evaluate_filings(execution: Execution, task: Task) -> None:
-    """Reach a verdict if f+1 filings agree. If the draw is over without one, draw a second time or end the task."""
+    """Reach a verdict if f+1 filings agree. If the draw is over without one, draw again or end the task."""
     audit, result, executor = task.audit, task.result, task.executor
     assert audit is not None
     assert result is not None
     assert executor is not None
-    filings = {executor: result.filing} | {a.server: a.filing for a in audit.auditors if a.filing is not None}
-    claims = [(server, filing) for server, filing in filings.items() if filing.code in _JUDGING_CODES]
+    counted = (auditor for auditor in audit.auditors if execution.counts(auditor.server))  # admission can be revoked
+    filings = {executor: result.filing} | {a.server: a.filing for a in counted if a.filing is not None}
+    claims = [(server, filing) for server, filing in filings.items() if filing.code in debts.JUDGING_CODES]
     for _, filing in claims:
         agreeing = [server for server, other in claims if other == filing]
-        if len(agreeing) > execution.f:
+        if sum(map(execution.counts, agreeing)) > execution.f:
             against = [server for server, other in claims if other != filing]
             judgement = None
             if executor in agreeing and slow_runs.is_claim(task):
                 is_over = _is_draw_over(execution, audit)
-                judgement = slow_runs.judge(execution, task, agreeing[1:], last=is_over and audit.number == 2)
+                judgement = slow_runs.judge(execution, task, agreeing[1:], last=is_over and audit.number > 1)
                 if judgement is None:  # the result is right, but more auditors must time it
                     if is_over:
-                        _draw_again(execution, task, audit)
+                        _draw_again(execution, task, 2)
                     return
             _apply_verdict(execution, task, filing, agreeing, against, judgement=judgement)
             return
+    if execution.rules.grace:
+        _go_on_with_grace(execution, task)
+        return
     without_key = _count_without_key(execution, audit)
-    if (
-        execution.version >= since.PATIENT_AUDITS and without_key
-    ):  # auditors that got a key and contradict the executor count, too
+    if execution.rules.patient_audits and without_key:  # auditors that got a key and contradict the executor count, too
         without_key += sum(filing != result.filing for _, filing in claims)
     gave_up = [a for a, filing in filings.items() if filing.code == ResultCode.WALL] if task.run.cores else []
     if without_key > execution.f:
@@ -110,13 +100,57 @@ def evaluate_filings(execution: Execution, task: Task) -> None:
         )
     elif _is_draw_over(execution, audit):
         if audit.number == 1:  # it was the first draw
-            _draw_again(execution, task, audit)
+            _draw_again(execution, task, 2)
         else:
             end_without_verdict(execution, task)
 
 
-def _draw_again(execution: Execution, task: Task, audit: Audit) -> None:
-    draw_auditors(execution, task, number=2, seed=keccak(audit.seed + execution.block_hash), witness=None)
+def _go_on_with_grace(execution: Execution, task: Task) -> None:
+    """Go on with an audit that has no verdict yet. Only the end of the last draw costs anybody stake."""
+    audit, executor = task.audit, task.executor
+    assert audit is not None
+    assert executor is not None
+    is_owing = debts.is_owing(execution, task)
+    if is_owing:
+        lifecycle.mark_not_live(execution, executor, "OWES", task.offer_id.hex())
+    if not _is_draw_over(execution, audit):
+        return
+    if audit.number != LAST_DRAW:
+        _draw_again(execution, task, LAST_DRAW if is_owing else audit.number + 1)
+        return
+    complaints = debts.complaints(execution, task, first_draw=LAST_DRAW)
+    if len(complaints) > execution.f:
+        lacked = any(filing.code == ResultCode.NO_KEY for filing in complaints.values())
+        code = "NO_KEY" if lacked else "NOT_REPEATABLE"
+        _fine_executor(execution, task, Reason(code, task.offer_id.hex(), (executor, len(complaints))))
+        return
+    last = [a for a in audit.auditors if a.number == LAST_DRAW and _could_audit(execution, task, a.server)]
+    silent = sorted(a.server for a in last if a.filing is None)
+    unable = [a.server for a in last if a.filing is not None and a.filing.code == ResultCode.UNAVAILABLE]
+    end_without_verdict(execution, task, sorted((*silent, *unable)), silent)
+
+
+def _could_audit(execution: Execution, task: Task, server: int) -> bool:
+    """Whether a drawn server has kept the task's engine, and still counts."""
+    terms = execution.terms_of(execution.state.servers[server])
+    return execution.counts(server) and terms.engine(task.offer.runtime) == execution.engine_of(task)
+
+
+def run_out_of_time(execution: Execution, task: Task) -> None:
+    """End the first two draws, whose time is over."""
+    if execution.rules.grace:
+        assert task.audit is not None
+        for auditor in task.audit.auditors:
+            if not auditor.closed:
+                execution.emit(events.AuditDropped(task.offer_id, auditor.server))
+        _draw_again(execution, _release_auditors(execution, task), LAST_DRAW)
+    else:
+        end_without_verdict(execution, task)
+
+
+def _draw_again(execution: Execution, task: Task, number: int) -> None:
+    assert task.audit is not None
+    draw_auditors(execution, task, number, seed=keccak(task.audit.seed + execution.block_hash), witness=None)
 
 
 def _fine_executor(execution: Execution, task: Task, reason: Reason, auditors: Sequence[int] = ()) -> None:
@@ -125,7 +159,7 @@ def _fine_executor(execution: Execution, task: Task, reason: Reason, auditors: S
     assert executor is not None
     task = _release_auditors(execution, task)
     lifecycle.lose_dispute(execution, executor)
-    fines = stakes.split_fine(execution, task, executor, auditors) if execution.version >= since.DETERRENT_FINES else ()
+    fines = stakes.split_fine(execution, task, executor, auditors) if execution.rules.deterrent_fines else ()
     lifecycle.update_reputation(
         execution, task, executor, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines
     )
@@ -134,12 +168,12 @@ def _fine_executor(execution: Execution, task: Task, reason: Reason, auditors: S
 
 def _count_without_key(execution: Execution, audit: Audit) -> int:
     """Count the auditors that filed NO_KEY. Since rules version 2 only the second draw counts, once it is over."""
-    if execution.version >= since.PATIENT_AUDITS and not (audit.number == 2 and _is_draw_over(execution, audit)):
+    if execution.rules.patient_audits and not (audit.number == 2 and _is_draw_over(execution, audit)):
         return 0
     return sum(
         a.filing is not None and a.filing.code == ResultCode.NO_KEY
         for a in audit.auditors
-        if execution.version < since.PATIENT_AUDITS or a.number == 2
+        if not execution.rules.patient_audits or a.number == 2
     )
 
 
@@ -154,22 +188,34 @@ def _release_auditors(execution: Execution, task: Task) -> Task:
     return close_auditors(execution, task, {a.server for a in task.audit.auditors})
 
 
-def end_without_verdict(execution: Execution, task: Task) -> None:
-    """End the task as DISPUTED without fining anyone, unless the verdict is missing because engines changed."""
+def end_without_verdict(
+    execution: Execution, task: Task, owing: Sequence[int] = (), silent: Sequence[int] = ()
+) -> None:
+    """End the task as DISPUTED without a fine, unless the verdict is missing because engines changed.
+
+    `owing` are the auditors that did not run it within the grace. The `silent` ones among them pay the run's price.
+    """
     executor = task.executor
     assert executor is not None
+    assert task.result is not None
+    fuel = task.result.filing.fuel_used
     task = _release_auditors(execution, task)
     if may_stand(execution, task):
         let_stand(execution, task)
         return
-    lifecycle.update_reputation(execution, task, executor, lifecycle.measured_ms(task))
-    lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,)))
+    penalties = tuple(stakes.idle_penalties(task, fuel, silent))
+    lifecycle.update_reputation(execution, task, executor, lifecycle.measured_ms(task), penalties=penalties)
+    reason = Reason("AUDIT_OWED" if owing else "NO_VERDICT", task.offer_id.hex(), (executor, *owing))
+    lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, reason)
 
 
-def _idle_auditors(audit: Audit) -> list[int]:
+def _idle_auditors(execution: Execution, audit: Audit) -> list[int]:
     """Auditors that filed nothing in time, or filed that they could not run the task."""
     latest = {auditor.server: auditor for auditor in audit.auditors}
-    answered = (server for server, a in latest.items() if a.filing is not None and a.filing.code in _JUDGING_CODES)
+    if execution.rules.grace:  # silence and complaints befall honest auditors, but none gives up before the last draw
+        early = (a for a in latest.values() if a.number != LAST_DRAW)
+        return sorted(a.server for a in early if a.filing is not None and a.filing.code == ResultCode.UNAVAILABLE)
+    answered = (server for server, a in latest.items() if a.filing is not None and a.filing.code in debts.JUDGING_CODES)
     closed = {server for server, auditor in latest.items() if auditor.closed}
     return sorted(closed.difference(answered))
 
@@ -188,13 +234,12 @@ def _apply_verdict(
     assert executor is not None
     assert task.audit is not None
     idle = (
-        _idle_auditors(task.audit)
-        if execution.version >= since.DETERRENT_FINES and not slow_runs.overran(task, agreeing)
+        _idle_auditors(execution, task.audit)
+        if execution.rules.deterrent_fines and not slow_runs.overran(task, agreeing)
         else []
     )
-    if execution.version >= since.ENGINE_CHANGES:  # a server that has changed its engine could not run the task
-        terms = {server: execution.terms_of(execution.state.servers[server]) for server in idle}
-        idle = [server for server in idle if terms[server].engine(task.offer.runtime) == execution.engine_of(task)]
+    if execution.rules.engine_changes:  # a server that has changed its engine could not run the task
+        idle = [server for server in idle if _could_audit(execution, task, server)]
     task = _release_auditors(execution, task)
     auditors = sorted(server for server in agreeing if server != executor)
     penalties = [part for server in sorted(against) for part in stakes.split_fine(execution, task, server, auditors)]

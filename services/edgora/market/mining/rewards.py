@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 from edgora.market.mining import work_rounds
 from edgora.market.mining.reputation import miner_of
-from edgora.market.model import since
 from edgora.market.model.costs import MAX_WEI, gwei_down, gwei_up
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Account
@@ -89,7 +88,7 @@ def add_reward(execution: Execution, sections: Sequence[Section], reward: Reward
     deployer pays for tasks of its own. Its line comes first, because the last one pays for gas.
     """
     pool = pool_section(execution, reward, row)
-    if execution.version < since.EXACT_POOL or all(section.signature != pool.signature for section in sections):
+    if not execution.rules.exact_pool or all(section.signature != pool.signature for section in sections):
         return (*sections, pool)
     return tuple(s._replace(lines=(*pool.lines, *s.lines)) if s.signature == pool.signature else s for s in sections)
 
@@ -103,7 +102,7 @@ def book_payment(execution: Execution, batch_id: int, skipped_ues: frozenset[byt
     pool = _pool_account(execution)
     if pool.ue in skipped_ues:
         return
-    if execution.version >= since.EXACT_POOL:  # the deposit that funded the reward may be attested later
+    if execution.rules.exact_pool:  # the deposit that funded the reward may be attested later
         pool = pool._replace(shortfall=pool.shortfall + max(wei - pool.balance, 0))
     execution.put_account(pool._replace(balance=max(pool.balance - wei, 0), spent=pool.spent + wei))
     miner = miner_of(execution, publisher.server)

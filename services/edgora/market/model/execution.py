@@ -14,8 +14,7 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from edgora.crypto.sign import recover
-from edgora.market.model import since
-from edgora.market.model.records import Account, Server, Task, ValidatorSet
+from edgora.market.model.records import LAST_DRAW, Account, Server, Task, ValidatorSet
 from edgora.market.model.rules import memory_weight
 from edgora.market.model.state import State
 from edgora.wire.consortium.genesis import Genesis, work_params
@@ -29,6 +28,7 @@ from edgora.wire.market.transactions import LiveServer, LongOffer, MarketParams,
 from edgora.wire.market.work import WorkParams
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import Address
+from edgora.wire.versions import RuleSet, rules_of
 
 __all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Execution", "check_params", "check_work_params"]
 
@@ -107,6 +107,8 @@ class Execution:
         self.now_ms = 0
         self.height = 0
         self.block_hash = bytes(32)
+        self.proposer = b""
+        """The address of the validator that proposed the current block."""
         self.version = genesis.version
         """The version of the rules that apply to the current block (`wire.versions`)."""
         self.events: list[msgspec.Struct] = []
@@ -115,8 +117,12 @@ class Execution:
         self.state.drain()  # the genesis state is not part of the first block's writes
 
     @property
+    def rules(self) -> RuleSet:
+        return rules_of(self.version)
+
+    @property
     def has_work_rounds(self) -> bool:
-        return self.work_params is not None and self.version >= since.WORK_ROUNDS
+        return self.work_params is not None and self.rules.work_rounds
 
     @property
     def credit0(self) -> int:
@@ -145,6 +151,22 @@ class Execution:
         if electorate is None:
             return server if server < self.genesis_validators else None
         return electorate.addresses.index(record.signer) if record and record.signer in electorate.addresses else None
+
+    def is_trusted(self, server: int) -> bool:
+        """Whether a server is a validator or was admitted by a quorum. At most f of these together are faulty."""
+        if self.validator_index(server) is not None:
+            return True
+        admission = self.state.admissions.get(server)
+        return admission is not None and admission.admitted
+
+    def counts(self, server: int) -> bool:
+        """Whether a server's word counts towards f + 1. Anybody with a stake can register any number of the others."""
+        return not self.rules.admission or self.is_trusted(server)
+
+    def confirmations_needed(self, task: Task) -> int:
+        """How many auditors must agree with the executor, so that an honest server is among them all."""
+        assert task.executor is not None
+        return self.f if self.counts(task.executor) else self.f + 1
 
     def set_validators(self, addresses: tuple[bytes, ...]) -> None:
         """Make `addresses` the validator set, starting with the current block."""
@@ -265,6 +287,8 @@ class Execution:
         excluded.update(server.id for server in self.live() if not self.can_run(server, offer, engine))
         if offer.flags & OfferFlag.AT_SOURCE.value:
             excluded.update(server.id for server in self.live() if server.id != offer.source)
+        if offer.flags & OfferFlag.VERIFY.value:
+            excluded.update(server.id for server in self.live() if not self.counts(server.id))
         servers = self.live() if offer.files else ()
         kept = tuple((server.id, size) for server in servers if (size := self.terms_of(server).kept_bytes(offer)))
         return LongOpenTask(
@@ -304,7 +328,7 @@ class Execution:
         return times.payable_by_ms(self.params, deadline_ms, run_ms, file_bytes)
 
     def resolved_ms(self, deadline_ms: int, run_ms: int = 0, file_bytes: int = 0) -> int:
-        """The time by which every task with this deadline is FINAL (its result stands) or has ended without pay."""
+        """The time by which every task with this deadline is FINAL, has ended without pay, or is in its last draw."""
         return times.resolved_ms(self.params, deadline_ms, run_ms, file_bytes)
 
     def due_ms(self, task: Task) -> int | None:
@@ -322,6 +346,8 @@ class Execution:
                 due = audit.draw_by_ms + 1
             else:
                 due = min((a.by_ms for a in audit.auditors if not a.closed), default=audit.ends_ms) + 1
+            if audit.number == LAST_DRAW:
+                return due
             return min(due, self.resolved_ms(offer.deadline_ms, offer.run_ms, offer.file_bytes))
         return None
 

@@ -17,9 +17,11 @@ from edgora.wire.market.transactions import STOPPED_CODES, AnyOffer, Reason, Res
 __all__ = [
     "ENDED_UNPAID",
     "FINISHED",
+    "LAST_DRAW",
     "UNFINISHED",
     "Absence",
     "Account",
+    "AdmissionRecord",
     "Attestation",
     "Audit",
     "Auditor",
@@ -41,6 +43,7 @@ __all__ = [
     "RunProof",
     "Server",
     "Settler",
+    "Standstill",
     "Task",
     "Voter",
     "decode_task",
@@ -54,6 +57,9 @@ ENDED_UNPAID = frozenset(
     (TaskState.EXPIRED, TaskState.CANCELLED, TaskState.LATE, TaskState.FAILED, TaskState.DISPUTED, TaskState.UNPAYABLE)
 )
 """The states that lead to REFUNDED. Only a task paid by lock rests in one, until the chain refunds the lock."""
+
+LAST_DRAW = 3
+"""The number of the draw of auditors that has a grace (since rules version 4)."""
 
 
 class _Record(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -92,6 +98,14 @@ class Absence(_Record, frozen=True):
 
     reports: tuple[tuple[U16, U48], ...] = ()
     """Pairs of (server id of the reporter, time of the report in ms)."""
+
+
+class AdmissionRecord(_Record, frozen=True):
+    """Whether a quorum has admitted a server to audit."""
+
+    admitted: bool = False
+    votes: tuple[U16, ...] = ()
+    """The server ids of the validators that have voted to change this."""
 
 
 class DroppedEngines(_Record, frozen=True):
@@ -218,7 +232,7 @@ class RunProof(_Record, frozen=True):
 class Auditor(_Record, frozen=True):
     server: U16
     number: U8
-    """The draw that selected this auditor: 1, or 2 if the first draw gave no verdict."""
+    """The draw that selected this auditor: 1, 2 or `LAST_DRAW`."""
     by_ms: U48  # the deadline for its filing
     weight: U48  # the room that the audit occupies on the auditor
     filing: Filing | None = None
@@ -232,9 +246,9 @@ class Audit(_Record, frozen=True):
     witness: U16 | None
     """The server whose random number (a DRAW) decides on the audit. None if none was eligible: a block hash decides."""
     draw_by_ms: U48
-    """The deadline for the DRAW. Once `is_spared` is true, the deadline for a dispute."""
+    """The deadline for the DRAW; once `is_spared` is true, for a dispute; in the last draw, the end of the grace."""
     number: U8 = 0
-    """The number of times that auditors were drawn: 0, 1 or 2."""
+    """The latest draw of auditors: 1, 2 or `LAST_DRAW`; 0 before the first."""
     seed: B32 = bytes(32)
     """The random number of the latest draw; zeros before the first."""
     ends_ms: U48 = 0
@@ -245,6 +259,11 @@ class Audit(_Record, frozen=True):
     def is_spared(self) -> bool:
         """Whether the draw decided against an audit. The UE can still force one with a dispute."""
         return not self.number and self.seed != bytes(32)
+
+    @property
+    def grace_ends_ms(self) -> int:
+        """Until this time no auditor may give up on the executor; 0 before the last draw."""
+        return self.draw_by_ms if self.number == LAST_DRAW else 0
 
 
 class Run(_Record, frozen=True):
@@ -459,6 +478,12 @@ class ValidatorSet(_Record, frozen=True):
 
     addresses: tuple[B20, ...]
     """The validators' addresses, ordered by validator index."""
+
+
+class Standstill(_Record, frozen=True):
+    """The latest time in which the ledger made no block although work was under way."""
+
+    ended_ms: U48
 
 
 class Meta(_Record, frozen=True):

@@ -12,7 +12,7 @@ The tables by letter, with the record's key in parentheses (`records` and `work_
     d dispute (offer id)    e validator set    g conviction (signer)    p proof of a run (offer id)    c settler
     i absence (server id)   w work round    n proposed grants (id)    y miner (id)   u publisher
     o terms (id)     j dropped engines (id)    l vote for more credit (id)    z raised credit
-    G gas report (id)    B withdrawn batch
+    G gas report (id)    B withdrawn batch    A admission (id)    S standstill
 
 An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
 position in the chain's log.
@@ -104,6 +104,8 @@ class State:
         self._raised_credit = bytes_keyed_table("z", RaiseCredit)
         self.gas_reports = int_keyed_table("G", 2, GasReport)
         self._withdrawn = bytes_keyed_table("B", records.BatchRecord)
+        self.admissions = int_keyed_table("A", 2, records.AdmissionRecord)
+        self._standstill = bytes_keyed_table("S", records.Standstill)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -219,6 +221,14 @@ class State:
     @raised_credit.setter
     def raised_credit(self, raised: RaiseCredit) -> None:
         self._raised_credit.put(b"", raised)
+
+    @property
+    def standstill(self) -> records.Standstill | None:
+        return self._standstill.get(b"")
+
+    @standstill.setter
+    def standstill(self, standstill: records.Standstill) -> None:
+        self._standstill.put(b"", standstill)
 
     # ---- records with indexes
 

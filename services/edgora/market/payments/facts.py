@@ -12,7 +12,6 @@ A `Head` reports the number and time of a chain block. It needs no quorum: the s
 
 from msgspec.structs import replace
 
-from edgora.market.model import since
 from edgora.market.model.costs import MAX_WEI
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import ENDED_UNPAID, Account, Attestation, FactRecord, HeadSeen, Lock, Server
@@ -183,9 +182,7 @@ def _apply_registration(execution: Execution, fact: ServerRegistered) -> None:
     server = execution.state.servers.get(fact.id)
     if server is None:
         # Only version 1 of the market's rules limits the server id.
-        if (
-            execution.version < since.ANY_SERVER_IDS and fact.id >= MAX_SERVERS
-        ) or fact.signer in execution.state.signers:
+        if (not execution.rules.any_server_ids and fact.id >= MAX_SERVERS) or fact.signer in execution.state.signers:
             raise Refusal(Code.FACT_UNFIT)
         server = Server(fact.id, fact.signer, fact.meta_hash, credit=execution.credit0)
     elif server.signer != fact.signer:

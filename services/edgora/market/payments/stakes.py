@@ -7,12 +7,11 @@ the fine, more of the server's results are audited.
 
 from collections.abc import Sequence
 
-from edgora.market.model import since
 from edgora.market.model.costs import MAX_WEI, max_fuel_cost, penalty_shares, price_of
 from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Server, Task
 from edgora.market.model.rules import BASIS_POINTS, require
-from edgora.market.tasks import lifecycle
+from edgora.market.tasks import debts, lifecycle
 from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market import events
 from edgora.wire.market.terms import RaiseCredit
@@ -24,6 +23,7 @@ __all__ = [
     "audit_rates",
     "fine",
     "idle_penalties",
+    "least_fine",
     "max_raise",
     "min_remaining_stake",
     "required_stake",
@@ -38,25 +38,44 @@ _STAKE_DIVISOR = 10
 """One batch takes at most the stake divided by this."""
 _MAX_COUNTED_DISPUTES = 400
 """Bounds a loop. After this many lost disputes, next to nothing is left of a stake."""
+_LEAST_FINE_S = 10
+"""The least fine is the price of a run of this many seconds."""
+
+
+def least_fine(execution: Execution) -> int:
+    """The part of every fine that the agreeing auditors share, in wei. It keeps lies about tiny tasks from being free.
+
+    The f dearest validators are left out, so that faulty ones cannot raise it.
+    """
+    if not execution.rules.fines_follow_asks:
+        return execution.params.audit_pay
+    prices = sorted(
+        _LEAST_FINE_S * server.advert.speed * execution.terms_of(server).fine_ask
+        for server in execution.state.servers.values()
+        if server.advert is not None and execution.validator_index(server.id) is not None
+    )
+    return min(execution.params.audit_pay, max(prices[: max(0, len(prices) - execution.f)], default=0))
 
 
 def fine(execution: Execution, task: Task) -> int:
-    """The fine in wei for a wrong filing about this task. It is at least `audit_pay`, the auditors' reward."""
-    pay = execution.params.audit_pay
-    if execution.version < since.DETERRENT_FINES:
+    """The fine in wei for a wrong filing about this task."""
+    pay = least_fine(execution)
+    if not execution.rules.deterrent_fines:
         return pay
     deterrent = DETERRENCE_FACTOR * max_fuel_cost(task.offer) * BASIS_POINTS // max(execution.params.audit_bps, 1)
+    if execution.rules.fines_follow_asks:  # what deters is burnt whole, so that no friend gets a part of it back
+        deterrent += pay
     return max(pay, min(deterrent, MAX_WEI))
 
 
 def split_fine(
     execution: Execution, task: Task, server: int, auditors: Sequence[int]
 ) -> tuple[events.PenaltyPart, ...]:
-    """Split a server's fine: the agreeing auditors share `audit_pay`, and the rest is burnt.
+    """Split a server's fine: the agreeing auditors share the least fine, and the rest is burnt.
 
     If auditors got more, a liar could recover much of its fine through a colluding auditor.
     """
-    share, _ = penalty_shares(execution.params.audit_pay, len(auditors))
+    share, _ = penalty_shares(least_fine(execution), len(auditors))
     burnt = fine(execution, task) - share * len(auditors)
     parts = [events.PenaltyPart(server, auditor, to_u96(share)) for auditor in auditors if share]
     return (*parts, events.PenaltyPart(server, to=None, wei=to_u96(burnt))) if burnt else tuple(parts)
@@ -89,10 +108,11 @@ def audit_rates(execution: Execution, drawn: Sequence[Task]) -> dict[int, int]:
 
     The rate times the largest fine that the next batch can collect must be twice the executor's possible gain. That
     gain is the maximum cost of its tasks that are under audit or in `drawn`, the tasks from which audits are now drawn.
+    All results of an executor that owes its auditors something are audited.
     """
     base_rate = execution.params.audit_bps
     rates = {task.executor: base_rate for task in drawn if task.executor is not None}
-    if execution.version < since.DETERRENT_FINES or not base_rate:
+    if not execution.rules.deterrent_fines or not base_rate:
         return rates
     gains = dict.fromkeys(rates, 0)
     in_audit = [execution.state.tasks[offer_id] for offer_id in execution.state.in_audit]
@@ -110,7 +130,9 @@ def audit_rates(execution: Execution, drawn: Sequence[Task]) -> dict[int, int]:
         needed_rate = (
             DETERRENCE_FACTOR * gain * BASIS_POINTS // collectable[server] if collectable[server] > 0 else BASIS_POINTS
         )
-        rates[server] = min(max(base_rate, needed_rate), BASIS_POINTS)
+        rates[server] = (
+            BASIS_POINTS if debts.owes(execution, server) else min(max(base_rate, needed_rate), BASIS_POINTS)
+        )
     return rates
 
 

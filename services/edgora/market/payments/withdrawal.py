@@ -12,7 +12,7 @@ Either way nothing is paid twice, even if a batch is withdrawn for no good reaso
 from collections.abc import Iterator
 from functools import lru_cache
 
-from edgora.market.model import gas, since
+from edgora.market.model import gas
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import BatchRecord, Entry
 from edgora.market.tasks import lifecycle
@@ -42,7 +42,7 @@ def _decoded(data: bytes) -> Payload:
 def withdraw_if_too_large(execution: Execution) -> None:
     """Replace the certified batch with an empty one, if it exceeds the agreed ceiling and smaller ones can be cut from it."""
     state, batch = execution.state, execution.state.batch
-    if execution.version < since.MEASURED_GAS or batch is None or batch.certified_epoch is None:
+    if not execution.rules.measured_gas or batch is None or batch.certified_epoch is None:
         return
     ceiling = gas.agreed(execution).ceiling
     if ceiling >= MODEL_CEILING or state.withdrawn is not None:

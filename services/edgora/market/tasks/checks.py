@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from edgora.market.model import gas, since
+from edgora.market.model import gas
 from edgora.market.model.costs import MAX_WEI, auditable, gwei_down, gwei_up, is_paid_by_lock
 from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Auditor, Server, Task
@@ -98,7 +98,7 @@ class CheckedOffer(NamedTuple):
 def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
     """Check a TASK. Raises Refusal for the first broken rule."""
     offer = payload.offer
-    if isinstance(offer, LongOffer) and execution.version < since.LONG_FORMS:
+    if isinstance(offer, LongOffer) and not execution.rules.long_forms:
         raise WireError("a long offer needs version 3 of the rules")  # earlier releases cannot decode it
     require(sender == offer.ue, Code.WRONG_UE)
     _check_limits(execution, offer)
@@ -138,7 +138,7 @@ def _check_limits(execution: Execution, offer: Offer) -> None:
     else:
         require(offer.output_octets <= MAX_OUTPUT, Code.OUTPUT_SIZE, offer.output_octets)
         require(offer.memory_pages <= MAX_PAGES, Code.MEMORY, offer.memory_pages)
-        dear_gas = int(OfferFlag.DEAR_GAS) if execution.version >= since.MEASURED_GAS else 0
+        dear_gas = int(OfferFlag.DEAR_GAS) if execution.rules.measured_gas else 0
         require(not offer.flags & ~(_ALL_FLAGS | dear_gas), Code.FLAGS, offer.flags)
     if offer.deadline_ms > execution.now_ms + MAX_DEADLINE_MS:
         raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, execution.now_ms + MAX_DEADLINE_MS)
@@ -184,6 +184,8 @@ def _check_placeable(execution: Execution, offer: Offer) -> None:
     If no server is live, the offer passes and the task waits for one.
     """
     sellers = execution.sellers()
+    if offer.flags & OfferFlag.VERIFY.value:
+        sellers = [seller for seller in sellers if execution.counts(seller.id)]
     if not sellers:
         return
     if all(seller.fine_ask > offer.fine_price for seller in sellers):
@@ -194,6 +196,8 @@ def _check_placeable(execution: Execution, offer: Offer) -> None:
     require(offer.fuel_limit <= largest, Code.FUEL_TOO_LARGE, offer.fuel_limit, largest)
     if execution.state.terms:
         servers = (server for server in execution.state.servers.values() if server.advert and not server.leaving)
+        if auditable(offer):
+            servers = (server for server in servers if execution.counts(server.id))
         holding = sum(execution.terms_of(server).holds(offer) for server in servers)
         needed = execution.f + 1 if auditable(offer) and len(sellers) > execution.f else 1
         require(holding >= needed, Code.NO_SERVER_FITS, holding, needed)
@@ -211,7 +215,9 @@ def _min_fine_price(offer: Offer, sellers: list[LiveServer]) -> int:
 
 def _check_auditable(execution: Execution, offer: Offer) -> None:
     """Require f+1 servers that could run the task within the time limit of an audit."""
-    servers = (server for server in execution.state.servers.values() if not server.leaving)
+    servers = (
+        server for server in execution.state.servers.values() if not server.leaving and execution.counts(server.id)
+    )
     fast = (server for server in servers if can_audit_in_time(execution, server, offer))
     fast_servers = len(list(islice(fast, execution.f + 1)))
     require(fast_servers > execution.f, Code.NOT_AUDITABLE, fast_servers, execution.f + 1)
@@ -339,7 +345,7 @@ def evidence(execution: Execution, sender: bytes, item: Evidence) -> Server:
 
 
 def advert(execution: Execution, sender: bytes, advert: Advert) -> Server:
-    if isinstance(advert, LongAdvert) and execution.version < since.LONG_FORMS:
+    if isinstance(advert, LongAdvert) and not execution.rules.long_forms:
         raise WireError("a long advert needs version 3 of the rules")  # earlier releases cannot decode it
     server = sender_server(execution, sender)
     require(server.registered, Code.SERVER_UNREGISTERED, server.id)
@@ -359,9 +365,9 @@ def advert(execution: Execution, sender: bytes, advert: Advert) -> Server:
             raise Refusal(Code.TIP_MISSING)
     elif server.tip is not None and (waiting := tasks_awaiting_draw(execution, server.id)):
         raise Refusal(Code.TIP_BUSY, len(waiting))
-    if execution.version >= since.ANY_SERVER_IDS and advert.capacity:  # a capacity of 0 withdraws the server
+    if execution.rules.any_server_ids and advert.capacity:  # a capacity of 0 withdraws the server
         _check_server_limit(execution, server)
-    if execution.version >= since.LONG_FORMS:
+    if execution.rules.long_forms:
         _check_terms(execution, server, advert)
     return server
 
@@ -426,7 +432,7 @@ def _check_executor_filing(execution: Execution, server: Server, task: Task, fil
     require(len(holder_times) > execution.f, Code.HELD_SHORT, len(holder_times), execution.f + 1)
     done_ms = min(execution.now_ms, max(holder_times.values()))
     run_key = None
-    if execution.version >= since.PROOFS_OF_RUNS:
+    if execution.rules.proofs_of_runs:
         run_key = _recover_run_key(execution, server, filing)
         require(run_key is not None, Code.AUDIT_FORM)
     return ExecutorFiling(task, filing, done_ms, tuple(sorted(holder_times)), run_key)
@@ -449,7 +455,7 @@ def _holder_times(execution: Execution, executor: Server, filing: ResultHash, ci
     checked = {executor.id}
     for part in filing.held:
         holder = execution.state.servers.get(part.server)
-        if holder is None or holder.id in checked or not holder.registered:
+        if holder is None or holder.id in checked or not holder.registered or not execution.counts(holder.id):
             continue
         checked.add(holder.id)
         held = Held(filing.offer_id, filing.result_digest, cipher_digest, part.seen_ms)
@@ -461,9 +467,11 @@ def _holder_times(execution: Execution, executor: Server, filing: ResultHash, ci
 def _check_audit_filing(execution: Execution, server: Server, task: Task, filing: ResultHash) -> AuditFiling:
     drawn = [a for a in task.audit.auditors if a.server == server.id] if task.audit is not None else []
     require(bool(drawn), Code.NOT_YOURS, server.id)
-    require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)  # a second draw may pick it again
+    require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)  # a later draw may pick it again
     confirms_stop = filing.code in STOPPED_CODES and filing.code == task.code
     require(filing.code in AUDITOR_CODES or confirms_stop, Code.RESULT_CODE, filing.code)
+    grace_ends_ms = task.audit.grace_ends_ms if task.audit is not None else 0
+    require(filing.code != ResultCode.NO_KEY or execution.now_ms >= grace_ends_ms, Code.GRACE_RUNS, grace_ends_ms)
     needs_proof = filing.code in SEALED_CODES and task.offer_id in execution.state.run_proofs
     run_key = _recover_run_key(execution, server, filing) if needs_proof else None
     # In an auditor's filing, `held` carries the proof of its run if one is needed, and nothing else.

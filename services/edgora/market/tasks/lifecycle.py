@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from edgora.market.mining.reputation import record_latency
-from edgora.market.model import gas, since
+from edgora.market.model import gas
 from edgora.market.model.costs import is_paid_by_lock, price_of, spare_fuel, split
 from edgora.market.model.execution import FORGIVE_MS, U48_MAX, Execution
 from edgora.market.model.records import DisputeRecord, Entry, LongTask, Run, Server, Task, with_run
@@ -224,7 +224,7 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
     params = execution.params
     server = execution.state.servers[executor]
     done_by_ms = execution.now_ms + expected_ms
-    if execution.version >= since.TIMED_RUNS:
+    if execution.rules.timed_runs:
         run = _new_run(execution, task.offer, server, done_by_ms)
         done_by_ms = run.excused_ms
         task = with_run(task, run if run.cores else replace(run, excused_ms=0))
@@ -369,6 +369,10 @@ def pay_auditors(
     """
     most = spare_fuel(task.offer, task.charged_fuel, len(auditors))
     owed = ((auditor, min(max(task.audited_fuel, (timed or {}).get(auditor, 0)), most)) for auditor in auditors)
+    needed = execution.confirmations_needed(task)
+    if task.offer_id not in execution.state.disputes and needed > execution.f:
+        # The UE did not choose an executor that needs one more auditor, and pays for f of them as always.
+        owed = ((auditor, fuel * execution.f // needed) for auditor, fuel in owed)
     paid = tuple((auditor, fuel) for auditor, fuel in owed if fuel)
     if not paid:
         return
@@ -447,7 +451,7 @@ def delete_old_tasks(execution: Execution) -> None:
     """Delete finished tasks some time after their deadline. By then the deadline prevents a replay of the offer."""
     retention_ms = (
         execution.params.keep_ms
-        if execution.version < since.SHORT_RETENTION
+        if not execution.rules.short_retention
         else min(execution.params.keep_ms, MAX_RETENTION_MS)
     )
     while (offer_id := execution.state.ends.pop_due(execution.now_ms - retention_ms - 1)) is not None:

@@ -15,7 +15,7 @@ from typing import NamedTuple, cast
 
 from msgspec.structs import replace
 
-from edgora.market.model import rules, since
+from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import RoundRecord, Task, Voter
 from edgora.market.tasks.lifecycle import assign
@@ -74,8 +74,8 @@ class PlacementCache:
         self._cache: dict[bytes, tuple[Task, OpenTask, tuple[tuple[int, int], ...]]] = {}
 
     def drop_if_stale(self, execution: Execution, sellers: Sequence[LiveServer]) -> None:
-        """Clear the cache if the adverts or the bans have changed, or if most of its entries are stale."""
-        terms = tuple((s.id, s.speed, s.ask, s.uplink, s.forward) for s in sellers)
+        """Clear the cache if adverts, admissions or bans have changed, or if most of its entries are stale."""
+        terms = tuple((s.id, s.speed, s.ask, s.uplink, s.forward, execution.counts(s.id)) for s in sellers)
         state = execution.state
         cache_key = (
             terms,
@@ -155,7 +155,7 @@ def open_round(execution: Execution, placements: PlacementCache) -> RoundCache |
     """
     params = execution.params
     is_due = execution.now_ms >= execution.state.meta.last_close_ms + params.round_ms
-    always_propose = execution.version < since.INSTANT_ROUNDS or bool(params.prefer)
+    always_propose = not execution.rules.instant_rounds or bool(params.prefer)
     while (is_due or not always_propose) and (instance := _next_instance(execution, placements)) is not None:
         round_cache = build_round_cache(instance)
         takes_proposals = always_propose or not rules.is_unbeatable(round_cache.table, round_cache.greedy)
@@ -240,7 +240,7 @@ def propose(execution: Execution, round_cache: RoundCache | None, server: int, a
         if round_ is not None and refusal.code not in _FREE_REFUSALS:
             voter = execution.state.voters.get(server) or Voter(server)
             policy = allocation.policy[: rules.MAX_POLICY_OCTETS]
-            if execution.version >= since.POLICY_BYTES:
+            if execution.rules.policy_bytes:
                 policy = policy.encode()[: rules.MAX_POLICY_OCTETS].decode(errors="ignore")
             part = events.RefusedPart(server, policy, refusal.reason)
             execution.state.voters.put(server, replace(voter, tries=voter.tries + 1, refused=(*voter.refused, part)))

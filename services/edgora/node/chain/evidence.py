@@ -51,7 +51,7 @@ class EvidenceDuty:
                 accused = self._cached_offender(evidence.proof)
                 if accused is None or accused == self._member.signer.address:
                     continue
-                if self._member.market.version >= 2:  # version 1 of the rules has no EVIDENCE
+                if self._member.market.rules.evidence:
                     await self._file_or_slash(decode(evidence.proof, Evidence), accused)
             await asyncio.sleep(POLL_S)
 

@@ -10,7 +10,6 @@ chain's rules hits batches of many users harder than small ones.
 import logging
 from typing import NamedTuple
 
-from edgora.market.model import since
 from edgora.market.model.records import BatchRecord
 from edgora.market.payments.withdrawal import payload_of
 from edgora.node.chain.facts import ChainFacts
@@ -81,7 +80,7 @@ class GasMeter:
         if batch is None or batch.hash != self._too_large:
             return ""
         cure = "upgrade the rules to version 3, under which it is cut into smaller ones"
-        if execution.version >= since.MEASURED_GAS:
+        if execution.rules.measured_gas:
             cure = "it is cut into smaller ones once half of the validators find the same"
         return (
             f"batch {batch.id} is larger than the chain allows a transaction to be, and later ones wait for it; {cure}"
@@ -154,7 +153,7 @@ class GasMeter:
             self._too_large = b""
         measured = GasReport(cost, min(cap * MODEL_COST // max(self._peak_cost, 1), MODEL_CEILING))
         self.says = f"settling takes {cost / 10:g} % of the model's gas; a batch may have {measured.ceiling:,} of it"
-        if market.execution.version >= since.MEASURED_GAS and self._is_news(measured, standing):
+        if market.execution.rules.measured_gas and self._is_news(measured, standing):
             await self._member.submit_tx(Kind.GAS, measured)
 
     async def _estimate(self, batch: BatchRecord, proof: ReceiptProof, earlier_block: int | None) -> int | None:

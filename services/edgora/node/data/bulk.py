@@ -12,11 +12,13 @@ from pathlib import Path
 from typing import TypeVar
 
 from edgora.crypto.files import SealedBytes
-from edgora.crypto.seal import Envelope
+from edgora.crypto.seal import Envelope, SealError
+from edgora.crypto.sign import recover
+from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.peers import Peers
 from edgora.node.data.quota import Owner
-from edgora.node.data.records import InputRecord, ResultRecord
+from edgora.node.data.records import InputRecord, ResultRecord, misfit
 from edgora.node.data.storage import Storage
 from edgora.node.data.task_files import TaskFiles
 from edgora.node.limits.threads import MAX_INLINE_OCTETS, to_thread_if_large
@@ -24,10 +26,9 @@ from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import TooMany, Unavailable, WireError
-from edgora.wire.market.transactions import MAX_MODULE, HeldPart, Offer
-from edgora.wire.tasks.peer import Kept
+from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, Offer
 
-__all__ = ["Bulk"]
+__all__ = ["Bulk", "has_stated_size"]
 
 T = TypeVar("T")
 
@@ -52,10 +53,25 @@ def _part_of(path: Path, offset: int, count: int) -> tuple[int, bytes] | None:
         return None
 
 
+def has_stated_size(offer: Offer, module_bytes: int) -> bool:
+    """Whether a module is as large as its offer says. Servers fetch and compile a small one whatever that says."""
+    stated = offer.module_bytes
+    return stated == module_bytes or not (stated or offer.runtime) or max(stated, module_bytes) <= MAX_LINK_MODULE
+
+
 class Bulk:
     """Reads, fetches and stores bulk data."""
 
-    def __init__(self, member: Member, storage: Storage, peers: Peers, files: TaskFiles | None = None) -> None:
+    def __init__(
+        self,
+        member: Member,
+        storage: Storage,
+        peers: Peers,
+        files: TaskFiles | None = None,
+        keys: ContentKeys | None = None,
+    ) -> None:
+        """With `keys`, an input counts as fetched only if its content key is the offer's."""
+        self._keys = keys
         self._member, self._storage, self._peers, self._files = member, storage, peers, files
         self.builds: dict[bytes, Path] = {}
         """The builds of installed runtimes that other members may fetch like modules, by digest."""
@@ -146,7 +162,7 @@ class Bulk:
                         raise
             return await self._peers.module(server, digest)
 
-        wasm = await self._peers.first_of(self._other_servers(servers), fetch_from)
+        wasm = await self._peers.first_of(self._other_servers(servers), fetch_from, size)
         with contextlib.suppress(TooMany):
             await self.put(StorageArea.MODULES, digest, wasm)
         return wasm
@@ -154,15 +170,28 @@ class Bulk:
     async def sealed_input(self, offer_id: bytes, offer: Offer, servers: Sequence[int]) -> InputRecord:
         """Return a task's input, sealed to this server. Fetch it from `servers` if necessary. Raises Unavailable."""
         local = await self.read_record(StorageArea.INPUTS, offer_id, InputRecord)
-        if local is not None and local.envelope.cipher_digest == offer.input_digest:
+        if local is not None and not await self._misfit(local):
             return local
-        envelope, result_key = await self._peers.first_of(
-            self._other_servers(servers), lambda server: self._peers.sealed_input(server, offer_id, offer.input_digest)
-        )
-        record = InputRecord(offer, envelope, result_key)
+
+        async def fetch_from(server: int) -> InputRecord:
+            fetched = InputRecord(offer, *await self._peers.sealed_input(server, offer_id, offer.input_digest))
+            if part := await self._misfit(fetched):
+                raise Unavailable(f"server {server} sent an input whose {part} is not the offer's")
+            return fetched
+
+        record = await self._peers.first_of(self._other_servers(servers), fetch_from, offer.input_octets)
         with contextlib.suppress(TooMany):  # the caller has the input; the stored copy only serves other servers
             await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=False)
         return record
+
+    async def _misfit(self, record: InputRecord) -> str:
+        part = await to_thread_if_large(record.offer.input_octets, misfit, self._member.genesis, record)
+        if not part and self._keys is not None:
+            try:
+                await self._keys.unwrap(record)
+            except SealError:
+                return "content key"
+        return part
 
     async def sealed_result(
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
@@ -254,11 +283,11 @@ class Bulk:
         candidates = iter(
             [server for server in self._candidate_holders(result.offer_id) if server not in confirmations]
         )
-        pending: set[asyncio.Task[Kept]] = set()
+        pending: set[asyncio.Task[HeldPart]] = set()
 
         def request_copies(count: int) -> None:
             for server in islice(candidates, count):
-                pending.add(asyncio.ensure_future(self._peers.hold(server, result)))
+                pending.add(asyncio.ensure_future(self._hold(server, result)))
 
         request_copies(needed - len(confirmations))
         try:
@@ -268,11 +297,11 @@ class Bulk:
                 failures = 0
                 for task in done:
                     try:
-                        reply = task.result()
+                        part = task.result()
                     except Unavailable:
                         failures += 1
                     else:
-                        confirmations[reply.server] = HeldPart(reply.server, reply.seen_ms, reply.signature or b"")
+                        confirmations[part.server] = part
                 on_progress(len(confirmations), needed)
                 request_copies(failures if done else 1)  # `done` is empty after a timeout
         finally:
@@ -280,15 +309,35 @@ class Bulk:
                 task.cancel()
             await asyncio.gather(*pending, return_exceptions=True)  # one may have failed meanwhile
 
+    async def _hold(self, server: int, result: ResultRecord) -> HeldPart:
+        """Have a server hold a result. Raises Unavailable for a confirmation that would cost us the task."""
+        member = self._member
+        reply = await self._peers.hold(server, result)
+        signature, holder, task = (
+            reply.signature or b"",
+            member.market.server(server),
+            member.market.task(result.offer_id),
+        )
+        held = Held(result.offer_id, result.result_digest, result.envelope.cipher_digest, reply.seen_ms)
+        if holder is None or recover(held.digest(member.genesis.ledger_domain()), signature) != holder.signer:
+            raise Unavailable(f"the confirmation of server {server} is not signed by it")
+        if task is not None and member.ledger_ms() <= task.offer.deadline_ms < reply.seen_ms:
+            raise Unavailable(f"server {server} dates its confirmation after the deadline, which is still to come")
+        return HeldPart(server, reply.seen_ms, signature)
+
     def _candidate_holders(self, offer_id: bytes) -> list[int]:
-        """Return the other registered servers, in the order in which they are asked to hold a result.
+        """Return the other servers whose confirmation counts, in the order in which they are asked to hold a result.
 
         The task's source, the server that the UE uploaded to, comes first, because the UE asks there. The rest are
-        rotated by the offer id to spread the load.
+        rotated by the offer id to spread the load. Under rules that count strangers, those come last.
         """
-        servers = self._other_servers([server.id for server in self._member.market.servers() if server.registered])
+        execution = self._member.market.execution
+        registered = (server.id for server in self._member.market.servers() if server.registered)
+        servers = self._other_servers([server for server in registered if execution.counts(server)])
         start = int.from_bytes(offer_id[:4], "big") % len(servers) if servers else 0
         task = self._member.market.task(offer_id)
         source = None if task is None else task.offer.source
         rotated = servers[start:] + servers[:start]
-        return sorted(rotated, key=lambda server: server != source)  # False sorts first
+        return sorted(
+            rotated, key=lambda server: (not execution.is_trusted(server), server != source)
+        )  # False sorts first

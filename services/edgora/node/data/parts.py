@@ -54,7 +54,7 @@ class DataParts:
             settings.limits.disk_octets, chunks.total_bytes() // _DISK_DIVISOR
         )
         self.files = TaskFiles(member, self.directory, chunks, peer_api, file_quota)
-        self.bulk = Bulk(member, self.storage, peers, self.files)
+        self.bulk = Bulk(member, self.storage, peers, self.files, self.content_keys)
         self.peer_answers = PeerAnswers(member, self.directory, self.bulk, self.content_keys, consensus)
 
 

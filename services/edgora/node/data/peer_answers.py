@@ -62,6 +62,8 @@ class PeerAnswers:
         """The keys shared with other servers, by the digest of the other server's RSA key."""
         self._incoming_results = BoundedMap[tuple[bytes, int], bytearray](MAX_INCOMING)
         """Partly received results, by (offer id, executor)."""
+        self._announced_ms = BoundedMap[tuple[bytes, bytes], int](MAX_INCOMING)
+        """When each of the latest results was first named to us, by (offer id, cipher digest)."""
         self._outgoing_inputs = BoundedMap[tuple[bytes, int], InputRecord](MAX_OUTGOING)
         """Inputs that are being sent, by (offer id, caller)."""
         self._outgoing_results = BoundedMap[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_OUTGOING)
@@ -155,6 +157,7 @@ class PeerAnswers:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} is not the executor of this task"
         await self._wait_until(lambda: duties.may_hold_result(member.market, offer_id, caller), reason)
+        announced_ms = self._announced_ms.setdefault((offer_id, request.cipher_digest), member.clock.now_ms())
         sealed = self._add_chunk(caller, request)
         if sealed is None:
             return peer.Kept(member.index, seen_ms=0, signature=None)  # more chunks must follow
@@ -165,7 +168,9 @@ class PeerAnswers:
             return peer.Kept(member.index, seen_ms=0, signature=None)
         record = encode(ResultRecord(offer_id, request.code, request.result_digest, envelope))
         await self._bulk.put(StorageArea.RESULTS, offer_id, record)
-        seen_ms = member.clock.now_ms()
+        # A cancelled task is paid by when it was done. The run had ended when its digest was known, before the copying.
+        task = member.market.task(offer_id)
+        seen_ms = announced_ms if task is not None and task.run.cancel_ms else member.clock.now_ms()
         held = Held(offer_id, request.result_digest, request.cipher_digest, seen_ms)
         return peer.Kept(member.index, seen_ms, member.signer.sign(held.digest(member.genesis.ledger_domain())))
 

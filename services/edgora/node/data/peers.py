@@ -2,6 +2,7 @@
 
 Rule 1: no peer is trusted. Its data is verified against a digest on the ledger.
 Rule 2: a peer's refusal is raised as Unavailable, because another server may have the same data.
+Rule 3: a peer may answer as slowly as it likes, so the caller sets a deadline.
 """
 
 import asyncio
@@ -30,6 +31,8 @@ MAX_SEALED_RESULT = MAX_OUTPUT + 1024 * 1024
 """The maximum size in bytes of a sealed result, including its envelope."""
 TIMEOUT_MS = 5_000
 _ASK_AGAIN_S = 0.05
+_ALONE_S, _ALONE_BYTES_PER_S = 1.0, 8 * 2**20
+"""How long one server alone is asked for something."""
 _request_decoder: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(peer.Request)
 _answer_decoder: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(peer.Answer)
 
@@ -157,13 +160,29 @@ class Peers:
             raise Unavailable(f"server {server} sent a result that does not match {cipher_digest.hex()}")
         return envelope, first.result_digest
 
-    async def first_of(self, servers: list[int], ask: Callable[[int], Awaitable[T]]) -> T:
-        """Try the servers in order and return the first answer. Raises Unavailable if all fail."""
+    async def first_of(self, servers: list[int], ask: Callable[[int], Awaitable[T]], octets: int = 0) -> T:
+        """Ask the servers in order and return the first answer. Raises Unavailable if all fail.
+
+        A server that is slow for `octets` may go on, but the next one is asked beside it.
+        """
+        unasked = iter(servers)
         errors: list[str] = []
-        for server in servers:
-            try:
-                return await ask(server)
-            except Unavailable as error:
-                errors.append(error.detail)
-                await asyncio.sleep(0)  # `ask` may fail without suspending, so let other tasks run
-        raise Unavailable("; ".join(errors) or "no server holds it")
+        pending: set[asyncio.Future[T]] = set()
+        try:
+            while True:
+                if (server := next(unasked, None)) is not None:
+                    pending.add(asyncio.ensure_future(ask(server)))
+                if not pending:
+                    raise Unavailable("; ".join(errors) or "no server holds it")
+                patience_s = None if server is None else _ALONE_S + octets / _ALONE_BYTES_PER_S
+                done, _ = await asyncio.wait(pending, timeout=patience_s, return_when=asyncio.FIRST_COMPLETED)
+                for request in done:
+                    pending.remove(request)
+                    try:
+                        return request.result()
+                    except Unavailable as error:
+                        errors.append(error.detail)
+        finally:
+            for request in pending:
+                request.cancel()
+            await asyncio.gather(*pending, return_exceptions=True)

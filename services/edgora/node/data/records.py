@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from edgora.crypto.keys import SealingKey
+from edgora.crypto.keys import BadKey, SealingKey, parse_public_key
 from edgora.crypto.seal import Context, Envelope
 from edgora.crypto.sign import SigningKey
 from edgora.wire.consortium.genesis import Genesis
@@ -14,7 +14,7 @@ from edgora.wire.encoding.codec import B32, U8
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import AnyOffer, Offer
 
-__all__ = ["InputRecord", "NodeKeys", "ResultRecord", "context_of"]
+__all__ = ["InputRecord", "NodeKeys", "ResultRecord", "context_of", "misfit"]
 
 
 class InputRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -78,3 +78,16 @@ class NodeKeys:
 def context_of(genesis: Genesis, offer: Offer) -> Context:
     """Return the context that a task's envelopes are bound to as associated data."""
     return Context(genesis.chain_id, genesis.id, offer.ue, offer.nonce, offer.module_digest)
+
+
+def misfit(genesis: Genesis, record: InputRecord) -> str:
+    """Name the part of an input that is not what its offer says, or return "". The content key is not checked here."""
+    offer, envelope = record.offer, record.envelope
+    if len(envelope.ciphertext) != offer.input_octets or envelope.cipher_digest != offer.input_digest:
+        return "ciphertext"
+    if envelope.aad != context_of(genesis, offer).aad():  # no digest covers it, and with another one nothing opens
+        return "context"
+    try:
+        return "" if parse_public_key(record.result_key).digest == offer.result_key else "result key"
+    except BadKey:
+        return "result key"

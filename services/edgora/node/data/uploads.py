@@ -10,7 +10,7 @@ from collections.abc import Callable
 from edgora.crypto.keys import SealingPublicKey, parse_public_key
 from edgora.crypto.seal import Envelope, SealError
 from edgora.market.duties import may_fetch_input
-from edgora.node.data.bulk import MAX_LINK_MODULE, Bulk
+from edgora.node.data.bulk import Bulk, has_stated_size
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.quota import Owner
 from edgora.node.data.records import InputRecord, context_of
@@ -114,9 +114,8 @@ def _check_envelope(member: Member, offer: Offer, envelope: Envelope) -> None:
 
 def _check_module_size(offer: Offer, size: int) -> None:
     """The ledger allows time for compiling by the stated size, and cannot check it. A small module needs no such time."""
-    stated = offer.module_bytes
-    if stated != size and (stated or offer.runtime) and max(stated, size) > MAX_LINK_MODULE:
-        detail = f"the module has {size} bytes, the offer says {stated}"
+    if not has_stated_size(offer, size):
+        detail = f"the module has {size} bytes, the offer says {offer.module_bytes}"
         raise Refused(detail, field="offer.long.module_bytes", fix="give the size of the module that you uploaded")
 
 

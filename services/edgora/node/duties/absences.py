@@ -36,7 +36,7 @@ class AbsenceDuty:
         while True:
             member = self._member
             # Version 1 of the market's rules has no ABSENT.
-            if member.market.version >= 2 and any(member.market.execution.state.assigned):
+            if member.market.rules.has_kind(Kind.ABSENT) and any(member.market.execution.state.assigned):
                 for voter in (await self._consensus.status()).voters:
                     server = member.market.execution.state.signers.get(voter.address)
                     if server is not None and _is_absent(voter):

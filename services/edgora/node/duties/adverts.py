@@ -95,7 +95,7 @@ class Adverts:
     async def _wanted(self, credit: int) -> Advert:
         """Return what this server sells under the rules in force, without an expiry."""
         member = self._member
-        if self._supply is not None and member.market.version >= 3:
+        if self._supply is not None and member.market.rules.long_forms:
             speed, filed = await self._measured(self._measure_core), member.market.terms(member.index)
             return self._supply.advert(
                 speed, member.engines, credit, self._model_files(filed.model_files if filed else ())

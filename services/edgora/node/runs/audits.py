@@ -3,18 +3,19 @@
 Each result has a witness: the server whose DRAW transaction decides whether the result is audited, and by whom. The
 DRAW reveals the next value of the witness's audit chain, a hash chain whose tip is on the ledger.
 
-As an auditor, this server gets the input's key from the executor, runs the task again and files its own result,
-whatever the executor filed. If it gets no key that opens the input, it files NO_KEY.
+As an auditor, this server fetches input, files and module, runs the task again and files its own result, whatever the
+executor filed. If they do not arrive, or so late that the run cannot end in time, it files NO_KEY.
 
-The result codes WALL (out of wall-clock time) and UNAVAILABLE only mean that this machine could not run the task, so
-they are not filed, unless the run went beyond its budget of processor time. After a missed audit this server only has
-to file a new advert, but a wrong result would cost its stake. For the same reason a server files nothing for a task
-whose engine it does not have.
+The result codes WALL (out of wall-clock time) and UNAVAILABLE only mean that this machine could not run the task. So
+WALL is filed only if the run went beyond its budget of processor time, and UNAVAILABLE only in the last draw, where
+silence costs the price of the run. After any other missed audit this server only has to file a new advert. It runs no
+task whose engine it does not have, because a wrong result would cost its stake.
 """
 
 import asyncio
 import logging
 from contextlib import AsyncExitStack
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -38,23 +39,43 @@ from edgora.wire.market.events import (
     AuditDropped,
     AuditMissed,
     Event,
+    LedgerResumed,
     ResultFiled,
     TaskEnded,
     Verdict,
 )
-from edgora.wire.market.times import spent_fuel, transfer_ms
-from edgora.wire.market.transactions import DETERMINISTIC_CODES, Draw, ResultCode, ResultHash, audit_digest, code_name
+from edgora.wire.market.times import spent_fuel
+from edgora.wire.market.transactions import (
+    DETERMINISTIC_CODES,
+    Code,
+    Draw,
+    ResultCode,
+    ResultHash,
+    audit_digest,
+    code_name,
+)
 
 __all__ = ["Audits", "Draws"]
 
 _log = logging.getLogger("edgora.duty.audits")
 RETRY_S = 0.5
 """The pause before a failed fetch or a failed audit is tried again."""
+MAX_RETRY_S = 8.0
+"""That pause doubles up to this while a fetch keeps failing."""
 KEY_LEAD_MS = 1_000
-"""If the input is still unavailable this long before the audit's deadline, the auditor files NO_KEY."""
+"""An auditor that cannot finish says so this long before its deadline."""
+_LATE_SHARE = 4
+"""What arrives after this fraction of an auditor's time is late: if the run then does not end, the executor is at fault."""
 MAX_DRAW_DELAY_MS = 250
 """The maximum delay of a DRAW, so that one DRAW can cover several results."""
 _AUDIT_ENDS = (AuditDropped, AuditMissed, Verdict, TaskEnded)
+
+
+class _Fetched(NamedTuple):
+    record: InputRecord
+    files: HeldFiles
+    wasm: bytes | None
+    """None if the module is compiled already."""
 
 
 class Draws:
@@ -103,10 +124,12 @@ class Audits:
     def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner) -> None:
         self._member, self._bulk, self._runner = member, bulk, runner
         self.says = "no audit to run"
-        self._alarm = member.follower.wakeup_on(AuditDrawn, *_AUDIT_ENDS, concerns=self._is_relevant)
+        self._alarm = member.follower.wakeup_on(AuditDrawn, LedgerResumed, *_AUDIT_ENDS, concerns=self._is_relevant)
         self._workers = TaskWorkers(_log, "audit failed", self._alarm.set)
         self._finished: set[tuple[bytes, int]] = set()
         """The audits that we have run and that the ledger still lists, as (offer id, deadline). They are not started again."""
+        self._graces: dict[bytes, int] = {}
+        """The end of each audit's grace, as its worker knows it."""
 
     async def run(self) -> None:
         """Start the audits for which this server was drawn, and cancel those that are no longer needed."""
@@ -116,7 +139,9 @@ class Audits:
                 self._alarm.clear()
                 owed = {duty.offer_id: duty for duty in audits_owed(member.market, member.index)}
                 self._finished.intersection_update((duty.offer_id, duty.by_ms) for duty in owed.values())
-                self._workers.keep_only(owed)
+                # A run goes on through a second draw. In the last one it has another budget, and complaints count.
+                self._workers.keep_only({i for i, duty in owed.items() if self._graces.get(i) == duty.grace_ends_ms})
+                self._graces = {offer_id: duty.grace_ends_ms for offer_id, duty in owed.items()}
                 for offer_id, duty in owed.items():
                     if offer_id not in self._workers and (offer_id, duty.by_ms) not in self._finished:
                         self._workers.start(offer_id, self._audit_and_file(duty))
@@ -129,7 +154,7 @@ class Audits:
         """Whether the event draws this server as an auditor, or concerns a task that this server is auditing."""
         if isinstance(event, AuditDrawn):
             return any(auditor.server == self._member.index for auditor in event.auditors)
-        return isinstance(event, _AUDIT_ENDS) and event.offer_id in self._workers
+        return isinstance(event, LedgerResumed) or (isinstance(event, _AUDIT_ENDS) and event.offer_id in self._workers)
 
     async def _audit_and_file(self, duty: AuditDuty) -> None:
         began_ms = self._member.clock.now_ms()
@@ -148,7 +173,9 @@ class Audits:
         judges = result.sealed_output is not None or result.code in DETERMINISTIC_CODES
         if not (judges or result.code is ResultCode.NO_KEY or control.out_of_budget):
             _log.warning("audit not filed", extra={"task": offer_id, "detail": result.detail})
-            return
+            if not duty.grace_ends_ms:
+                return
+            result = RunOutcome(ResultCode.UNAVAILABLE)
         filing = ResultHash(offer_id, int(result.code), result.digest, result.fuel_used)
         # A proof of a run is a signature by a key that only running the task reveals; it travels in `held`. If the
         # executor gave one, so do we, and our digest also covers the sealed (encrypted) result.
@@ -159,51 +186,74 @@ class Audits:
                 filing, result_digest=audit_digest(result.digest, result.sealed_output.cipher_digest), held=(proof,)
             )
         receipt = await self._member.submit_tx(Kind.RESULT_HASH, filing, offer_id=offer_id)
-        _log.info("audit filed", extra={"task": offer_id, "result": code, "rule": code_name(receipt.code)})
+        while receipt.code == Code.GRACE_RUNS:  # our clock is ahead of the ledger's
+            await asyncio.sleep(RETRY_S)
+            receipt = await self._member.submit_tx(Kind.RESULT_HASH, filing, offer_id=offer_id)
+        extra = {"task": offer_id, "result": code, "rule": code_name(receipt.code)}
+        _log.info("audit filed", extra=extra | ({"detail": result.detail} if result.code is ResultCode.NO_KEY else {}))
 
     async def _run_again(self, duty: AuditDuty, control: AuditControl) -> RunOutcome:
-        """Fetch the input and run the task. The outcome is NO_KEY if the input cannot be fetched in time or opened."""
-        member, offer = self._member, duty.offer
-        if not has_engine(member, offer.runtime, duty.engine):
+        """Fetch what the run needs, and run the task."""
+        member = self._member
+        if not has_engine(member, duty.offer.runtime, duty.engine):
             return RunOutcome(ResultCode.UNAVAILABLE, detail=f"this server does not have the engine {duty.engine}")
+        began_ms, last_ms = member.ledger_ms(), duty.by_ms - KEY_LEAD_MS
+        ask_until_ms = last_ms
+        if duty.patience_ms:
+            ask_until_ms = min(last_ms, max(began_ms + duty.patience_ms, duty.grace_ends_ms))
+        # An auditor that was away itself, and has too little time left, accuses nobody.
+        slow_code = ResultCode.NO_KEY if began_ms + duty.fetch_ms <= last_ms else ResultCode.UNAVAILABLE
         async with AsyncExitStack() as pins:  # keeps the task's files on disk
-            # An executor that alone has the files could else escape every audit by sending them slowly.
-            late_code = ResultCode.NO_KEY if self._has_time_to_fetch(duty) else ResultCode.UNAVAILABLE
             try:
-                record, files = await self._fetch(duty, pins)
-            except NoSpace as error:  # our own disk is the cause, so nobody is accused
+                fetched = await self._fetch_until(duty, pins, ask_until_ms)
+            except NoSpace as error:  # our own disk is the cause
                 return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
-            except TimeoutError:
-                return RunOutcome(late_code, detail="the files did not arrive in time")
             except Unavailable as error:
-                return RunOutcome(ResultCode.NO_KEY, detail=error.detail)
-            wasm = None
-            if not self._runner.has_module(offer.module_digest, offer.runtime):
-                servers = [duty.executor, offer.source, *(server.id for server in member.market.servers())]
-                wasm = await self._bulk.fetch_module(offer.module_digest, servers, offer.module_bytes)
-            result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms(), files=files, control=control)
+                return RunOutcome(slow_code if duty.grace_ends_ms else ResultCode.NO_KEY, detail=error.detail)
+            except TimeoutError:
+                return RunOutcome(slow_code, detail="input, files or module did not arrive in time")
+            now_ms = member.ledger_ms()
+            came_late = _LATE_SHARE * (now_ms - began_ms) > last_ms - began_ms
+            try:
+                async with asyncio.timeout((last_ms - now_ms) / 1000 if came_late or duty.grace_ends_ms else None):
+                    result = await self._runner.run(
+                        fetched.record, fetched.wasm, duty.by_ms - now_ms, files=fetched.files, control=control
+                    )
+            except TimeoutError:
+                detail = f"the run did not end in time; what it needs took {now_ms - began_ms} ms to arrive"
+                return RunOutcome(slow_code if came_late else ResultCode.UNAVAILABLE, detail=detail)
         if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:  # the input did not open
             return RunOutcome(ResultCode.NO_KEY, detail=result.detail)
         return result
 
-    def _has_time_to_fetch(self, duty: AuditDuty) -> bool:
-        """Whether the audit's time suffices for the executor to send the files to all auditors, at advertised rates."""
-        member = self._member
-        adverts = [server.advert for server in map(member.market.server, (duty.executor, member.index)) if server]
-        uplink = min((advert.uplink for advert in adverts if advert is not None), default=1)
-        needed_ms = transfer_ms(member.market.params.auditors * duty.offer.file_bytes, uplink)
-        return member.ledger_ms() + needed_ms + KEY_LEAD_MS <= duty.by_ms
+    async def _fetch_until(self, duty: AuditDuty, pins: AsyncExitStack, until_ms: int) -> _Fetched:
+        """Try again and again. Raises the last failure, or TimeoutError if the first attempt has not ended."""
+        failure: Unavailable | None = None
+        pause_s = RETRY_S
+        try:
+            async with asyncio.timeout(max(RETRY_S, (until_ms - self._member.ledger_ms()) / 1000)):
+                while True:
+                    try:
+                        return await self._fetch(duty, pins)
+                    except Unavailable as error:
+                        if isinstance(error, NoSpace) and not duty.grace_ends_ms:
+                            raise
+                        failure = error
+                    left_s = (until_ms - self._member.ledger_ms()) / 1000
+                    await asyncio.sleep(min(pause_s, max(RETRY_S, left_s / 2)))
+                    pause_s = min(2 * pause_s, MAX_RETRY_S)
+        except TimeoutError as timeout:
+            raise failure or timeout from None
 
-    async def _fetch(self, duty: AuditDuty, pins: AsyncExitStack) -> tuple[InputRecord, HeldFiles]:
-        """Try until shortly before the audit's deadline. Raises Unavailable, NoSpace or TimeoutError."""
-        member, offer = self._member, duty.offer
-        holders = [duty.executor, offer.source]
-        while True:
-            try:
-                record = await self._bulk.sealed_input(duty.offer_id, offer, holders)
-                async with asyncio.timeout((duty.by_ms - KEY_LEAD_MS - member.ledger_ms()) / 1000):
-                    return record, await pins.enter_async_context(self._bulk.files_of(offer, holders))
-            except Unavailable as error:
-                if isinstance(error, NoSpace) or member.ledger_ms() + KEY_LEAD_MS >= duty.by_ms:
-                    raise
-            await asyncio.sleep(RETRY_S)
+    async def _fetch(self, duty: AuditDuty, pins: AsyncExitStack) -> _Fetched:
+        offer = duty.offer
+        holders = list(dict.fromkeys((duty.executor, offer.source)))
+        record = await self._bulk.sealed_input(duty.offer_id, offer, holders)
+        async with AsyncExitStack() as attempt:
+            files = await attempt.enter_async_context(self._bulk.files_of(offer, holders))
+            wasm = None
+            if not self._runner.has_module(offer.module_digest, offer.runtime):
+                servers = list(dict.fromkeys((*holders, *(server.id for server in self._member.market.servers()))))
+                wasm = await self._bulk.fetch_module(offer.module_digest, servers, offer.module_bytes)
+            pins.push_async_exit(attempt.pop_all())
+        return _Fetched(record, files, wasm)

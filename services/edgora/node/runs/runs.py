@@ -6,7 +6,8 @@ f is the number of faulty servers that the platform tolerates. A task's source i
 
 If the ledger takes a task away again, the task's worker is cancelled at whatever step it has reached. If anything that
 the task needs cannot be fetched in time, the result is filed as UNAVAILABLE. No server loses reputation for that, and
-another server gets the task. A run that is stopped, for its time or by its UE, is filed like one with an empty output.
+another server gets the task. The same is filed if the task is late because it arrived slowly, and if this server
+cannot keep what auditors would ask of it. A run that is stopped, for its time or by its UE, is filed like one with an empty output.
 """
 
 import asyncio
@@ -22,7 +23,8 @@ from edgora.crypto.keys import parse_public_key
 from edgora.crypto.results import proof_of_run
 from edgora.crypto.seal import Envelope, seal
 from edgora.market.duties import RunDuty, runs_owed
-from edgora.node.data.bulk import Bulk
+from edgora.market.model.costs import auditable
+from edgora.node.data.bulk import Bulk, has_stated_size
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.records import InputRecord, ResultRecord, context_of
 from edgora.node.duties.workers import TaskWorkers
@@ -31,13 +33,16 @@ from edgora.node.runs.pacing import FILE_LEAD_MS, Pacing
 from edgora.node.runs.task_run import RunOutcome, TaskRunner
 from edgora.node.view.engines import has_engine
 from edgora.node.view.member import Member
+from edgora.ports.blobs import StorageArea
 from edgora.ports.tracing import Stage
 from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooMany, Unavailable
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import CancelAsked, Event, TaskAssigned, TaskEnded, TaskReopened
 from edgora.wire.market.times import spent_fuel
-from edgora.wire.market.transactions import HeldPart, Reason, ResultCode, ResultHash, code_name
+from edgora.wire.market.transactions import PAID_CODES, HeldPart, Reason, ResultCode, ResultHash, code_name
 from edgora.wire.tasks import peer
+from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.runtimes import INSTALLED
 
 __all__ = ["Runs"]
 
@@ -204,6 +209,11 @@ class Runs:
             work.stage = "fetching"
         done_ms = now_ms()
         self._member.record_stage_ms("run", done_ms - fetched_ms)
+        transfers_ms = max(0, duty.expected_ms - duty.promised_ms) + self._member.market.params.slack_ms
+        came_late = duty.offer.source != self._member.index and fetched_ms - began_ms > transfers_ms
+        too_late = f"it took {fetched_ms - began_ms} ms to arrive, which left too little time"
+        if came_late and outcome.code is ResultCode.WALL:
+            outcome = await self._runner.give_up(record, too_late)
         if outcome.sealed_output is None:  # only a paid run has a result to keep
             await self._file(duty, outcome)
             return _unpaid_reason(outcome)
@@ -225,6 +235,9 @@ class Runs:
         except (NoSpace, TooMany) as error:
             await self._file(duty, await self._runner.give_up(record, error.detail))
             return error.detail
+        if came_late and outcome.code in PAID_CODES and max(part.seen_ms for part in held) > duty.offer.deadline_ms:
+            await self._file(duty, await self._runner.give_up(record, too_late))
+            return too_late
         self._member.record_stage_ms("hold", now_ms() - done_ms)
         self._record_span(duty, Stage.HOLD, done_ms, holders=len(held))
         await self._file(duty, outcome, outcome.sealed_output.cipher_digest, held)
@@ -240,13 +253,15 @@ class Runs:
         """Return what the run needs, or else the outcome to file."""
         offer = duty.offer
         if not has_engine(self._member, offer.runtime, duty.engine):
-            if self._member.market.version >= 3:  # our next advert takes the task from us, which costs it no attempt
+            if (
+                self._member.market.rules.engine_changes
+            ):  # our next advert takes the task from us, and it keeps its retry
                 await asyncio.sleep(self._seconds_until(duty.file_by_ms - FILE_LEAD_MS))
             return RunOutcome(ResultCode.UNAVAILABLE, detail=f"this server does not have the engine {duty.engine}")
-        # Files may come at any rate, and a server that has filed nothing in time is the late one.
+        # A source may send at any rate, and a server that has filed nothing in time is the late one.
         latest_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms)
         try:
-            async with asyncio.timeout(self._seconds_until(latest_ms) if offer.files else None) as work.fetch_timeout:
+            async with asyncio.timeout(self._seconds_until(latest_ms)) as work.fetch_timeout:
                 if not work.control.cancelled:
                     if offer.source != self._member.index:
                         await self._pacing.transfer(offer.source, offer.input_octets + offer.file_bytes)
@@ -287,10 +302,22 @@ class Runs:
         except NoSpace as error:
             return await self._runner.give_up(record, error.detail)
         # The module comes last: while files are fetched, the runner may forget one that it had compiled.
-        if self._runner.has_module(offer.module_digest, offer.runtime):
-            return _Fetched(record, files, None)
-        servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
-        return _Fetched(record, files, await self._bulk.fetch_module(offer.module_digest, servers, offer.module_bytes))
+        owes_module = auditable(offer) and offer.runtime not in INSTALLED and not is_class(offer.runtime)
+        lacks_copy = owes_module and not self._bulk.has(StorageArea.MODULES, offer.module_digest)
+        wasm = None
+        if lacks_copy or not self._runner.has_module(offer.module_digest, offer.runtime):
+            servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
+            wasm = await self._bulk.fetch_module(offer.module_digest, servers, offer.module_bytes)
+        # Who files a result and cannot hand its auditors the task is fined.
+        if auditable(offer) and not self._bulk.has(StorageArea.INPUTS, duty.offer_id):
+            return await self._runner.give_up(record, "there is no disk space to keep the input for auditors")
+        if owes_module:
+            size = self._bulk.size_of(StorageArea.MODULES, offer.module_digest)
+            if size is None:
+                return await self._runner.give_up(record, "there is no disk space to keep the module for auditors")
+            if not has_stated_size(offer, size):
+                return await self._runner.give_up(record, f"the module has {size} bytes, not {offer.module_bytes}")
+        return _Fetched(record, files, wasm)
 
     def _plan_stop(self, duty: RunDuty, work: _Work) -> int:
         """Return when the run must be stopped, and tell its control what such a stop means to the ledger."""

@@ -13,7 +13,7 @@ def has_engine(member: Member, runtime: str, engine: str) -> bool:
 
 def engine_trouble(member: Member) -> str:
     """Return "problem; fix" if another engine than this node's counts for one of its runtimes, or none does."""
-    if member.market.version < 3:
+    if not member.market.rules.engine_changes:
         own, founding = member.engines[CLASSIC], member.genesis.engine
         if own == founding:
             return ""

@@ -78,7 +78,9 @@ class Queries:
         filed = record.result
         if filed is None or not record.offer.flags & OfferFlag.VERIFY or filed.code in STOPPED_CODES:
             return False
-        return len(record.confirming_txs) < self._member.market.execution.f and self.state(record) is TaskState.DONE
+        execution = self._member.market.execution
+        counted = sum(map(execution.counts, (filed.executor, *record.confirmed_by)))
+        return counted <= execution.f and self.state(record) is TaskState.DONE
 
     def why(self, record: TaskRecord) -> rest.Why:
         """Explain what the task waits for, or how it ended."""

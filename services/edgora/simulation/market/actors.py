@@ -380,7 +380,7 @@ class DevChain:
         """Pay or skip each lock and section (one UE's tasks) of a batch. Return None if the contract would revert."""
         if batch_id != self.batch_id + 1:
             return None
-        payload = decode_payload(data, len(self.consortium.genesis.servers))
+        payload = decode_payload(data, len(self.consortium.sellers))
         self.batch_id = batch_id
         skipped_ues, paid = self._pay_sections(payload, now_s)
         skipped_locks, paid_from_locks = self._pay_locks(payload, now_s)

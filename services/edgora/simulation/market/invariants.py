@@ -156,6 +156,8 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
         yield f"J1: still assigned, filing closed at {deadline + params.file_ms}"
     audit_ms = max(params.audit_max_ms, 3 * task.offer.run_ms, task.offer.run_ms + task.offer.file_bytes // 2_000)
     resolved_ms = deadline + params.file_ms + 2 * (params.draw_ms + audit_ms)  # two draws of auditors
+    if task.audit is not None and task.audit.number == 3:  # the last draw has a grace, and deadlines of its own
+        resolved_ms = task.audit.ends_ms + 1
     if task.state in {S.OPEN, S.ASSIGNED, S.DONE} and now >= resolved_ms:
         yield "J6: neither FINAL nor ended when it could become payable"
     if task.state in _PAYABLE_OR_PAID | {S.DONE}:
@@ -362,18 +364,25 @@ class Watch:
         self._moved_wei[offer_id] = moved_wei
 
     def _check_verdict(self, event: events.Verdict) -> Iterator[str]:
-        """Each server against the verdict pays a fine, of which the agreeing auditors get `audit_pay`."""
+        """Each server against the verdict pays a fine, of which the agreeing auditors get up to `audit_pay`."""
         f = max_faulty(self._market.execution.validators)
         if len(set(event.agreeing)) < f + 1:
             yield f"J4: a verdict of {len(event.agreeing)} filings, {f + 1} are needed"
         params, offer = self._market.params, self._offers[event.offer_id]
-        fine_due = params.audit_pay
-        if self._market.execution.version >= 2:  # twice the possible gain of a lie, divided by the audit rate
-            fine_due = max(fine_due, 2 * 10_000 * fuel_cost(offer, offer.fuel_limit) // (params.audit_bps or 1))
+        least = most = params.audit_pay
+        # Twice the possible gain of a lie, divided by the audit rate.
+        deterrent = 2 * 10_000 * fuel_cost(offer, offer.fuel_limit) // (params.audit_bps or 1)
+        if self._market.rules.fines_follow_asks:
+            least, most = deterrent, deterrent + params.audit_pay
+        elif self._market.rules.deterrent_fines:
+            least = most = max(params.audit_pay, deterrent)
         for server in event.against:
             fines = [from_u96(part.wei) for part in event.penalties if part.server == server]
-            if sum(fines) != fine_due:
-                yield f"J4: server {server} is fined {sum(fines)} wei, {fine_due} are due"
+            if not least <= sum(fines) <= most:
+                yield f"J4: server {server} is fined {sum(fines)} wei, {least} to {most} are due"
+            burnt = sum(from_u96(part.wei) for part in event.penalties if (part.server, part.to) == (server, None))
+            if self._market.rules.fines_follow_asks and burnt < deterrent:
+                yield f"J4: {burnt} wei of the fine of server {server} are burnt, {deterrent} must be"
             auditors_pay = sum(from_u96(part.wei) for part in event.penalties if part.to is not None)
             if auditors_pay > params.audit_pay * len(event.against):
                 yield "J4: auditors get more than audit_pay"

@@ -51,6 +51,9 @@ _TASK_LANES = 8
 _FIRST_RESULT_LANE = 100
 _RESULT_LANES = 8
 
+_GARBAGE_KINDS = tuple(kind for kind in Kind if kind <= Kind.GAS)
+"""Fixed, so that a seed gives the blocks whose results the releases have recorded."""
+
 
 class Order(NamedTuple):
     """An unsigned transaction that a UE or server wants to send now."""
@@ -99,7 +102,7 @@ class MarketLoad:
         self._last_ms = now_ms
         self._advance_chain(market, now_ms)
         orders = [*self._offer_tasks(market, now_ms, elapsed_ms), *self._cancel_and_dispute(market)]
-        if market.version >= 3:
+        if market.rules.long_forms:
             self._fleet.advance(now_ms, elapsed_ms)
         for seller in self.consortium.sellers:
             if self._fleet.is_down(seller.id, now_ms):
@@ -177,7 +180,7 @@ class MarketLoad:
             _, offer_id = rng.choice(state.open)
             if owner := owners.get(state.tasks[offer_id].offer.ue):
                 yield _order(owner, Kind.CANCEL, Cancel(offer_id), lane=_TASK_LANES)
-        if market.version >= 3 and state.assigned and rng.random() < 0.1:
+        if market.rules.long_forms and state.assigned and rng.random() < 0.1:
             offer_id = rng.choice(sorted(state.assigned))
             if owner := owners.get(state.tasks[offer_id].offer.ue):
                 yield _order(owner, Kind.CANCEL, Cancel(offer_id), lane=_TASK_LANES)
@@ -200,7 +203,7 @@ class MarketLoad:
             desired_ms=rng.choice((10, 1_000, 3_600_000)),
         )
         if rng.random() >= 0.03:  # the other 3 % get one invalid field
-            return self._fleet.long_offer(ue, offer) if market.version >= 3 else offer
+            return self._fleet.long_offer(ue, offer) if market.rules.long_forms else offer
         invalid_fields = (
             ("fuel_limit", 10**12 + 1),
             ("desired_ms", 0),
@@ -220,7 +223,7 @@ class MarketLoad:
         server = market.server(seller.id)
         if server is None:
             return
-        has_new_terms = market.version >= 3 and not self._fleet.is_advertised(market, seller.id)
+        has_new_terms = market.rules.long_forms and not self._fleet.is_advertised(market, seller.id)
         if (has_new_terms or duties.advert_due(market, seller.id, now_ms, lead_ms=60_000)) and rng.random() < 0.3:
             # `seller.chain` is the hash chain that the server reveals in its audit draws. The ledger stores its tip.
             chain_used_up = server.tip is not None and not seller.chain.draws_left(server.tip)
@@ -234,8 +237,8 @@ class MarketLoad:
                 slots=rng.choice((1, 2, 4)),
                 capacity=rng.choice((5 * 10**8, 10**10)),
             )
-            yield _order(seller, Kind.ADVERT, self._fleet.advert(seller, advert) if market.version >= 3 else advert)
-        if market.version >= 3:
+            yield _order(seller, Kind.ADVERT, self._fleet.advert(seller, advert) if market.rules.long_forms else advert)
+        if market.rules.long_forms:
             yield from (_order(seller, kind, vote) for kind, vote in self._fleet.votes(market, seller, now_ms))
         if duties.draw_due(market, seller.id) and (seller.id not in self.liars or rng.random() < 0.7):
             draw = seller.draw(market, market.height)
@@ -247,7 +250,7 @@ class MarketLoad:
 
     def _file_results(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
         rng = self._rng
-        if market.version >= 3 and not self._fleet.is_advertised(market, seller.id):
+        if market.rules.long_forms and not self._fleet.is_advertised(market, seller.id):
             return
         filing: ResultHash | None
         for run in duties.runs_owed(market, seller.id):
@@ -383,7 +386,7 @@ class MarketLoad:
                 ue = Ue(self.consortium, seller.key)
                 yield _order(seller, Kind.TASK, ue.task(stolen_offer, None), lane=36)
         if rng.random() < 0.05:
-            kind = rng.choice(list(Kind))
+            kind = rng.choice(_GARBAGE_KINDS)
             garbage = rng.choice((b"", b"\xc1", rng.randbytes(40), encode((1, 2, 3))))
             yield Order(seller.key, kind, lane=37, payload=garbage)
 

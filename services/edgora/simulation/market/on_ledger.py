@@ -19,7 +19,7 @@ from edgora.simulation.workload.history import Operation
 from edgora.simulation.workload.load import RETRY_MS, Load
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.ledger.application import Application, Applied
-from edgora.wire.ledger.blocks import LedgerCode, OrderedTx, Receipt, Tx, first_version, max_faulty
+from edgora.wire.ledger.blocks import LedgerCode, OrderedTx, Receipt, Tx, max_faulty
 from edgora.wire.market.transactions import MarketParams
 
 __all__ = ["MarketWorldLoad"]
@@ -94,7 +94,7 @@ class MarketWorldLoad(Load):
 
     def _submit(self, order: Order) -> None:
         """Sign and send an order. Skip it if the current rules lack its kind, because a pool would refuse it."""
-        if self._market.version < first_version(order.kind):
+        if not self._market.rules.has_kind(order.kind):
             return
         sender = order.key.address
         valid_until = self._world.height + self._rng.choice((60, 150, 250))  # in blocks

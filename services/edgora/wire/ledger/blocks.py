@@ -34,7 +34,6 @@ __all__ = [
     "Upgrade",
     "Vote",
     "chain_end_hash",
-    "first_version",
     "max_faulty",
     "quorum",
     "tx_hash",
@@ -72,11 +71,8 @@ class Kind(IntEnum):
     """A validator's vote for more credit."""
     GAS = 18
     """What a validator has measured of the chain's gas."""
-
-
-def first_version(kind: int) -> int:
-    """Return the version of the rules that brought this kind."""
-    return 3 if kind >= Kind.RAISE else 2 if kind >= Kind.DISPUTE else 1
+    ADMIT = 19
+    """A validator's vote that a server may audit, or may no longer."""
 
 
 class Phase(IntEnum):

@@ -25,6 +25,7 @@ from edgora.wire.market.work import (
 
 __all__ = [
     "AccountChanged",
+    "AdmissionChanged",
     "AdvertFiled",
     "Alternative",
     "AuditDrawn",
@@ -47,6 +48,7 @@ __all__ = [
     "FactApplied",
     "FactConflict",
     "GrantsProposed",
+    "LedgerResumed",
     "LockChanged",
     "PenaltyPart",
     "ProposalAccepted",
@@ -183,6 +185,19 @@ class CreditRaised(WireEvent, frozen=True):
     credit: U48
 
 
+class AdmissionChanged(WireEvent, frozen=True):
+    """A quorum admitted a server to audit, or revoked that."""
+
+    server: U16
+    admitted: bool
+
+
+class LedgerResumed(WireEvent, frozen=True):
+    """The ledger made no block for up to this long while work was under way. Deadlines of servers moved by as much."""
+
+    stood_ms: U48
+
+
 class ServerNotLive(WireEvent, frozen=True):
     """The server gets no new work until it files an ADVERT."""
 
@@ -300,11 +315,11 @@ class AuditorDrawn(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AuditDrawn(WireEvent, frozen=True):
-    """Auditors were drawn for a result, or it was spared. A second draw follows if the first gives no verdict."""
+    """Auditors were drawn for a result, or it was spared. Further draws follow while there is no verdict."""
 
     offer_id: B32
     number: U8
-    """1 for the first draw, 2 for the second."""
+    """1 for the first draw, 2 for the second, 3 for the last, which has a grace and may follow the first."""
     witness: U16 | None
     """The server that made the draw, or None if a block hash decided it."""
     audited: bool
@@ -330,7 +345,7 @@ class AuditMissed(WireEvent, frozen=True):
 
 
 class AuditDropped(WireEvent, frozen=True):
-    """The auditor no longer has the task's engine, and is released without a fault."""
+    """The auditor is released without a fault: it no longer has the task's engine, or its draw was cut short."""
 
     offer_id: B32
     auditor: U16
@@ -521,4 +536,6 @@ Event = (
     | CancelAsked
     | AuditDropped
     | SlowRunJudged
+    | AdmissionChanged
+    | LedgerResumed
 )

@@ -16,6 +16,7 @@ __all__ = [
     "budget_ms",
     "charged_fuel",
     "expected_ms",
+    "grace_ms",
     "is_slow",
     "latest_deadline_ms",
     "payable_by_ms",
@@ -40,6 +41,8 @@ _AUDIT_BYTES_PER_MS = 2_000
 """The least rate at which auditors must get a task's files. They share the executor's uplink."""
 _MAX_STRETCH = 64
 """The most wall time for a unit of processor time. Otherwise an advert of many slots would excuse any delay."""
+
+_MAX_GRACE_MS = 1_800_000
 
 
 def transfer_ms(octets: int, uplink: int) -> int:
@@ -108,19 +111,27 @@ def audit_max_ms(params: MarketParams, run_ms: int, file_bytes: int = 0) -> int:
     return max(params.audit_max_ms, _AUDIT_RUNS * run_ms, run_ms + file_bytes // _AUDIT_BYTES_PER_MS)
 
 
+def grace_ms(params: MarketParams) -> int:
+    """How long the auditors of the last draw keep asking for what the executor owes them.
+
+    A stake is locked for two exit delays, and the first two draws end within one. So it still stands after the third.
+    """
+    return min(_MAX_GRACE_MS, 1000 * params.exit_delay_s // 4)
+
+
 def short_run_ms(params: MarketParams) -> int:
     """The processor time of a short offer on a server with cores. Its audits are not extended, and must suffice."""
     return min(MAX_RUN_MS, ceil_div(params.audit_max_ms, _AUDIT_RUNS))
 
 
 def resolved_ms(params: MarketParams, deadline_ms: int, run_ms: int, file_bytes: int = 0) -> int:
-    """The time by which the task's result stands, or the task has ended without pay."""
+    """The time by which the task's result stands, the task has ended without pay, or its audit's grace has begun."""
     draw_ms = params.draw_ms + audit_max_ms(params, run_ms, file_bytes)
     return deadline_ms + params.file_ms + 2 * draw_ms
 
 
 def payable_by_ms(params: MarketParams, deadline_ms: int, run_ms: int, file_bytes: int = 0) -> int:
-    """The latest time at which the task can become payable. Its voucher or lock must last `margin_ms` longer."""
+    """The latest time at which the task can become payable without a grace. Its money must last `margin_ms` longer."""
     return resolved_ms(params, deadline_ms, run_ms, file_bytes) + params.batch_ms
 
 

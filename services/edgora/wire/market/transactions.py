@@ -39,6 +39,8 @@ __all__ = [
     "AUDITOR_CODES",
     "DETERMINISTIC_CODES",
     "EXECUTOR_CODES",
+    "FILING_COUNTS",
+    "FILING_OF_STRANGER",
     "MAX_DEADLINE_MS",
     "MAX_DESIRED_MS",
     "MAX_FILES",
@@ -55,6 +57,7 @@ __all__ = [
     "SEALED_CODES",
     "STOPPED_CODES",
     "Absent",
+    "Admit",
     "Advert",
     "Allocation",
     "AnyOffer",
@@ -137,7 +140,7 @@ class MarketParams(WireStruct, frozen=True):
     draw_ms: int = 2_000  # a task's witness is a server other than its executor and its source
     """How long a witness may take to draw whether a task is audited."""
     audit_pay: int = 10**15
-    """Minimum fine for a wrong filing, in wei. The auditors share this amount, and the rest of the fine is burnt."""
+    """The most that auditors get of a fine, in wei. Before version 4 of the rules it is also the least fine."""
     keep_ms: int = 3_600_000
     """How long ended tasks and their inputs and results are kept."""
     lambda_bps: int = 1_000  # the source is the server that the UE uploaded to
@@ -195,7 +198,7 @@ class ResultCode(IntEnum):
     UNAVAILABLE = 8
     """The server could not run the task, e.g. because it could not fetch the input or the module."""
     NO_KEY = 9
-    """Only auditors file this code. It means that the executor did not give the auditor the input's key."""
+    """Only auditors file this code. It means that the auditor did not get the input, its key, the files or the module."""
     SLOW = 10
     """The run was stopped, because it had used its processor time."""
     CANCELLED = 11
@@ -504,6 +507,13 @@ class ResultHash(WireStruct, frozen=True):
     held: tuple["HeldPart", ...] = ()
 
 
+FILING_COUNTS, FILING_OF_STRANGER = b"\x01", b"\x00"
+"""The output in the receipt of a RESULT_HASH since version 4 of the rules: whether its sender counts towards f + 1.
+
+A quorum certifies receipts, so a client learns this without knowing which servers were admitted when.
+"""
+
+
 def audit_digest(result_digest: bytes, cipher_digest: bytes) -> Digest:
     """Return the digest that an auditor files. It covers the result and its sealed form, so auditors compare both.
 
@@ -552,6 +562,13 @@ class Absent(WireStruct, frozen=True):
     """A validator reports that it has lost contact with a server that has tasks assigned."""
 
     server: U16
+
+
+class Admit(WireStruct, frozen=True):
+    """A validator votes that a server may audit as validators do, or that it may not."""
+
+    server: U16
+    admitted: bool
 
 
 # ---- reasons ---------------------------------------------------------------------------------------------------------

@@ -7,7 +7,7 @@ from edgora.market.duties import audits_owed, may_fetch_input, reseals_owed
 from edgora.wire.chain.settlement import BURN, Penalty, decode_payload
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.events import AuditDrawn, AuditMissed, Verdict
+from edgora.wire.market.events import AuditDrawn, AuditMissed, TaskEnded, Verdict
 from edgora.wire.market.transactions import Code, HeldPart, ResultCode, ResultHash, TaskState, audit_digest
 from unit.market.audited import ALWAYS, audited, code, done, last, made
 from unit.market.world import World
@@ -64,8 +64,9 @@ def test_an_executor_against_the_auditors_is_disputed_and_fined(lie):
     verdict = last(w, Verdict)
     assert (verdict.upheld, verdict.against) == (False, (w.executor,))
     assert len(verdict.agreeing) == 2
-    assert sum(from_u96(p.wei) for p in verdict.penalties) == w.market.params.audit_pay
-    assert {p.to for p in verdict.penalties} == set(verdict.agreeing)
+    # The auditors share what ten seconds cost at 10^8 fuel/s and 50 gwei/Mfuel. Twice the task's maximum is burnt.
+    shares = dict.fromkeys(verdict.agreeing, 25 * 10**12)
+    assert {p.to: from_u96(p.wei) for p in verdict.penalties} == {**shares, None: 2 * 10**12}
 
 
 def test_an_executor_that_seals_other_bytes_than_it_computed_loses_the_dispute():
@@ -166,7 +167,7 @@ def test_an_auditor_against_the_verdict_pays_and_the_remainder_is_burnt():
     verdict = last(w, Verdict)
     assert (verdict.upheld, verdict.against, set(verdict.agreeing)) == (True, (liar,), {w.executor, *honest[:2]})
     fines = sorted((p.to if p.to is not None else -1, from_u96(p.wei)) for p in verdict.penalties)
-    assert fines == sorted([(honest[0], 500), (honest[1], 500), (-1, 2 * 10**12 - 1_000)])
+    assert fines == sorted([(honest[0], 500), (honest[1], 500), (-1, 2 * 10**12 + 1)])
     assert w.server(liar).disputed == 1
     assert w.server(liar).actual_ms == 0  # it was not its task
     assert code(w.file_audit(w.id, honest[2])) == "AUDIT_CLOSED"
@@ -198,8 +199,8 @@ def test_the_time_of_an_auditor_is_kept_to_the_millisecond():
     assert not w.market.is_live(w.server(number))
 
 
-def test_a_missed_audit_leads_to_a_second_draw_and_then_to_an_end_without_fault():
-    w = audited()
+def test_before_version_4_a_missed_audit_leads_to_a_second_draw_and_then_to_an_end_without_fault():
+    w = audited(version=3)
     first = w.auditors(w.id)
     w.run_until(lambda: w.task(w.id).audit.number == 2)
     assert {e.auditor for e in w.events if isinstance(e, AuditMissed)} == set(first)
@@ -229,15 +230,15 @@ def test_a_second_draw_may_still_find_a_verdict():
 
 
 def without_key():
-    """Executor and source give the input to no auditor. The auditors are drawn once more."""
-    w = audited()
+    """Executor and source give the input to no auditor. Version 3 draws the auditors once more."""
+    w = audited(version=3)
     for number in w.auditors(w.id):
         assert w.file_audit(w.id, number, code=ResultCode.NO_KEY).code == 0
     assert (w.task(w.id).state, w.task(w.id).audit.number) == (TaskState.DONE, 2)
     return w
 
 
-def test_an_executor_that_was_away_when_the_first_auditors_asked_is_not_fined():
+def test_before_version_4_an_executor_that_was_away_when_the_first_auditors_asked_is_not_fined():
     w = without_key()
     assert {duty.by_ms - w.now_ms for a in w.auditors(w.id) for duty in audits_owed(w.market, a)} == {5_000}
     assert w.file_audit(w.id, w.auditors(w.id)[0]).code == 0
@@ -245,7 +246,7 @@ def test_an_executor_that_was_away_when_the_first_auditors_asked_is_not_fined():
     assert last(w, Verdict).against == ()
 
 
-def test_f_plus_1_without_a_key_twice_are_the_executors_fault_and_it_is_fined():
+def test_before_version_4_f_plus_1_without_a_key_twice_are_the_executors_fault_and_it_is_fined():
     w = without_key()
     before = w.server(w.executor)
     one, two = w.auditors(w.id)
@@ -259,21 +260,23 @@ def test_f_plus_1_without_a_key_twice_are_the_executors_fault_and_it_is_fined():
     assert payload.penalties == (Penalty(w.executor, BURN, w.market.params.audit_pay),)
 
 
-def test_a_liar_that_gives_the_key_to_f_auditors_is_fined():
+@pytest.mark.parametrize("version", [3, 4])
+def test_a_liar_that_gives_the_key_to_f_auditors_is_fined(version):
     """One contradicts it, one never got the key: one of them at least is honest."""
-    w = audited(output=b"lie")
+    w = audited(output=b"lie", version=version)
     one, two = w.auditors(w.id)
     w.file_audit(w.id, one)
     w.file_audit(w.id, two, code=ResultCode.NO_KEY)
+    w.run(w.task(w.id).audit.grace_ends_ms - w.now_ms)
     for number in w.auditors(w.id):
         w.file_audit(w.id, number, code=ResultCode.NO_KEY)
-    assert (w.task(w.id).reason.code, w.server(w.executor).disputed) == ("NO_KEY", 1)
+    assert (last(w, TaskEnded).reason.code, w.server(w.executor).disputed) == ("NO_KEY", 1)
 
 
 @pytest.mark.parametrize("code", [ResultCode.NO_KEY, ResultCode.UNAVAILABLE, None])
-def test_an_auditor_that_leaves_the_run_to_others_pays_its_price(code):
-    """So it gains nothing by not computing. None: it files nothing at all."""
-    w = audited()
+def test_before_version_4_an_auditor_that_leaves_the_run_to_others_pays_its_price(code):
+    """None: it files nothing at all."""
+    w = audited(version=3)
     one, two = w.auditors(w.id)
     if code is not None:
         w.file_audit(w.id, one, code=code)
@@ -313,9 +316,9 @@ def test_without_any_live_server_nobody_is_witness():
     assert w.task(w.id).audit.witness is None
 
 
-def test_ledger_time_that_jumps_ends_an_audit_when_the_task_must_be_resolved():
+def test_before_version_4_ledger_time_that_jumps_ends_an_audit_when_the_task_must_be_resolved():
     """J6: after an outage there is no time left for auditors, so nobody is charged and nobody at fault."""
-    w = done()
+    w = done(version=3)
     deadline = w.task(w.id).offer.deadline_ms
     resolved = deadline + 20_000 + 2 * (2_000 + 5_000)
     w.block(after_ms=resolved - w.now_ms)

@@ -169,8 +169,9 @@ def test_a_short_offer_gets_only_the_processor_time_that_its_auditors_can_repeat
     assert w.state() == TaskState.DONE
 
 
-def test_a_made_up_result_of_a_run_that_no_auditor_can_finish_is_fined():
+def test_before_version_4_a_run_that_no_auditor_can_finish_is_fined_at_once():
     w = Cores(replace(CORES_PARAMS, audit_bps=10_000))
+    w.version = 3
     w.start()
     w.ends(fuel_used=1_000 * M)
     w.draw(w.id)
@@ -183,8 +184,9 @@ def test_a_made_up_result_of_a_run_that_no_auditor_can_finish_is_fined():
 
 
 @pytest.mark.parametrize(("spent", "pays"), [(BUDGET, True), (BUDGET + 1, False)])
-def test_an_auditor_that_gave_up_pays_only_if_the_run_was_within_its_budget(spent, pays):
+def test_before_version_4_an_auditor_that_gave_up_pays_if_the_run_was_within_its_budget(spent, pays):
     w = Cores(replace(CORES_PARAMS, audit_bps=10_000))
+    w.version = 3
     w.start()
     w.ends(**RUN)
     w.draw(w.id)

@@ -217,7 +217,7 @@ def test_penalties_of_disputes_travel_with_the_batch():
     assert {(p.server, place[p.beneficiary], p.wei) for p in payload.penalties} == {
         (executor, auditors[0], 500),
         (executor, auditors[1], 500),
-        (executor, None, 2 * 10**12 - 1_000),
+        (executor, None, 2 * 10**12 + 1),
     }
     assert payload.sections == ()
     w.settle()

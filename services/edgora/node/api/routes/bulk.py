@@ -146,7 +146,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
 
 
 def _check_runtime(member: Member, runtime: str, size: int) -> None:
-    if runtime not in RUNTIMES or (runtime != CLASSIC and member.market.version < 3):
+    if runtime not in RUNTIMES or (runtime != CLASSIC and not member.market.rules.long_forms):
         fix = f"leave it out, or name {WASI} once the consortium follows version 3 of the rules"
         raise Refused(f"this consortium has no runtime {runtime!r}", field="query.runtime", fix=fix)
     limit = RUNTIMES[runtime].module_bytes
