@@ -117,6 +117,7 @@ def test_a_released_client_is_served_by_a_consortium_founded_today(
         "submit", str(picture), "--kernel=sobel", f"--out={tmp_path}/out.png", "--proof", proof, "--settled", *node
     )
     assert (done["code"], done["state"]) == ("OK", "SETTLED")
-    assert int(done["amount_wei"]) >= 1_000 * done["fuel_used"], "it knows only whole prices"
+    pays_whole_prices = int(done["amount_wei"]) >= 1_000 * done["fuel_used"]
+    assert pays_whole_prices == (release != THIRD), "the first two know no others"
     assert edgora("verify", proof, "--genesis-id", todays_platform.genesis_id)["ok"]
     assert done["task"] in json.dumps(edgora("top", *node)), "it reads servers, rounds and other people's tasks"
