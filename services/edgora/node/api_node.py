@@ -10,7 +10,8 @@ import shutil
 from collections import ChainMap
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
+from typing import NamedTuple
 
 from fastapi import FastAPI
 
@@ -64,12 +65,14 @@ from edgora.wire.ledger.blocks import Kind
 
 __all__ = [
     "ApiNode",
+    "Disk",
     "MoreDuties",
     "Ports",
     "TaskRunnerFactory",
     "create_runner",
     "engine_generation",
     "no_extra_duties",
+    "open_disk",
 ]
 
 _log = logging.getLogger("edgora.node")
@@ -112,6 +115,26 @@ def create_runner(
     )
 
 
+class Disk(NamedTuple):
+    """What an API half keeps in its folder. `ApiNode.stop` closes it."""
+
+    journal: JournalDb
+    blobs: BlobFiles
+    archive: ArchiveDb
+    chunks: ChunkFiles
+
+
+def open_disk(settings: NodeSettings) -> Disk:
+    folder = settings.data_dir
+    folder.mkdir(parents=True, exist_ok=True)
+    return Disk(
+        JournalDb(folder / "journal.sqlite"),
+        BlobFiles(folder),
+        ArchiveDb(folder / "archive.sqlite", settings.limits.history_bytes),
+        ChunkFiles(folder / "files"),
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class Ports:
     """The ports of an API half. `ApiNode.stop` closes the runner; the caller closes all other ports."""
@@ -135,6 +158,7 @@ class Ports:
     """Returns the fuel/s of one of the runner's cores on ordinary code."""
     audit_chains: Callable[[Journal], AuditChains] = AuditChains
     """Opens the secret numbers of this server's draws."""
+    disk: Callable[[NodeSettings], Disk] = open_disk
     generation: int = FIRST
     """The generation of the runner's engines. The ids in `engines` and `builds` are those of the first."""
 
@@ -163,16 +187,13 @@ class ApiNode:
         keys.check(genesis, index)
         self._ports = ports
         self._data_dir = settings.data_dir
-        settings.data_dir.mkdir(parents=True, exist_ok=True)
-        self._journal = JournalDb(settings.data_dir / "journal.sqlite")
-        self._blobs = BlobFiles(settings.data_dir)
+        self._journal, self._blobs, archive, chunks = ports.disk(settings)
         self._metrics = NodeMetrics()
         trace_settings = TraceSettings(settings.trace, settings.trace_endpoint, settings.trace_file)
         self._span_exporter = open_tracing("node", str(index), trace_settings)
         self._ledger_spans = LedgerSpans(self._span_exporter, index, clock.now_ms)
         self._task_log = TaskLog(index, clock.now_ms)
 
-        archive = ArchiveDb(settings.data_dir / "archive.sqlite", settings.limits.history_bytes)
         self.follower = Follower(genesis, ports.store, archive)
         engines = ChainMap(*(in_use.engines for in_use in (ports.builds, ports.classes) if in_use), dict(ports.engines))
         member = create_member(
@@ -190,7 +211,6 @@ class ApiNode:
         self._outbox = member.outbox
         self._shedder = LoadShedder(member.clock_s, index)
         self.follower.listen(self._observe_block)
-        chunks = ChunkFiles(settings.data_dir / "files")
         self._data = data = DataParts(
             member, keys, settings, consensus, self._blobs, DEFAULT_QUOTA, chunks, ports.peer_api()
         )
@@ -224,11 +244,26 @@ class ApiNode:
             member, settings.limits, consensus, data, chain, self._runs, self.duties, self._shedder, rates.txs
         )
         self._health, self._streams = services.health, services.streams
-        self.app: FastAPI = create_app(
-            member, settings, consensus, ports.runner, data, chain, services, rates, self.skipped, self._metrics_text
+        self._create_app = partial(
+            create_app,
+            member,
+            settings,
+            consensus,
+            ports.runner,
+            data,
+            chain,
+            services,
+            rates,
+            self.skipped,
+            self._metrics_text,
         )
         self.failed: asyncio.Future[None] | None = None
         self._background = BackgroundTasks()
+
+    @cached_property
+    def app(self) -> FastAPI:
+        """It is built at its first use. That is most of a node's start, and many simulated nodes get no request."""
+        return self._create_app()
 
     def _observe_block(self, applied: AppliedBlock) -> None:
         timed_events = [(item.time_ms, item.event) for item in applied.events]

@@ -9,13 +9,16 @@ reproduces it.
 
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from edgora.cli.measure.cheats import replay_cheat, search_cheats
 from edgora.cli.options import parse_range
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.wire.errors import Refused
+from edgora.wire.versions import NEWEST_VERSION
 
 if TYPE_CHECKING:
     from edgora.simulation.campaign import Job, SeedResult
@@ -24,6 +27,9 @@ __all__ = ["app_commands"]
 
 _PROGRESS_S = 2.0
 """The minimum time between two progress lines."""
+
+_FIRST_SEARCHED_VERSION = 3
+"""Earlier rules have no files and no verified results, which the searched task needs."""
 
 _MAX_PRINTED_FAILURES = 5
 """The maximum number of failures that are printed in full."""
@@ -63,6 +69,25 @@ def sim(
         bool,
         typer.Option("--shrink", help="Minimise the first failing schedule: remove faults as long as it still fails."),
     ] = False,
+    cheats: Annotated[
+        bool,
+        typer.Option(
+            "--cheats",
+            help="Instead, search the real nodes and market for ways of cheating that pay, or that cost an honest party "
+            "money. It takes a minute.",
+        ),
+    ] = False,
+    full: Annotated[
+        bool, typer.Option("--full", help="With --cheats: try every two deviations in every scene, and longer cases.")
+    ] = False,
+    case: Annotated[
+        str,
+        typer.Option(metavar="SCENE/STEP:WAY,...", help="With --cheats: try only this case, and tell what happens."),
+    ] = "",
+    rules: Annotated[
+        int | None,
+        typer.Option(metavar="VERSION", help="With --cheats: the version of the rules. Default: the newest."),
+    ] = None,
     strategies: Annotated[
         bool,
         typer.Option("--strategies", help="Instead, show what a server earns with each way of cheating in the market."),
@@ -79,6 +104,10 @@ def sim(
     ] = False,
 ) -> CommandResult:
     """Simulate the PBFT core under seeded faults, and check its guarantees."""
+    if cheats:
+        return _search_cheats(parse_range(seeds or "0..0", "seeds"), rules, jobs, case, full=full)
+    if full or case or rules is not None:
+        raise Refused("--full, --case and --rules belong to the search for cheats", field="cheats", fix="add --cheats")
     if strategies:
         return _compare_strategies(parse_range(seeds or "1..1", "seeds"))
     if reputation:
@@ -104,6 +133,18 @@ def sim(
         minimal = campaign.shrink(failures[0].job, failures[0].rule, lambda line: progress.print(f"shrunk to {line}"))
         progress.print(f"smallest options that still break {failures[0].rule}: {campaign.to_json(minimal)}")
     return _summarise_outcomes(outcomes, seconds)
+
+
+def _search_cheats(seeds: Sequence[int], rules: int | None, jobs: int, case: str, *, full: bool) -> CommandResult:
+    version = NEWEST_VERSION if rules is None else rules
+    if not _FIRST_SEARCHED_VERSION <= version <= NEWEST_VERSION:
+        fix = f"name one from {_FIRST_SEARCHED_VERSION} to {NEWEST_VERSION}"
+        raise Refused(f"version {version} of the rules cannot be searched", field="rules", fix=fix)
+    if case and (full or len(seeds) > 1):
+        raise Refused("--case tries one case with one seed", field="case", fix="leave out --full, and give one seed")
+    if case:
+        return replay_cheat(case, seeds[0], version)
+    return search_cheats(seeds, version, jobs or os.cpu_count() or 1, full=full)
 
 
 def _compare_strategies(seeds: Iterable[int]) -> CommandResult:

@@ -12,6 +12,7 @@ platform        joins the parts; kills and restarts nodes
 client          the SDK on the platform's clock and seed
 instant_ledger  stands in for consensus
 chain           stands in for the contract
+disks           the nodes' folders, which a forked process can copy
 network         HTTP in memory
 echo_runner     stands in for the sandbox, unless the platform is given `sandbox_runner`
 idle_time       the event loop that skips waits, and its clock

@@ -91,9 +91,7 @@ class FakeChain:
         self._up()
         if block is None and self.settled and batch_id <= self.settled[-1][0]:
             raise RuleRefused("out of order", rule="SettlementOutOfOrder")
-        gas = int(
-            self.cost * payload_gas(decode_payload(payload, len(self.genesis.validators)), links=len(proof.headers) - 1)
-        )
+        gas = int(self.cost * payload_gas(decode_payload(payload, len(self.registered)), links=len(proof.headers) - 1))
         if gas > self.cap:
             raise RuleRefused("gas required exceeds allowance", rule="OutOfGas")
         return gas
@@ -134,7 +132,7 @@ class FakeChain:
 
     async def settle(self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: Any) -> Mined:
         await self.settle_gas(batch_id, task_root, payload, proof)
-        fact = self.dev.settle(batch_id, task_root, payload, self.clock.now_ms() // 1000)
+        fact = self.dev.settle(batch_id, task_root, payload, self.clock.now_ms() // 1000, len(self.registered))
         if fact is None:
             raise RuleRefused("out of order", rule="SettlementOutOfOrder")
         self.proofs.append(proof)

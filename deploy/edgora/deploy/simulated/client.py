@@ -6,9 +6,14 @@ from typing import Any
 from edgora.client.aio import AsyncClient
 from edgora.client.keys.wallet import Wallet
 from edgora.client.network import steps
+from edgora.client.tasks.transactions import post_task_action
 from edgora.ports.clock import Clock
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.transactions import Dispute
 
 __all__ = ["SimulatedClient"]
+
+_DISPUTE_LANE = 2
 
 
 class SimulatedClient(AsyncClient):
@@ -19,6 +24,15 @@ class SimulatedClient(AsyncClient):
     ) -> None:
         super().__init__(nodes, wallet, **options)
         self._clock, self._entropy = clock, entropy
+
+    def skip_entropy(self, count: int) -> None:
+        """Give the next task another id."""
+        for _ in range(count):
+            self._entropy(1)
+
+    async def dispute(self, task: bytes) -> None:
+        """Ask for an audit of a result, which the SDK does only for one that does not open."""
+        await self._run(post_task_action(self.session, "dispute", Kind.DISPUTE, Dispute(task), _DISPUTE_LANE))
 
     def _perform_common(self, step: steps.Step) -> Any:
         match step:

@@ -55,6 +55,8 @@ class IdleTimeLoop(asyncio.SelectorEventLoop):
         selector.pass_time = self._pass
         self._now_s = 1_000.0
         self._in_threads = 0
+        self.pause_s: Callable[[float], float] = lambda idle_s: idle_s
+        """Gets the time until the next timer, and returns how much passes. More is as if every host were paused."""
         numbers = count()
         self.set_task_factory(lambda loop, work, **options: _NumberedTask(next(numbers), work, loop=loop, **options))
 
@@ -65,7 +67,7 @@ class IdleTimeLoop(asyncio.SelectorEventLoop):
         """Called with nothing ready. Returns how long to wait for real."""
         if timeout is None or self._in_threads:
             return None  # a thread or a socket wakes us
-        self._now_s += timeout
+        self._now_s += self.pause_s(timeout)
         return 0
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:  # type: ignore[override]

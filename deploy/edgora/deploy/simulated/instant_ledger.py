@@ -109,6 +109,8 @@ class InstantLedger:
         """Nodes whose peer calls fail."""
         self.down: set[int] = set()
         """Nodes that were killed. They do not vote either."""
+        self.compose: Callable[[list[SignedTx], list[bytes]], tuple[list[SignedTx], list[bytes]]] = lambda *due: due
+        """Gets the transactions that are due and their hashes, and returns those of the next block."""
         self.listeners: list[Callable[[Sequence[Any]], None]] = []
         """Each is called with the events of every block, before any node sees it."""
         self.frozen = False
@@ -167,18 +169,16 @@ class InstantLedger:
                 del self.pending[name]
         for name, _ in txs:
             del self.pending[name]
-        self.make([signed for _, signed in txs], [name for name, _ in txs])
+        self.make(*self.compose([signed for _, signed in txs], [name for name, _ in txs]))
 
-    def make(self, txs: Sequence[SignedTx], hashes: Sequence[bytes]) -> None:
-        """The next block: built, executed, certified and stored."""
+    def next_header(self, txs: Sequence[SignedTx], hashes: Sequence[bytes]) -> Header:
         parent, height = self.head, self.head.height + 1
         named = self.executor.receipts_between(parent.exec_height, height - 1)
         root = self.executor.root_after(height - 1)
         assert named is not None
         assert root is not None
-        epoch = self.executor.members.epoch
-        header = Header(
-            epoch,
+        return Header(
+            self.executor.members.epoch,
             height,
             parent.hash,
             merkle_root(tx_leaves(txs, hashes)),
@@ -191,8 +191,12 @@ class InstantLedger:
             max(parent.time_ms + 1, self.clock.now_ms()),
             self.keys[0].address,
         )
+
+    def make(self, txs: Sequence[SignedTx], hashes: Sequence[bytes]) -> None:
+        """The next block: built, executed, certified and stored."""
+        header = self.next_header(txs, hashes)
         result = self.executor.execute(header, header.hash, txs, hashes)
-        vote = Vote(Phase.COMMIT, epoch, 0, height, header.hash)
+        vote = Vote(Phase.COMMIT, header.epoch, 0, header.height, header.hash)
         signatures = tuple(key.sign(vote.digest(self.domain)) for key in self.keys[: self.quorum])
         stored = StoredBlock(
             Block(header, tuple(txs)),

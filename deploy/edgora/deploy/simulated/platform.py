@@ -1,7 +1,6 @@
 """Joins nodes, ledger, chain and network to a platform, and lets its nodes fail."""
 
 import asyncio
-import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
@@ -24,10 +23,11 @@ from edgora.deploy.scenario import Consortium, Scenario
 from edgora.deploy.setup.run_folder import make_genesis
 from edgora.deploy.simulated.chain import CODE, FakeChain
 from edgora.deploy.simulated.client import SimulatedClient
+from edgora.deploy.simulated.disks import Disks, scratch_folder
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED, EchoRunner
 from edgora.deploy.simulated.idle_time import LoopClock
 from edgora.deploy.simulated.instant_ledger import FakeConsensus, InstantLedger
-from edgora.deploy.simulated.network import Application, Network
+from edgora.deploy.simulated.network import Application, Message, Network, Receive, Send
 from edgora.deploy.simulated.seeds import Delays, Entropy, known_sealing_key
 from edgora.node.api_node import ApiNode, Ports, TaskRunnerFactory, create_runner
 from edgora.node.data.records import NodeKeys
@@ -39,6 +39,7 @@ from edgora.node.view.member import Member, wait_at_most
 from edgora.outbound.clients import async_http_client
 from edgora.ports.chain import Chain
 from edgora.ports.consensus import PeerHandler
+from edgora.ports.journal import Journal
 from edgora.ports.runner import Runner
 from edgora.simulation.market import actors
 from edgora.wire.consortium.genesis import GenesisServer, GenesisValidator, with_work_rounds
@@ -49,7 +50,7 @@ from edgora.wire.market.work import WorkParams
 from edgora.wire.tasks.runtimes import CLASSIC, WASI
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["ADVERT", "Hooks", "SimulatedPlatform", "sandbox_runner"]
+__all__ = ["ADVERT", "Hooks", "SimulatedPlatform", "address_of", "sandbox_runner"]
 
 T = TypeVar("T")
 ADVERT = AdvertSettings.model_validate({"cores": 2, "memory": "4GiB"})
@@ -164,6 +165,7 @@ class SimulatedPlatform:
         consortium = actors.Consortium(params=self.genesis.market, keys=founders)
         consortium.genesis, consortium.market_domain = self.genesis, self.genesis.market_domain()
         self.chain = FakeChain(consortium, self.clock)
+        self.audit_chains: dict[int, AuditChains] = {}
         self._entropy: dict[int, Entropy] = {}
         self._users = 0
         self._exits = AsyncExitStack()
@@ -182,8 +184,7 @@ class SimulatedPlatform:
         return ServerMetadata(self.urls[index], self.urls[index], self.sealing[index].public.spki, _link_key(index))
 
     async def __aenter__(self) -> Self:
-        self.folder = Path(self._exits.enter_context(tempfile.TemporaryDirectory(prefix="edgora-simulated-")))
-        """Where all nodes keep what they store."""
+        self.disks = Disks(self._exits.enter_context(scratch_folder()))
         self._exits.push_async_callback(self._stop)
         try:
             for index in range(len(self.signing)):
@@ -194,6 +195,11 @@ class SimulatedPlatform:
             await self._exits.aclose()
             raise
         return self
+
+    @property
+    def folder(self) -> Path:
+        """Where all nodes keep what they store."""
+        return self.disks.folder
 
     def _all_sell(self) -> bool:
         market = self.ledger.market
@@ -227,6 +233,11 @@ class SimulatedPlatform:
         keys = NodeKeys(self.signing[index], self.sealing[index], _link_key(index), self.faucet, self.retired[index])
         runner, consensus = self._make_runner(settings), FakeConsensus(self.ledger, index)
         entropy = self._entropy.setdefault(index, Entropy(self.seed, f"server {index}"))
+
+        def open_audit_chains(journal: Journal) -> AuditChains:
+            self.audit_chains[index] = AuditChains(journal, _DRAWS, entropy=entropy)
+            return self.audit_chains[index]
+
         ports = Ports(
             consensus,
             self.ledger.store,
@@ -235,9 +246,10 @@ class SimulatedPlatform:
             runner,
             self.clock,
             self.engines[index],
-            peer_api=partial(PeerHttp, self.network.transport(f"10.0.0.{index + 1}")),
+            peer_api=partial(PeerHttp, self.network.transport(address_of(index))),
             measure_core=lambda: self._core_speed,
-            audit_chains=partial(AuditChains, length=_DRAWS, entropy=entropy),
+            audit_chains=open_audit_chains,
+            disk=self.disks.open,
         )
         node = ApiNode(
             self.genesis, keys, settings, ports, make_task_runner=hooks.task_runner, wrap_member=hooks.member
@@ -245,7 +257,7 @@ class SimulatedPlatform:
         self.ledger.rejoin(index)
         await node.start()
         self.ledger.handlers[index] = hooks.answers(self.ledger.handlers[index])
-        self.network.hosts[_host(index)] = index, hooks.application(node.app)
+        self.network.hosts[_host(index)] = index, hooks.application(partial(_serve, node))
         self.nodes[index : index + 1] = [node]
         self.runners[index : index + 1] = [runner]
         self.consensus[index : index + 1] = [consensus]
@@ -276,12 +288,23 @@ class SimulatedPlatform:
 
     # ---- users
 
-    def user(self, nearest: int = 0, **options: Any) -> SimulatedClient:
-        """Return the SDK of one more user, which lists node `nearest` first. `options` are those of `AsyncClient`."""
+    def user(
+        self,
+        nearest: int = 0,
+        *,
+        wrap: Callable[[httpx2.AsyncBaseTransport], httpx2.AsyncBaseTransport] = _unchanged,
+        **options: Any,
+    ) -> SimulatedClient:
+        """Return the SDK of one more user, which lists node `nearest` first. `options` are those of `AsyncClient`.
+
+        `wrap` gets between it and the network.
+        """
         self._users += 1
         label = f"simulated user {self._users}"
         wallet = options.pop("wallet", None) or Wallet(SigningKey.derived(label), known_sealing_key(-self._users))
-        http = async_http_client(transport=self.network.transport(f"10.1.{self._users // 256}.{self._users % 256}"))
+        http = async_http_client(
+            transport=wrap(self.network.transport(f"10.1.{self._users // 256}.{self._users % 256}"))
+        )
         urls = self.urls[nearest:] + self.urls[:nearest]
         client = SimulatedClient(urls, wallet, self.clock, Entropy(self.seed, label), http=http, **options)
         self._exits.push_async_callback(client.aclose)
@@ -322,6 +345,15 @@ class SimulatedPlatform:
             pairs = zip(stored.block.txs, stored.receipts, strict=True)
             found += [(tx, receipt) for tx, receipt in pairs if tx.tx.kind == kind]
         return found
+
+
+async def _serve(node: ApiNode, scope: Message, receive: Receive, send: Send) -> None:
+    await node.app(scope, receive, send)
+
+
+def address_of(index: int) -> str:
+    """Return the IP address from which a node's requests come."""
+    return f"10.0.0.{index + 1}"
 
 
 def _host(index: int) -> str:

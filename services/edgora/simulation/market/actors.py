@@ -376,11 +376,14 @@ class DevChain:
         account.balance = account.exit_at_s = 0
         return self._emit(Exited(ue, to_u96(wei)))
 
-    def settle(self, batch_id: int, task_root: bytes, data: bytes, now_s: int) -> ChainFact | None:
-        """Pay or skip each lock and section (one UE's tasks) of a batch. Return None if the contract would revert."""
+    def settle(self, batch_id: int, task_root: bytes, data: bytes, now_s: int, servers: int = 0) -> ChainFact | None:
+        """Pay or skip each lock and section (one UE's tasks) of a batch. Return None if the contract would revert.
+
+        `servers` is the number of registered servers, if others have joined the founders.
+        """
         if batch_id != self.batch_id + 1:
             return None
-        payload = decode_payload(data, len(self.consortium.sellers))
+        payload = decode_payload(data, servers or len(self.consortium.sellers))
         self.batch_id = batch_id
         skipped_ues, paid = self._pay_sections(payload, now_s)
         skipped_locks, paid_from_locks = self._pay_locks(payload, now_s)

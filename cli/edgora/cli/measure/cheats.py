@@ -1,0 +1,76 @@
+"""`edgora sim --cheats`: search for ways of cheating that pay, and print what was found (docs/faults.md)."""
+
+import time
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from edgora.cli.output import CommandResult, build_table, progress
+
+if TYPE_CHECKING:
+    from edgora.deploy.cheats.search import Report
+
+__all__ = ["replay_cheat", "search_cheats"]
+
+_PROGRESS_S = 5.0
+"""The minimum time between two progress lines."""
+
+
+def search_cheats(seeds: Iterable[int], version: int, jobs: int, *, full: bool) -> CommandResult:
+    from edgora.deploy.cheats import search
+
+    plans = [plan for seed in seeds for plan in (search.full_plans if full else search.quick_plans)(seed, version)]
+    planned = sum(len(plan.cases) for plan in plans)
+    began = last_printed = time.monotonic()
+    printed_findings = 0
+
+    def print_progress(report: "Report") -> None:
+        nonlocal last_printed, printed_findings
+        for found in report.findings[printed_findings:] if full else ():  # nobody should wait hours for the first
+            progress.print(f"{found.property}: {found.detail}: {found.repeat}", highlight=False, soft_wrap=True)
+        printed_findings = len(report.findings)
+        if time.monotonic() - last_printed > _PROGRESS_S:
+            last_printed = time.monotonic()
+            progress.print(f"{report.cases} of about {planned} cases, {printed_findings} findings", highlight=False)
+
+    report = search.search(plans, jobs, print_progress)
+    return _result(report, version, time.monotonic() - began)
+
+
+def replay_cheat(text: str, seed: int, version: int) -> CommandResult:
+    from edgora.client.amounts import format_money
+    from edgora.deploy.cheats import search
+
+    began = time.monotonic()
+    report, outcomes = search.replay(*search.parse_case(text), seed, version)
+    lines, branches = [], []
+    for weight, outcome in outcomes:
+        money = [
+            f"server {server} {verb} {format_money(wei)}"
+            for verb, sums in (("earns", outcome.earned), ("is fined", outcome.fined))
+            for server, wei in sorted(sums.items())
+        ]
+        money.append(f"the user pays {format_money(outcome.bill)}")
+        lines += [f"in {float(weight):.1%} of the draws:", *outcome.story, f"{'':12}{'; '.join(money)}", ""]
+        branches.append({"probability": float(weight), "story": outcome.story, "money": money})
+    return _result(report, version, time.monotonic() - began, *lines, branches=branches)
+
+
+def _result(report: "Report", version: int, seconds: float, *first_lines: str, **more: object) -> CommandResult:
+    from edgora.deploy.cheats.properties import MARGINS
+
+    margins = [
+        {"name": margin.name, "bound": float(margin.share), "largest": report.margins.get(margin.name, 0)}
+        for margin in MARGINS
+    ]
+    rows = [(margin["name"], f"{margin['bound']:.1%}", f"{margin['largest']:.1%}") for margin in margins]
+    lines = [line for found in report.findings for line in (f"{found.property}: {found.detail}", f"  {found.repeat}")]
+    counts = {"rules": version, "cases": report.cases, "trials": report.trials, "seconds": round(seconds, 1)}
+    return CommandResult(
+        {**counts, "findings": report.findings, "margins": margins, **more},
+        *first_lines,
+        build_table("margins, as shares of a task's worth", "margin | bound | largest gain", rows),
+        *lines,
+        f"version {version} of the rules: {report.cases} cases in {report.trials} trials, "
+        f"{len(report.findings)} findings; {seconds:.0f} s",
+        success=not report.findings,
+    )

@@ -1,0 +1,18 @@
+"""Searches for ways of cheating that pay, or that cost an honest party money (docs/faults.md).
+
+A user runs one program on a simulated platform. Its faulty servers are the node's own code, with deviations at the
+places where they send something.
+
+search      which cases are tried, and what they found: the entry point
+cases       a case's outcome in each branch of the draws
+properties  what must hold, and the margins that remain
+trial       one run of a case, and who gained what in it
+forks       runs each trial in a copy of the process
+pauses      skips the polling of servers that only wait
+draws       decides whether a result is audited, and by whom
+seams       where the steps are taken: in a node, in the user's client, after a block
+steps       the table of steps, and of the ways to deviate at each
+script      the deviations of one trial, and which of them came to pass
+scenes      who is faulty, who has which role, and what the user asks for
+program     the user's program, and what stands in for the sandbox
+"""

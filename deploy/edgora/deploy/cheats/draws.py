@@ -1,0 +1,90 @@
+"""Decides the draws of a trial, so that the search can weigh each outcome instead of sampling them.
+
+The market is left as it is. Like a primary that tries hashes, the ledger adds a NOOP to a block until the block's hash
+leads to the outcome that is wanted.
+"""
+
+from collections.abc import Callable, Sequence
+from itertools import count
+from typing import NamedTuple
+
+from edgora.deploy.simulated.platform import SimulatedPlatform
+from edgora.market.audits.auditors import hash_to_int, witness_of
+from edgora.market.model.records import Task
+from edgora.market.model.rules import BASIS_POINTS
+from edgora.wire.encoding.codec import decode
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
+from edgora.wire.market import times
+from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode, ResultHash, TaskState
+
+__all__ = ["ROTATIONS", "Branch", "compose_block"]
+
+ROTATIONS = 12
+"""A draw starts at one of the 3, 4 or 6 servers that may audit. Among this many, each start is equally frequent."""
+_NOOP_LANE = 200
+
+
+class Branch(NamedTuple):
+    audited: bool
+    """What the witness's number says. A result may be audited for other reasons."""
+    rotation: int
+
+
+def compose_block(
+    platform: SimulatedPlatform, branch: Branch, txs: list[SignedTx], hashes: list[bytes]
+) -> tuple[list[SignedTx], list[bytes]]:
+    """Return the transactions of the next block and their hashes, such that its draws follow `branch`."""
+    ledger, key = platform.ledger, platform.signing[0]
+    tasks = ledger.market.tasks(TaskState.ASSIGNED, TaskState.DONE)
+    suits = next(filter(None, (_condition(platform, branch, task, txs) for task in tasks)), None)
+    if suits is None:
+        return txs, hashes
+    seq = ledger.executor.next_seq((key.address, _NOOP_LANE))
+    for salt in count(1):
+        noop = Tx(Kind.NOOP, key.address, _NOOP_LANE, seq, ledger.head.height + salt, b"")
+        digest = noop.digest(ledger.domain)
+        block = [*txs, SignedTx(noop, key.sign(digest))], [*hashes, digest]
+        if suits(ledger.next_header(*block).hash):
+            return block
+    raise AssertionError
+
+
+def _condition(
+    platform: SimulatedPlatform, branch: Branch, task: Task, txs: Sequence[SignedTx]
+) -> Callable[[bytes], bool] | None:
+    """Return the test for the hash of a block with these transactions, if that decides the task's first draw."""
+
+    def draws_at_once(block_hash: bytes) -> bool:
+        return hash_to_int(keccak(block_hash + task.offer_id)) % ROTATIONS == branch.rotation
+
+    if task.audit is not None and task.state == TaskState.DONE:
+        is_missed = not task.audit.is_spared and platform.clock.now_ms() >= task.audit.draw_by_ms
+        is_disputed = any(signed.tx.kind == Kind.DISPUTE for signed in txs)
+        return draws_at_once if task.audit.number == 0 and (is_missed or is_disputed) else None
+    filings = (decode(signed.tx.payload, ResultHash) for signed in txs if signed.tx.kind == Kind.RESULT_HASH)
+    filing = next((filing for filing in filings if filing.offer_id == task.offer_id), None)
+    if filing is None:
+        return None
+    witness = witness_of(platform.ledger.market.execution, task)
+    if witness is None or _is_audited_at_once(task, filing):
+        return draws_at_once
+    server = platform.ledger.market.server(witness)
+    assert server is not None
+    assert server.tip is not None
+    number = platform.audit_chains[witness].preimage(server.tip)
+    assert number is not None
+
+    def is_drawn(block_hash: bytes) -> bool:
+        seed = hash_to_int(keccak(number + block_hash + task.offer_id))
+        if branch.audited:
+            return seed % BASIS_POINTS < platform.genesis.market.audit_bps and seed % ROTATIONS == branch.rotation
+        return seed % BASIS_POINTS >= BASIS_POINTS * 9 // 10  # also where a small stake has raised the rate
+
+    return is_drawn
+
+
+def _is_audited_at_once(task: Task, filing: ResultHash) -> bool:
+    spent = next((part.seen_ms for part in filing.held if part.server == task.executor), 0)
+    is_verified = bool(task.offer.flags & OfferFlag.VERIFY) and filing.code not in STOPPED_CODES
+    return is_verified or filing.code == ResultCode.SLOW or times.is_slow(filing.fuel_used, spent, task.run.speed)

@@ -1,0 +1,91 @@
+"""The program that the user runs, and a runner that takes the program's time without computing."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from edgora.client.files import LocalFile
+from edgora.client.programs.program import Program
+from edgora.compute.limits import RunResult
+from edgora.deploy.simulated.echo_runner import SPIN_SPEED, WASM, EchoRunner
+from edgora.node.view.member import wait_at_most
+from edgora.ports.runner import Job
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
+from edgora.wire.units import Fuel, Millis
+
+__all__ = ["FUEL_LIMIT", "KINDS", "RIGHT_STDOUT", "ProgramRunner", "program", "true_result"]
+
+FUEL_LIMIT = 4 * SPIN_SPEED
+_PADDING = 2_000
+"""The bytes of input and of module. At a byte a request, neither arrives within any grace."""
+_MODULE = WASM + b"\x00\xd0\x0f\x01x".ljust(3 + _PADDING, b"\0")  # with a custom section "x" of 2,000 bytes
+_STDIN, _FILE = b"input".ljust(_PADDING), b"file"
+RIGHT_STDOUT = keccak(_STDIN + _FILE)
+_SLOWNESS_PERCENT = (100, 105, 92, 110, 97, 90)
+"""Timings of equal runs differ from server to server."""
+
+
+class _Work(NamedTuple):
+    fuel: int
+    cpu_ms: int
+
+
+KINDS: Mapping[str, _Work] = {
+    "ordinary": _Work(FUEL_LIMIT // 2, 2_000),
+    "slow": _Work(FUEL_LIMIT // 4, 12_000),
+    "endless": _Work(FUEL_LIMIT // 2, 2_000_000),
+}
+
+
+def program(kind: str, source: int, *, verify: bool) -> Program:
+    """Return a program with an input, a file and a module of its own, which at first only the source has."""
+    made = Program(_MODULE, _STDIN, args=[kind], fuel_limit=FUEL_LIMIT, verify=verify, source=source)
+    made.attach([LocalFile.pack({"data": _FILE})])
+    return made
+
+
+def true_result(job: Job) -> RunResult:
+    """Return what a run that nothing stops ends with, on a server of the usual speed."""
+    given = ProgramInput.unpack(job.plaintext)
+    assert isinstance(given.stdin, bytes)
+    work = KINDS[given.argv[1]]
+    output = ProgramOutput(keccak(given.stdin + b"".join(file.read(0, file.size) for file in job.files))).pack()
+    return RunResult(ResultCode.OK, output, Fuel(work.fuel), trace=b"%d" % work.fuel, cpu_ms=Millis(work.cpu_ms))
+
+
+class ProgramRunner(EchoRunner):
+    """Ends a run as the sandbox would: at its end, at its budget, at another run's fuel, or when it is stopped."""
+
+    def __init__(self, server: int) -> None:
+        super().__init__()
+        self._slowness = _SLOWNESS_PERCENT[server % len(_SLOWNESS_PERCENT)]
+        self.running = 0
+        self.busy_s = 0.0
+        """The processor time of all runs so far, also of those that were abandoned."""
+
+    async def run(self, job: Job) -> RunResult:
+        whole, limits, loop = true_result(job), job.limits, asyncio.get_running_loop()
+        whole_ms = whole.cpu_ms * self._slowness // 100
+        end_fuel = min(whole.fuel_used, whole.fuel_used if limits.stop_fuel is None else limits.stop_fuel)
+        needed_ms = whole_ms * end_fuel // whole.fuel_used
+        allowed_ms = min(limits.cpu_ms or limits.wall_ms, limits.wall_ms)
+        stopped, began_s = asyncio.Event(), loop.time()
+        job.stop.listen(stopped.set)
+        job.progress.stage = "running"
+        self.running += 1
+        try:
+            await wait_at_most(min(needed_ms, allowed_ms) / 1000, stopped.wait())
+        finally:
+            self.running -= 1
+            self.busy_s += loop.time() - began_s
+        took_ms = Millis(round(1000 * (loop.time() - began_s)))
+        fuel = Fuel(end_fuel if took_ms >= needed_ms else whole.fuel_used * took_ms // whole_ms)
+        code = ResultCode.CANCELLED if stopped.is_set() else ResultCode.SLOW
+        if fuel == whole.fuel_used:
+            code = ResultCode.OK
+        elif took_ms >= limits.wall_ms:
+            return RunResult(ResultCode.WALL, wall_ms=took_ms, cpu_ms=took_ms)
+        output = whole.output if code is ResultCode.OK else b""
+        return RunResult(code, output, fuel, took_ms, trace=b"%d" % fuel, cpu_ms=took_ms)

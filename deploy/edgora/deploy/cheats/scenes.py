@@ -1,0 +1,39 @@
+"""Who is faulty, who has which role, and what the user asks for.
+
+Servers 0 to 3 are validators, and 4 and 5 are strangers. The faulty ones act together.
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+__all__ = ["FAULTY", "SCENES", "SERVERS", "VALIDATORS", "Scene"]
+
+VALIDATORS, SERVERS = 4, 6
+FAULTY = frozenset((1, 4, 5))
+"""As many validators as four tolerate, and both strangers."""
+
+
+class Scene(NamedTuple):
+    source: int
+    executor: int
+    """It has the lowest ask. The rules may still give the task to another."""
+    verify: bool
+
+
+_ROLES = {
+    "validator": (1, 1),
+    "validator-executes": (0, 1),
+    "validator-forwards": (1, 2),
+    "stranger": (4, 4),
+    "stranger-executes": (0, 4),
+    "stranger-forwards": (4, 2),
+    "honest": (2, 2),
+    "honest-apart": (0, 2),
+}
+"""Source and executor, named for the faulty one among them."""
+
+SCENES: Mapping[str, Scene] = {
+    name + suffix: Scene(source, executor, verify)
+    for suffix, verify in (("", False), ("-verified", True))
+    for name, (source, executor) in _ROLES.items()
+}

@@ -1,0 +1,229 @@
+"""Where the steps are taken: around the parts of a faulty node, around the user's client, and after each block."""
+
+import dataclasses
+from collections.abc import Awaitable, Callable, Sequence
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, cast
+
+import httpx2
+import msgspec
+
+from edgora.compute.limits import RunResult
+from edgora.crypto.seal import ContentKey, Envelope
+from edgora.deploy.cheats import steps
+from edgora.deploy.cheats.scenes import FAULTY, SERVERS
+from edgora.deploy.cheats.script import USER, Script, Step
+from edgora.deploy.simulated.client import SimulatedClient
+from edgora.deploy.simulated.network import Application, Message, Receive, Send
+from edgora.deploy.simulated.platform import Hooks, address_of
+from edgora.node.data.content_keys import ContentKeys
+from edgora.node.data.peers import decode_answer, decode_request
+from edgora.node.data.records import InputRecord
+from edgora.node.runs.task_run import RunOutcome, TaskRunner
+from edgora.node.view.member import Member
+from edgora.ports.consensus import PeerHandler
+from edgora.ports.runner import Job, Runner
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.encoding.codec import encode
+from edgora.wire.ledger.blocks import Kind, Receipt
+from edgora.wire.market import events
+from edgora.wire.market.transactions import Advert, ResultHash, TaskState
+from edgora.wire.tasks import peer
+
+__all__ = ["FaultyServer", "UsersTransport", "offer_steps"]
+
+_is_audit = ContextVar[bool]("is_audit")
+"""For the runner, which is not told whose task it computes."""
+
+
+class FaultyServer:
+    """Takes the steps of one node."""
+
+    def __init__(self, script: Script, index: int) -> None:
+        self.script, self.index = script, index
+        self._advert: Advert | None = None
+        """The last one that the node wanted to file."""
+        self._send_advert: Callable[[Advert], Awaitable[Receipt]] | None = None
+        self._advert_step: Step[Advert, Receipt] = steps.ADVERT
+
+    def hooks(self) -> Hooks:
+        return Hooks(self._member, self._answers, self._application, partial(_TaskRunner, self))
+
+    def executes(self, offer_id: bytes) -> bool:
+        task = self.script.platform.ledger.market.task(offer_id)
+        return task is not None and task.executor == self.index
+
+    def _deceives(self, caller: int) -> bool:
+        """Another faulty server is served rightly if it is to cheat in an audit. Otherwise it would tell the truth there."""
+        if caller in FAULTY and self._is_audit_of(caller):
+            self.script.mark_reached(steps.AUDIT)  # from here on, the way of that step matters
+            return steps.AUDIT.name not in self.script.chosen
+        return True
+
+    def _is_audit_of(self, caller: int) -> bool:
+        return all(task.executor != caller for task in self.script.platform.ledger.market.tasks(TaskState.ASSIGNED))
+
+    # ---- transactions
+
+    def _member(self, honest: Member) -> Member:
+        submit = partial(self._submit, honest)
+
+        class FaultyMember(Member):
+            async def submit_tx(self, kind: Kind, payload: msgspec.Struct, *, offer_id: bytes = b"") -> Receipt:
+                return await submit(kind, payload, offer_id)
+
+        return FaultyMember(*(getattr(honest, field.name) for field in dataclasses.fields(honest)))
+
+    async def _submit(self, honest: Member, kind: Kind, payload: msgspec.Struct, offer_id: bytes) -> Receipt:
+        send = partial(honest.submit_tx, kind, offer_id=offer_id)
+        step: Step[Any, Receipt]
+        if isinstance(payload, ResultHash):
+            step = steps.RESULT if self.executes(payload.offer_id) else steps.FILING
+        elif isinstance(payload, Advert):
+            self._advert, self._send_advert, step = msgspec.structs.replace(payload, tip=None), send, self._advert_step
+        elif kind is Kind.DRAW:
+            step = steps.DRAW
+        else:
+            return await send(payload)
+        return await self.script.take(cast("Step[msgspec.Struct, Receipt]", step), self.index, payload, send)
+
+    def advertise(self, step: Step[Advert, Receipt]) -> None:
+        """File an advert out of turn, if that is chosen."""
+        assert self._advert is not None
+        assert self._send_advert is not None
+        self.script.mark_reached(step)
+        if step.name in self.script.chosen:
+            self._advert_step = step
+            self.script.start(self.script.take(step, self.index, self._advert, self._send_advert))
+
+    # ---- answers
+
+    def _answers(self, honest: PeerHandler) -> PeerHandler:
+        async def answer(caller: int, data: bytes) -> bytes:
+            request = decode_request(data)
+            step = _step_of(request, is_audit=self._is_audit_of(caller))
+            if step is None or not self._deceives(caller):
+                return await honest(caller, data)
+
+            async def send(request: peer.Request) -> peer.Answer:
+                return decode_answer(await honest(caller, encode(request)))
+
+            answered = await self.script.take(step, self.index, request, send)
+            return encode(answered)
+
+        return answer
+
+    def _application(self, honest: Application) -> Application:
+        servers = {address_of(index): index for index in range(SERVERS)}
+
+        async def serve(scope: Message, receive: Receive, send: Send) -> None:
+            path, caller = scope["path"], servers.get(scope["client"][0])
+            if caller is not None and path.startswith("/v1/files/") and self._deceives(caller):
+                step = steps.AUDIT_FILES if self._is_audit_of(caller) else steps.FILES
+            elif path.endswith("/delivery"):
+                step = steps.DELIVERY
+            else:
+                return await honest(scope, receive, send)
+            sent: list[Message] = []
+
+            async def keep(message: Message) -> None:
+                sent.append(message)
+
+            async def body_of(_: str) -> bytes:
+                await honest(scope, receive, keep)
+                return b"".join(message.get("body", b"") for message in sent)
+
+            body = await self.script.take(step, self.index, path, body_of)
+            if sent:  # else the caller has gone
+                await send(sent[0])
+                await send({"type": "http.response.body", "body": body})
+            return None
+
+        return serve
+
+
+def _step_of(request: peer.Request, *, is_audit: bool) -> Step[peer.Request, peer.Answer] | None:
+    match request:
+        case peer.GetInput() | peer.GetInputShared():
+            return steps.AUDIT_INPUT if is_audit else steps.INPUT
+        case peer.GetModule():
+            return steps.AUDIT_MODULE if is_audit else steps.MODULE
+        case peer.HoldResult():
+            return steps.HOLD
+    return None
+
+
+class _TaskRunner(TaskRunner):
+    def __init__(self, server: FaultyServer, genesis: Genesis, keys: ContentKeys, runner: Runner) -> None:
+        super().__init__(genesis, keys, cast("Runner", _Runner(server, runner)))
+        self._server = server
+
+    async def run(self, record: InputRecord, *args: Any, **options: Any) -> RunOutcome:
+        _is_audit.set(not self._server.executes(record.offer.digest(self._genesis.market_domain())))
+        return await super().run(record, *args, **options)
+
+    def seal_output(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
+        script = self._server.script
+        if not _is_audit.get() or script.shared_result is not None:  # an accomplice seals what the executor did
+            output = script.take_at_once(steps.SEAL, self._server.index, output)
+        return super().seal_output(record, key, digest, output)
+
+
+class _Runner:
+    def __init__(self, server: FaultyServer, honest: Runner) -> None:
+        self._script, self._index, self._honest = server.script, server.index, honest
+
+    async def run(self, job: Job) -> RunResult:
+        if _is_audit.get():
+            return await self._script.take(steps.AUDIT, self._index, job, self._honest.run)
+        self._script.shared_result = await self._script.take(steps.RUN, self._index, job, self._honest.run)
+        return self._script.shared_result
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._honest, name)
+
+
+class UsersTransport(httpx2.AsyncBaseTransport):
+    """Takes the step at which the user brings input, files or module to another server than the source."""
+
+    def __init__(self, script: Script, source_url: str, honest: httpx2.AsyncBaseTransport) -> None:
+        self._script, self._source, self._honest = script, httpx2.URL(source_url).host, honest
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        if request.method == "PUT" and request.url.host != self._source:
+            return await self._script.take(steps.UPLOAD, USER, request, self._honest.handle_async_request)
+        return await self._honest.handle_async_request(request)
+
+
+def offer_steps(script: Script, user: SimulatedClient, faulty: Sequence[FaultyServer], told: Sequence[object]) -> None:
+    """Give the chances that the events of a block open. An accident only hits a server that is not faulty."""
+
+    def may_crash(step: Step[None, None], *servers: int) -> None:
+        if honest := [server for server in servers if server not in FAULTY]:
+            script.offer(step, honest[0], None)
+
+    for event in told:
+        match event:
+            case events.TaskAssigned(offer_id=offer_id, executor=executor):
+                task = script.platform.ledger.market.task(offer_id)
+                assert task is not None
+                script.shared_result = None
+                if task.offer.source != executor:
+                    may_crash(steps.SOURCE_CRASH, task.offer.source)
+                may_crash(steps.RUN_CRASH, executor)
+                script.offer(steps.RUN_STANDSTILL, USER, None)
+                script.offer(steps.CANCEL, USER, steps.UsersTask(user, offer_id))
+            case events.ResultFiled(offer_id=offer_id, witness=witness) if witness is not None:
+                script.offer(steps.DISPUTE, USER, steps.UsersTask(user, offer_id))
+            case events.AuditDrawn(offer_id=offer_id, audited=True, auditors=auditors):
+                task = script.platform.ledger.market.task(offer_id)
+                assert task is not None
+                assert task.executor is not None
+                may_crash(steps.FILED_CRASH, task.executor)
+                may_crash(steps.AUDITOR_CRASH, *(auditor.server for auditor in auditors))
+                script.offer(steps.AUDIT_STANDSTILL, USER, None)
+                involved = {task.executor, *(auditor.server for auditor in auditors)}
+                for server in faulty:
+                    if server.index in involved and event.number == 1:
+                        server.advertise(steps.AUDIT_ADVERT)

@@ -1,0 +1,188 @@
+"""Chooses the cases of a search, tries them scene by scene, and sums up what they found."""
+
+import multiprocessing
+import random
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from fractions import Fraction
+from itertools import combinations
+from typing import NamedTuple
+
+from edgora.deploy.cheats.cases import Cases
+from edgora.deploy.cheats.properties import Case, Weighed, bound_of, gain_of, margins_of, violations
+from edgora.deploy.cheats.scenes import SCENES
+from edgora.deploy.cheats.script import Deviation
+from edgora.deploy.cheats.steps import STEPS
+from edgora.deploy.cheats.trial import trials_of
+from edgora.wire.errors import Refused
+from edgora.wire.versions import NEWEST_VERSION
+
+__all__ = ["DEVIATIONS", "Finding", "Plan", "Report", "full_plans", "parse_case", "quick_plans", "replay", "search"]
+
+DEVIATIONS = tuple(Deviation(step.name, way) for step in STEPS.values() for way in step.ways)
+_LONGER_CASES = 25
+_LONGER_SIZES = (3, 4, 5, 6)
+
+
+class Plan(NamedTuple):
+    """The cases to try in one scene."""
+
+    scene: str
+    cases: Sequence[Case]
+    longer: int = 0
+    """The number of further cases of three to six deviations, which the seed chooses."""
+    seed: int = 0
+    version: int = NEWEST_VERSION
+
+
+@dataclass(frozen=True)
+class Finding:
+    property: str
+    scene: str
+    deviations: tuple[str, ...]
+    detail: str
+    repeat: str
+    """The command that shows it."""
+
+
+@dataclass
+class Report:
+    cases: int = 0
+    trials: int = 0
+    findings: list[Finding] = field(default_factory=list)
+    """Without those of cases in which a part of the deviations already breaks the same property."""
+    margins: dict[str, float] = field(default_factory=dict)
+    """For each margin, the largest gain that it had to cover, as a share of the task's worth."""
+
+    def add(self, other: "Report") -> None:
+        self.cases, self.trials = self.cases + other.cases, self.trials + other.trials
+        self.findings += other.findings
+        for name, share in other.margins.items():
+            self.margins[name] = max(share, self.margins.get(name, 0))
+
+
+def _cases(size: int) -> Iterator[Case]:
+    """All cases of so many deviations. A step is taken in one way."""
+    return (case for case in combinations(DEVIATIONS, size) if len(dict(case)) == size)
+
+
+def full_plans(seed: int, version: int) -> list[Plan]:
+    """Every deviation, every two of them and some longer cases, in every scene."""
+    return [Plan(scene, [(), *_cases(1), *_cases(2)], _LONGER_CASES, seed, version) for scene in SCENES]
+
+
+def quick_plans(seed: int, version: int) -> list[Plan]:
+    """A minute's worth: how a liar treats its auditors, what auditors do to an honest server, and verified lies."""
+    lie = Deviation("run", "made-up")
+    lies = [(lie, other) for other in DEVIATIONS if other.step in {"audit-input", "audit-module", "audit"}]
+    against_honest = [(each,) for each in DEVIATIONS if each.step in {"draw", "audit", "audited-executor"}]
+    return [
+        Plan("validator", [(), (lie,), *lies], 0, seed, version),
+        Plan("honest", [(), *against_honest], 1, seed, version),
+        Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed, version),
+    ]
+
+
+def parse_case(text: str) -> tuple[str, Case]:
+    """Read SCENE/STEP:WAY,STEP:WAY. Raises Refused."""
+    scene, _, listed = text.partition("/")
+    if scene not in SCENES:
+        raise Refused(f"there is no scene {scene!r}", field="case", fix=f"name one of {', '.join(SCENES)}")
+    names = set(filter(None, listed.split(",")))
+    for name in sorted(names - set(map(str, DEVIATIONS))):
+        step = STEPS.get(name.partition(":")[0])
+        known = STEPS if step is None else (f"{step.name}:{way}" for way in step.ways)
+        raise Refused(f"there is no deviation {name!r}", field="case", fix=f"name one of {', '.join(known)}")
+    case = tuple(deviation for deviation in DEVIATIONS if str(deviation) in names)
+    if len(dict(case)) < len(case):
+        raise Refused("a step is named twice", field="case", fix="give one way for each step")
+    return scene, case
+
+
+def search(plans: Sequence[Plan], jobs: int = 1, on_progress: Callable[[Report], None] = lambda _: None) -> Report:
+    """Try all plans, `jobs` at a time. `on_progress` gets the report so far. Raises Broken if a trial fails."""
+    whole = Report()
+    for part in _parts(plans, jobs):
+        whole.add(part)
+        on_progress(whole)
+    whole.findings.sort(key=lambda found: (len(found.deviations), found.property, found.deviations, found.repeat))
+    return whole
+
+
+def _parts(plans: Sequence[Plan], jobs: int) -> Iterator[Report]:
+    if min(jobs, len(plans)) <= 1:
+        for plan in plans:
+            yield from _reports(plan)
+        return
+    context = multiprocessing.get_context("spawn")
+    with context.Manager() as manager, context.Pool(min(jobs, len(plans))) as pool:
+        parts = manager.Queue()
+        for plan in plans:
+            pool.apply_async(_report_to, (parts.put, plan), callback=parts.put, error_callback=parts.put)
+        for _ in plans:
+            while (part := parts.get()) is not None:
+                if isinstance(part, BaseException):
+                    raise part
+                yield part
+
+
+def _report_to(put: Callable[[Report], None], plan: Plan) -> None:
+    for part in _reports(plan):
+        put(part)
+
+
+def _reports(plan: Plan) -> Iterator[Report]:
+    """Yield a report for each case."""
+    with trials_of(SCENES[plan.scene], plan.seed, plan.version) as trials:
+        cases, counted = Cases(trials), 0
+        broken: list[tuple[str, set[Deviation]]] = []
+        for case in _planned(plan, cases):
+            report = _judge(plan, case, cases)
+            report.findings = [
+                found
+                for found in report.findings
+                if not any(name == found.property and part <= set(case) for name, part in broken)
+            ]
+            broken += [(found.property, set(case)) for found in report.findings]
+            report.trials, counted = cases.trial_count - counted, cases.trial_count
+            yield report
+
+
+def _planned(plan: Plan, cases: Cases) -> Iterator[Case]:
+    yield from plan.cases
+    chance = random.Random(f"{plan.seed} {plan.scene}")
+    for _ in range(plan.longer):
+        case: Case = ()
+        for size in range(1, 1 + chance.choice(_LONGER_SIZES)):  # each at a step that the others lead to
+            reached = {step for _, outcome in cases.outcomes(case) for step in outcome.reached} - dict(case).keys()
+            added = chance.choice([deviation for deviation in DEVIATIONS if deviation.step in reached])
+            case = tuple(deviation for deviation in DEVIATIONS if deviation in case or deviation == added)
+            if size >= min(_LONGER_SIZES):
+                yield case
+
+
+def _judge(plan: Plan, case: Case, cases: Cases) -> Report:
+    report, names = Report(cases=1), tuple(map(str, case))
+    details = {
+        name: detail
+        for _, outcome in reversed(cases.outcomes(case))
+        for name, detail in violations(SCENES[plan.scene], case, outcome)
+    }
+    gain = gain_of(case, cases.outcomes)
+    if gain > bound_of(case):
+        details["gain"] = f"the faulty gain {float(gain):.1%} of the task's worth beyond honest work"
+    elif gain > 0:
+        report.margins[max(margins_of(case), key=lambda margin: margin.share).name] = float(gain)
+    repeat = f"edgora sim --cheats --case {plan.scene}/{','.join(names)} --rules {plan.version} --seeds {plan.seed}"
+    report.findings = [Finding(name, plan.scene, names, detail, repeat) for name, detail in details.items()]
+    return report
+
+
+def replay(scene: str, case: Case, seed: int, version: int) -> tuple[Report, Weighed]:
+    """Try one case. Also return its distinct outcomes, with what happened in each."""
+    with trials_of(SCENES[scene], seed, version) as trials:
+        cases = Cases(trials)
+        report, outcomes = _judge(Plan(scene, [case], 0, seed, version), case, cases), cases.outcomes(case)
+        report.trials = cases.trial_count
+    distinct = {id(outcome): outcome for _, outcome in outcomes}.values()
+    return report, [(sum((w for w, other in outcomes if other is each), Fraction()), each) for each in distinct]

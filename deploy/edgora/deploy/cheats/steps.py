@@ -1,0 +1,356 @@
+"""The table of steps at which somebody sends something, each with the ways to do that late, slowly, wrongly or never.
+
+A new feature adds its steps to `STEPS`, and takes them in `seams`. The search then combines them with all others.
+"""
+
+import asyncio
+import dataclasses
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any, NamedTuple, NoReturn, TypeVar
+
+import httpx2
+from msgspec.structs import replace
+
+from edgora.compute.limits import RunResult
+from edgora.compute.stop import Stop
+from edgora.crypto.seal import Envelope
+from edgora.deploy.cheats.program import true_result
+from edgora.deploy.cheats.script import Actor, Step, Turn, Way
+from edgora.deploy.simulated.client import SimulatedClient
+from edgora.deploy.simulated.seeds import known_sealing_key
+from edgora.ports.runner import Job
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import EdgoraError
+from edgora.wire.ledger.blocks import Receipt
+from edgora.wire.market.terms import LongAdvert
+from edgora.wire.market.transactions import Advert, Draw, Held, ResultCode, ResultHash
+from edgora.wire.tasks import peer
+from edgora.wire.tasks.inputs import ProgramOutput, RunLog
+from edgora.wire.units import Millis
+
+M = TypeVar("M")
+R = TypeVar("R")
+Answering = Turn[peer.Request, peer.Answer]
+Running = Turn[Job, RunResult]
+
+_DRIP_S = 4
+"""Just less than a call between servers may take."""
+_CHUNK_DRIP_S = 30
+"""The same for a chunk of a file."""
+_AWAY_S = 600
+"""A long outage that is still within the grace."""
+_REBOOT_S = 20
+
+
+class UsersTask(NamedTuple):
+    client: SimulatedClient
+    task: bytes
+
+
+# ---- for any step
+
+
+def late(seconds: float) -> Way[M, R]:
+    """Send nothing until so long after the step was first reached."""
+
+    async def way(turn: Turn[M, R]) -> R:
+        await turn.script.sleep(max(0, turn.first_s + seconds - asyncio.get_running_loop().time()))
+        return await turn.send(turn.message)
+
+    return way
+
+
+async def never(_: Turn[M, R]) -> NoReturn:
+    await asyncio.Event().wait()
+    raise AssertionError
+
+
+def sends(change: Callable[[M], M]) -> Way[M, R]:
+    return lambda turn: turn.send(change(turn.message))
+
+
+def answers(change: Callable[[R], R]) -> Way[M, R]:
+    async def way(turn: Turn[M, R]) -> R:
+        return change(await turn.send(turn.message))
+
+    return way
+
+
+def _flipped(data: bytes) -> bytes:
+    return data[:-1] + bytes((data[-1] ^ 1,)) if data else data
+
+
+# ---- answers to other servers
+
+
+def _changes_data(change: Callable[[bytes], bytes]) -> Callable[[peer.Answer], peer.Answer]:
+    return lambda it: replace(it, data=change(it.data)) if isinstance(it, peer.Chunk | peer.InputAnswer) else it
+
+
+async def _drips(turn: Answering) -> peer.Answer:
+    await turn.script.sleep(_DRIP_S)
+    return _changes_data(lambda data: data[:1])(await turn.send(turn.message))
+
+
+def _result_key(key: bytes) -> Way[peer.Request, peer.Answer]:
+    return answers(lambda it: replace(it, result_key=key) if isinstance(it, peer.InputAnswer) else it)
+
+
+def _garble_content_key(answer: peer.Answer) -> peer.Answer:
+    if not isinstance(answer, peer.InputAnswer) or not answer.head:
+        return answer
+    head = decode(answer.head, Envelope)
+    recipients = tuple(replace(each, wrapped=_flipped(each.wrapped)) for each in head.recipients)
+    return replace(answer, head=encode(replace(head, recipients=recipients)))
+
+
+async def _holds_from_tomorrow(turn: Answering) -> peer.Answer:
+    request, answer, platform = turn.message, await turn.send(turn.message), turn.script.platform
+    if not isinstance(request, peer.HoldResult) or not isinstance(answer, peer.Kept):
+        return answer
+    held = Held(request.offer_id, request.result_digest, request.cipher_digest, answer.seen_ms + 86_400_000)
+    return peer.Kept(turn.server, held.seen_ms, platform.signing[turn.server].sign(held.digest(platform.ledger.domain)))
+
+
+def _fetch_ways(late_s: float) -> Mapping[str, Way[peer.Request, peer.Answer]]:
+    return {"late": late(late_s), "slow": _drips, "wrong": answers(_changes_data(_flipped)), "never": never}
+
+
+def _input_ways(late_s: float) -> Mapping[str, Way[peer.Request, peer.Answer]]:
+    return {
+        **_fetch_ways(late_s),
+        "wrong-content-key": answers(_garble_content_key),
+        "rubbish-result-key": _result_key(b"rubbish"),
+        "other-result-key": _result_key(known_sealing_key(1).public.spki),
+    }
+
+
+INPUT = Step("input", Actor.FAULTY_SERVER, _input_ways(8))
+AUDIT_INPUT = Step("audit-input", Actor.FAULTY_SERVER, _input_ways(300))
+MODULE = Step("module", Actor.FAULTY_SERVER, _fetch_ways(8))
+AUDIT_MODULE = Step("audit-module", Actor.FAULTY_SERVER, _fetch_ways(300))
+HOLD = Step[peer.Request, peer.Answer](
+    "hold",
+    Actor.FAULTY_SERVER,
+    {
+        "late": late(_DRIP_S),
+        "wrong": answers(lambda it: replace(it, signature=bytes(65)) if isinstance(it, peer.Kept) else it),
+        "wrong-time": _holds_from_tomorrow,
+        "never": never,
+    },
+)
+
+# ---- answers over HTTP; the message is the path, and the answer its body
+
+
+async def _delays_chunks(turn: Turn[str, bytes]) -> bytes:
+    await turn.script.sleep(_CHUNK_DRIP_S if "/chunks/" in turn.message else _DRIP_S)
+    return await turn.send(turn.message)
+
+
+def _file_ways(late_s: float) -> Mapping[str, Way[str, bytes]]:
+    return {"late": late(late_s), "slow": _delays_chunks, "wrong": answers(_flipped), "never": never}
+
+
+def _garble_ciphertext(body: bytes) -> bytes:
+    before, mark, after = body.partition(b'"ciphertext":"')
+    return before + mark + (b"B" if after.startswith(b"A") else b"A") + after[1:] if mark else body
+
+
+FILES = Step("files", Actor.FAULTY_SERVER, _file_ways(8))
+AUDIT_FILES = Step("audit-files", Actor.FAULTY_SERVER, _file_ways(300))
+DELIVERY = Step[str, bytes]("delivery", Actor.FAULTY_SERVER, {"wrong": answers(_garble_ciphertext), "never": never})
+
+# ---- runs
+
+
+async def _makes_up(turn: Running) -> RunResult:
+    """All faulty servers make up the same, so they confirm each other."""
+    return RunResult(ResultCode.OK, ProgramOutput(b"made up").pack(), turn.message.limits.fuel, trace=b"made up")
+
+
+async def _claims_all_fuel(turn: Running) -> RunResult:
+    return dataclasses.replace(await turn.send(turn.message), fuel_used=turn.message.limits.fuel)
+
+
+def _times(percent: int) -> Way[Job, RunResult]:
+    return answers(lambda it: dataclasses.replace(it, cpu_ms=Millis(it.cpu_ms * percent // 100)))
+
+
+async def _claims_budget(turn: Running) -> RunResult:
+    result = await turn.send(turn.message)
+    return dataclasses.replace(result, cpu_ms=Millis(turn.message.limits.cpu_ms or result.cpu_ms))
+
+
+async def _stops_early(turn: Running) -> RunResult:
+    job, limits = turn.message, turn.message.limits
+    result = await turn.send(dataclasses.replace(job, limits=dataclasses.replace(limits, cpu_ms=200)))
+    return dataclasses.replace(result, cpu_ms=Millis(limits.cpu_ms or result.cpu_ms))
+
+
+def _ends_as(code: ResultCode) -> Way[Job, RunResult]:
+    async def way(_: Running) -> RunResult:
+        return RunResult(code)
+
+    return way
+
+
+async def _copies(turn: Running) -> RunResult:
+    """An accomplice is told the whole run. Anybody else can open the result, and lacks the proof of the run."""
+    return turn.script.shared_result or dataclasses.replace(true_result(turn.message), trace=b"not computed")
+
+
+RUN = Step[Job, RunResult](
+    "run",
+    Actor.FAULTY_SERVER,
+    {
+        "made-up": _makes_up,
+        "all-fuel": _claims_all_fuel,
+        "longer": _times(140),
+        "all-time": _claims_budget,
+        "stopped-early": _stops_early,
+        "past-cancel": sends(lambda job: dataclasses.replace(job, stop=Stop())),
+        "wants-memory": answers(lambda it: dataclasses.replace(it, log=RunLog(memory_wanted=2**31))),
+        "bad-input": _ends_as(ResultCode.BAD_INPUT),
+        "unavailable": _ends_as(ResultCode.UNAVAILABLE),
+    },
+)
+SEAL = Step[bytes, bytes]("seal", Actor.FAULTY_SERVER, {"wrong": answers(_flipped)})
+AUDIT = Step[Job, RunResult](
+    "audit",
+    Actor.FAULTY_SERVER,
+    {
+        "made-up": _makes_up,
+        "copied": _copies,
+        "longer": _times(300),
+        "no-time": _times(0),
+        "too-slow": _ends_as(ResultCode.SLOW),
+        "no-key": _ends_as(ResultCode.NO_KEY),
+        "never": never,
+    },
+)
+
+# ---- transactions
+
+
+def _advertises(change: Callable[[Advert], Advert]) -> Way[Advert, Receipt]:
+    async def way(turn: Turn[Advert, Receipt]) -> Receipt:
+        receipt = await turn.send(change(turn.message))
+        await asyncio.sleep(_AWAY_S / 2)  # the node would correct it at once
+        return receipt
+
+    return way
+
+
+def _with_other_engines(advert: Advert) -> Advert:
+    if not isinstance(advert, LongAdvert):
+        return advert
+    engines = tuple((runtime, "another") for runtime, _ in advert.terms.runtimes)
+    return replace(advert, terms=replace(advert.terms, runtimes=engines))
+
+
+RESULT = Step[ResultHash, Receipt]("result", Actor.FAULTY_SERVER, {"late": late(15), "never": never})
+DRAW = Step[Draw, Receipt](
+    "draw",
+    Actor.FAULTY_SERVER,
+    {"late": late(3), "wrong": sends(lambda draw: replace(draw, preimage=bytes(32))), "never": never},
+)
+FILING = Step[ResultHash, Receipt]("filing", Actor.FAULTY_SERVER, {"late": late(30), "never": never})
+ADVERT = Step[Advert, Receipt](
+    "advert",
+    Actor.FAULTY_SERVER,
+    {
+        "faster": _advertises(lambda advert: replace(advert, speed=4 * advert.speed)),
+        "slower": _advertises(lambda advert: replace(advert, speed=advert.speed // 4)),
+    },
+)
+AUDIT_ADVERT = Step[Advert, Receipt](
+    "audit-advert",
+    Actor.FAULTY_SERVER,
+    {
+        "withdrawn": _advertises(lambda advert: replace(advert, capacity=0)),
+        "other-engine": _advertises(_with_other_engines),
+        "no-uplink": _advertises(lambda advert: replace(advert, uplink=1)),
+    },
+)
+
+# ---- the user
+
+
+def _cancels_after(seconds: float) -> Way[UsersTask, None]:
+    async def way(turn: Turn[UsersTask, None]) -> None:
+        await turn.script.sleep(seconds)
+        with suppress(EdgoraError):  # it has ended
+            await turn.message.client.cancel(turn.message.task)
+
+    return way
+
+
+async def _disputes(turn: Turn[UsersTask, None]) -> None:
+    await turn.script.sleep(0.5)  # it has the result by then
+    with suppress(EdgoraError):
+        await turn.message.client.dispute(turn.message.task)
+
+
+async def _drops(turn: Turn[httpx2.Request, httpx2.Response]) -> NoReturn:
+    raise httpx2.ConnectError("not sent", request=turn.message)
+
+
+PROGRAM = Step[str, str](
+    "program", Actor.ANY_USER, {"slow": sends(lambda _: "slow"), "endless": sends(lambda _: "endless")}
+)
+CANCEL = Step("cancel", Actor.ANY_USER, {"at-once": _cancels_after(0), "midway": _cancels_after(1)})
+DISPUTE = Step("dispute", Actor.FAULTY_USER, {"always": _disputes})
+UPLOAD = Step[httpx2.Request, httpx2.Response]("upload-again", Actor.FAULTY_USER, {"late": late(8), "never": _drops})
+
+# ---- accidents of honest servers, and of the ledger
+
+
+def _crashes(seconds: float, after_s: float = 0) -> Way[None, None]:
+    async def way(turn: Turn[None, None]) -> None:
+        script, server = turn.script, turn.server
+        await script.sleep(after_s)
+        if server in script.platform.ledger.down:
+            return
+        script.crashed.add(server)
+        await script.platform.kill(server)
+        await script.sleep(seconds)
+        await script.platform.add_node(server)
+        script.tell(f"server {server} is back")
+
+    return way
+
+
+async def _stands_still(turn: Turn[None, None]) -> None:
+    script = turn.script
+    script.platform.ledger.frozen = True
+    await script.sleep(_AWAY_S)
+    script.platform.ledger.thaw()
+    script.tell("the ledger goes on")
+
+
+SOURCE_CRASH = Step("source", Actor.ACCIDENT, {"down": _crashes(_AWAY_S)})
+RUN_CRASH = Step("executor", Actor.ACCIDENT, {"rebooted": _crashes(_REBOOT_S, 1), "down": _crashes(_AWAY_S, 1)})
+FILED_CRASH = Step("audited-executor", Actor.ACCIDENT, {"rebooted": _crashes(_REBOOT_S), "down": _crashes(_AWAY_S)})
+AUDITOR_CRASH = Step("auditor", Actor.ACCIDENT, {"down": _crashes(_AWAY_S)})
+RUN_STANDSTILL = Step("ledger", Actor.ACCIDENT, {"still": _stands_still})
+AUDIT_STANDSTILL = Step("audit-ledger", Actor.ACCIDENT, {"still": _stands_still})
+
+_IN_ORDER: tuple[Step[Any, Any], ...] = (
+    *(ADVERT, PROGRAM, SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD),
+    *(RUN, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DRAW),
+    *(
+        FILED_CRASH,
+        AUDITOR_CRASH,
+        AUDIT_STANDSTILL,
+        AUDIT_ADVERT,
+        AUDIT_INPUT,
+        AUDIT_FILES,
+        AUDIT_MODULE,
+        AUDIT,
+        FILING,
+    ),
+)
+STEPS: Mapping[str, Step[Any, Any]] = {step.name: step for step in _IN_ORDER}
+"""In the order in which a task comes to them."""

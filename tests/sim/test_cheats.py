@@ -1,0 +1,101 @@
+"""The search for cheats: what it finds, and that its short cuts hide nothing."""
+
+import json
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+from typer.testing import CliRunner
+
+from edgora.cli import app
+from edgora.deploy.cheats.cases import Cases
+from edgora.deploy.cheats.properties import violations
+from edgora.deploy.cheats.scenes import SCENES
+from edgora.deploy.cheats.search import Plan, parse_case, search
+from edgora.deploy.cheats.trial import Outcome, trials_of
+from edgora.wire.versions import NEWEST_VERSION
+
+
+def case_of(text: str):
+    return parse_case(f"honest/{text}")[1]
+
+
+@pytest.mark.slow
+def test_under_version_3_strangers_fine_an_honest_server_and_forge_a_verified_result() -> None:
+    plans = [
+        Plan("honest", [case_of("audit:made-up")], version=3),
+        Plan("stranger-verified", [case_of("run:made-up,audit:copied")], version=3),
+    ]
+    found = {(finding.scene, finding.property): finding for finding in search(plans, jobs=2).findings}
+    assert found["stranger-verified", "user"].detail == "the user gets a false result as verified"
+    fined = found["honest", "stake"]
+    assert fined.detail.startswith("honest server 2 is fined")
+
+    repeated = CliRunner().invoke(app, [*fined.repeat.split()[1:], "--json"])
+    told = json.loads(repeated.stdout)
+    assert (repeated.exit_code, fined.detail in [finding["detail"] for finding in told["findings"]]) == (1, True)
+    assert sum(branch["probability"] for branch in told["branches"]) == pytest.approx(1)
+
+
+def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("edgora.market.payments.stakes.split_fine", lambda *_, **__: ())
+    (finding,) = search([Plan("validator", [case_of("run:made-up"), case_of("run:made-up,result:late")])]).findings
+    assert (finding.property, finding.deviations) == ("gain", ("run:made-up",))
+
+
+@pytest.mark.slow
+def test_pauses_and_implied_outcomes_change_nobodys_money() -> None:
+    def money(outcome: Outcome):
+        return outcome.earned, outcome.fined, outcome.bill, outcome.got
+
+    with trials_of(SCENES["validator-forwards"], 0, NEWEST_VERSION) as trials:
+        cases = Cases(trials)
+        for case in map(case_of, ("input:never", "audited-executor:rebooted,audit-input:slow")):
+            before, outcomes = cases.trial_count, cases.outcomes(case)
+            assert cases.trial_count > before
+            tried = [trials.run(case, branch, pauses=False) for branch in cases.branches]
+            assert [money(outcome) for _, outcome in outcomes] == list(map(money, tried))
+
+
+PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, got="right")
+
+
+@pytest.mark.parametrize(
+    ("scene", "case", "changes", "broken"),
+    [
+        ("honest", "", {}, []),
+        ("honest", "", {"fined": Counter({2: 1})}, ["stake"]),
+        ("honest", "", {"fined": Counter({1: 1})}, ["stake"]),
+        ("honest", "audit:never", {"fined": Counter({1: 10**9}), "deviants": {1}}, []),
+        ("honest", "auditor:down", {"fined": Counter({3: 100}), "crashed": {3}}, []),
+        ("honest", "auditor:down", {"fined": Counter({3: 101}), "crashed": {3}}, ["stake"]),
+        ("honest", "", {"bill": 201}, ["user"]),
+        ("honest", "", {"paid_tasks": 2}, ["user"]),
+        ("honest", "", {"got": "nothing"}, ["user"]),
+        ("honest", "", {"got": "nothing", "bill": 0}, []),
+        ("honest", "", {"got": "stopped"}, ["user"]),
+        ("honest", "cancel:midway", {"got": "stopped"}, []),
+        ("validator", "run:made-up", {"got": "false"}, []),
+        ("validator", "run:made-up", {"got": "false", "was_audited": True}, ["user"]),
+        ("validator-verified", "run:made-up", {"got": "false", "bill": 0}, ["user"]),
+        ("honest", "", {"is_resolved": False}, ["end"]),
+    ],
+)
+def test_what_breaks_a_property(scene: str, case: str, changes: dict, broken: list[str]) -> None:
+    assert [name for name, _ in violations(SCENES[scene], case_of(case), replace(PAID, **changes))] == broken
+
+
+@pytest.mark.parametrize(
+    ("words", "says"),
+    [
+        ("--cheats --case nobody/run:made-up", "name one of validator"),
+        ("--cheats --case honest/run:fast", "run:made-up"),
+        ("--cheats --case honest/run:made-up,run:longer", "named twice"),
+        ("--cheats --rules 2", "name one from 3"),
+        ("--cheats --full --case honest/", "leave out --full"),
+        ("--full", "add --cheats"),
+    ],
+)
+def test_a_wrong_command_says_what_would_be_right(words: str, says: str) -> None:
+    done = CliRunner().invoke(app, ["sim", *words.split()])
+    assert (done.exit_code, says in " ".join(done.output.split())) == (2, True), done.output
