@@ -269,12 +269,14 @@ def _check_payment(certified: Mapping[str, tuple[Receipt, Tx]]) -> Sequence[Chec
 def _check_confirmations(trust: Trust, document: ProofDocument, result: CertifiedResult) -> Check:
     try:
         servers = (result.executor, *trust.confirming_servers(result, document.confirmations))
+        needed = offer_of(document.offer).runs  # the ledger admits a verified offer only with f + 1
+        doubt = trust.doubt_of(result, document.confirmations, needed)
     except (EdgoraError, IndexError) as error:
         return Check("verified", ok=False, sentence=str(error))
-    needed = offer_of(document.offer).runs  # the ledger admits a verified offer only with f + 1
-    if len(servers) < needed:
-        return Check("verified", ok=False, sentence=f"{len(servers)} of {needed} servers are shown to have computed it")
-    return Check("verified", ok=True, sentence=f"servers {' and '.join(map(str, servers))} computed the same result")
+    if doubt is not None:
+        return Check("verified", ok=False, sentence=doubt)
+    agreed = f"servers {' and '.join(map(str, servers))} computed the same result"
+    return Check("verified", ok=True, sentence=f"{agreed}; {needed} of them were validators or admitted servers")
 
 
 def _check_output(document: ProofDocument, output: bytes, code: ResultCode, digest: bytes) -> Check:

@@ -118,10 +118,8 @@ class MarketView:
         votes = self.execution.state.credit_votes
         return {server: votes[server].credit for server in votes.ordered() if votes[server].credit > self.credit0}
 
-    def admissions(self) -> dict[int, AdmissionRecord]:
-        """By server id: whether a quorum has admitted it to audit, and who has voted to change that."""
-        admissions = self.execution.state.admissions
-        return {server: admissions[server] for server in admissions.ordered()}
+    def admission(self, server_id: int) -> AdmissionRecord:
+        return self.execution.state.admissions.get(server_id) or AdmissionRecord()
 
     def terms(self, server_id: int) -> Terms | None:
         """The terms of the server's newest advert; None if that has none."""

@@ -12,12 +12,13 @@ from edgora.wire.errors import Refused
 from edgora.wire.urls import base_url
 
 if TYPE_CHECKING:
+    from edgora.deploy.operate.admission import AdmissionStatus
     from edgora.deploy.operate.membership import ValidatorStatus
 
 __all__ = ["app_commands"]
 
 consortium_app = typer.Typer(
-    help="Manage the consortium's validators, rule upgrades, credit and rewards.", no_args_is_help=True
+    help="Manage the consortium's validators, auditors, rule upgrades, credit and rewards.", no_args_is_help=True
 )
 
 
@@ -145,6 +146,45 @@ def consortium_rotate(
     return _approve_change(home, joining=[member], leaving=[old])
 
 
+@consortium_app.command("auditors")
+@cli_command(needs_extra="node")
+def consortium_auditors(
+    node: Annotated[str, typer.Option("--node", callback=base_url, help="URL of a node to ask.")] = LOCAL_NODES[0],
+) -> CommandResult:
+    """Show which servers audit, and the votes to admit or revoke others."""
+    from edgora.deploy.operate.admission import fetch_admissions
+
+    return _admissions_result(fetch_admissions(node))
+
+
+_Servers = Annotated[list[int], typer.Argument(metavar="SERVER", min=0, help="Number of a registered server.")]
+
+
+@consortium_app.command("admit")
+@cli_command(needs_extra="node")
+def consortium_admit(server: _Servers, home: _Home) -> CommandResult:
+    """Vote to let servers that are no validators audit and run verified tasks.
+
+    They do once a quorum has voted. Admit only whom you trust as a validator: the number of faulty servers that the
+    consortium tolerates stays the same, and now includes these.
+    """
+    from edgora.deploy.operate.admission import vote_on_admission
+
+    return _admissions_result(vote_on_admission(home, server, admitted=True))
+
+
+@consortium_app.command("revoke")
+@cli_command(needs_extra="node")
+def consortium_revoke(server: _Servers, home: _Home) -> CommandResult:
+    """Vote to end the admission of servers, or take back your vote to admit them.
+
+    They go on computing and earning.
+    """
+    from edgora.deploy.operate.admission import vote_on_admission
+
+    return _admissions_result(vote_on_admission(home, server, admitted=False))
+
+
 @consortium_app.command("reward")
 @cli_command(needs_extra="node")
 def consortium_reward(
@@ -178,6 +218,16 @@ def _approve_change(home: Path, joining: Iterable[Path], leaving: Sequence[int])
     documents = [read_member(path) for path in joining]
     with progress.status("approving, once the contract and a quorum know the new server"):
         return _members_result(approve(home, documents, leaving))
+
+
+def _admissions_result(status: "AdmissionStatus") -> CommandResult:
+    rows = []
+    for server in status.servers:
+        audits = "yes, a validator" if server.validator else "yes, admitted" if server.admitted else "no"
+        votes = f"to {'revoke' if server.admitted else 'admit'}: {', '.join(map(str, server.votes))}"
+        rows.append((server.server, server.signer, audits, votes if server.votes else "-"))
+    line = f"at most {status.max_faulty} of the servers that audit may be faulty; a change needs {status.quorum} votes"
+    return CommandResult(status, line, build_table("servers", "server | signer | audits | votes", rows))
 
 
 def _members_result(membership: "ValidatorStatus") -> CommandResult:

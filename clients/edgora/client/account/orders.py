@@ -11,7 +11,7 @@ from decimal import Decimal
 from functools import lru_cache
 from statistics import median_low
 
-from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
+from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
 from edgora.client.amounts import format_bytes, format_money, format_ms
 from edgora.client.keys.trust import hex0x
@@ -225,6 +225,8 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     sellers = advertisers(platform.servers)
     live = live_sellers(sellers)
     source = yield from _choose_source(session, live, order)
+    if order.verify:
+        live = live_sellers(auditors_among(sellers, trust.validators))
     run_ms = (order.run_ms or _default_run_ms(order, live)) if is_long else 0
     unpriced = draft_offer(order, 0, run_ms, validators)
     price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, max_faulty(validators))
@@ -232,7 +234,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     takers, refusals = _find_takers(offer, live, price)
     settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long, gas_cost=info.gas_cost)
     if order.auditable:
-        _check_auditable(offer, sellers, info, trust.genesis)
+        _check_auditable(offer, auditors_among(sellers, trust.validators), info, trust.genesis)
     now_ms = platform.to_node_time((yield UnixTime()))
     expected_ms = min(taker.expected_ms(offer, source) + (LEDGER_MS if taker.terms.cores else 0) for taker in takers)
     desired_ms = order.desired_ms or min(max(_DESIRED_FACTOR * expected_ms, 1_000), info.limits.desired_ms)

@@ -13,7 +13,7 @@ from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE
 from edgora.wire.versions import rules_of
 
-__all__ = ["Seller", "advertisers", "live_sellers", "upgrade_needed"]
+__all__ = ["Seller", "advertisers", "auditors_among", "live_sellers", "upgrade_needed"]
 
 
 class Seller(NamedTuple):
@@ -68,6 +68,12 @@ class Seller(NamedTuple):
                 return Refused(f"server {self.id} allows {shown(most)} of {what}, not {shown(needed)}", field=field)
         has, needs = (format_bytes(mib * 2**20) for mib in (self.terms.memory_mib, memory_mib(offer)))
         return Refused(f"server {self.id} has {has} of memory for runs, this one takes {needs}", field="memory")
+
+
+def auditors_among(sellers: Sequence[Seller], validators: Sequence[bytes]) -> list[Seller]:
+    """Return those that audit and run verified tasks. Admission is a node's word, which cannot take a validator away."""
+    signers = {f"0x{address.hex()}" for address in validators}
+    return [seller for seller in sellers if seller.server.audits or seller.server.signer in signers]
 
 
 def advertisers(listed: Sequence[rest.Server]) -> list[Seller]:

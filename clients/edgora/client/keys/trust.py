@@ -9,7 +9,7 @@ keys). A dishonest node can therefore withhold such a statement, but cannot forg
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 from edgora.crypto import seal
 from edgora.crypto.keys import SealingPublicKey, parse_public_key
@@ -32,7 +32,7 @@ from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.state_proof import StateProof, StateProofs
 from edgora.wire.market.state_records import ServerTerms, read_record, server_key, terms_key
 from edgora.wire.market.terms import Terms
-from edgora.wire.market.transactions import Computed, Offer, ResultCode, ResultHash, Stored, audit_digest
+from edgora.wire.market.transactions import FILING_COUNTS, Computed, Offer, ResultCode, ResultHash, Stored, audit_digest
 from edgora.wire.rest import offer_body, offer_of
 from edgora.wire.units import ZERO_ADDRESS, OfferId, whole_price
 
@@ -99,6 +99,18 @@ class CertifiedResult:
     """What the executor says that the run's processor time was worth, in fuel."""
     run_address: bytes = b""
     """The address of the key that proves the run. Only a server that ran the task has that key."""
+    executor_counts: bool = True
+    """Whether the executor is shown to be a validator or an admitted server, of which at most f are faulty."""
+
+
+class _Filing(NamedTuple):
+    """A RESULT_HASH that the ledger accepted."""
+
+    filed: ResultHash
+    sender: bytes
+    height: int
+    counts: bool
+    """Whether its sender counts towards f + 1."""
 
 
 class Trust:
@@ -253,8 +265,10 @@ class Trust:
         Two proofs are needed. The transaction proof shows what the executor filed, and the receipt proof shows that the
         ledger accepted it. Results that auditors filed have a different cipher digest, so they do not match.
         """
-        for filed, sender, height in self._accepted_filings(task, proofs):
+        for filed, sender, height, counts in self._accepted_filings(task, proofs):
             executor = self._server_of(sender)
+            if executor is None and filed.held and filed.held[-1].server not in self._known_servers().values():
+                executor = filed.held[-1].server  # one that joined later is not known offline; its own part comes last
             if filed.cipher_digest == cipher_digest and executor is not None:
                 return CertifiedResult(
                     task=OfferId(task),
@@ -266,25 +280,44 @@ class Trust:
                     height=height,
                     spent=next((part.seen_ms for part in filed.held if part.server == executor), 0),
                     run_address=self._run_address(filed, executor),
+                    executor_counts=counts,
                 )
         return None
 
     def confirming_servers(self, result: CertifiedResult, proofs: Sequence[StatedProof]) -> tuple[int, ...]:
         """Return the other servers whose certified filings in `proofs` say that they computed the same result."""
+        return tuple(sorted(self._confirmations(result, proofs)))
+
+    def doubt_of(self, result: CertifiedResult, proofs: Sequence[StatedProof], needed: int) -> str | None:
+        """Say why the executor and the servers that confirm it in `proofs` do not verify a result. None if they do."""
+        servers = {result.executor: result.executor_counts} | self._confirmations(result, proofs)
+        counted, strangers = sum(servers.values()), [str(server) for server, counts in servers.items() if not counts]
+        if counted >= needed:
+            return None
+        doubt = f"{counted} of {needed} servers are shown to have computed it"
+        if not strangers:
+            return doubt
+        return (
+            f"{doubt}: server {' and '.join(strangers)} filed the same, but was neither a validator nor admitted, and "
+            "anybody can register such servers. Rules before version 4 count them all the same"
+        )
+
+    def _confirmations(self, result: CertifiedResult, proofs: Sequence[StatedProof]) -> dict[int, bool]:
+        """Return whether each confirming server counts towards f + 1."""
         expected = result.code, audit_digest(result.result_digest, result.cipher_digest), result.fuel_used
-        servers: dict[bytes, int] = {}
-        for filed, sender, _ in self._accepted_filings(result.task, proofs):
+        servers: dict[bytes, tuple[int, bool]] = {}
+        for filed, sender, _, counts in self._accepted_filings(result.task, proofs):
             if (filed.code, filed.result_digest, filed.fuel_used) != expected or len(filed.held) != 1:
                 continue
             # A server that joined later is not known offline. The ledger has checked that the number is the sender's.
             server = filed.held[0].server
             is_other = server != result.executor and self._server_of(sender) in {server, None}
             if is_other and result.run_address and self._run_address(filed, server) == result.run_address:
-                servers[sender] = server
-        return tuple(sorted(set(servers.values())))
+                servers[sender] = server, counts
+        return dict(servers.values())
 
-    def _accepted_filings(self, task: bytes, proofs: Sequence[StatedProof]) -> Iterator[tuple[ResultHash, bytes, int]]:
-        """Verify and yield the task's filings that the ledger accepted, each with its sender and height."""
+    def _accepted_filings(self, task: bytes, proofs: Sequence[StatedProof]) -> Iterator[_Filing]:
+        """Verify and yield the task's filings that the ledger accepted."""
         transactions = {p.tx_hash: p for p in proofs if p.kind == "tx" and p.name == "RESULT_HASH"}
         for item in proofs:
             if item.kind != "receipt" or item.name != "RESULT_HASH" or item.tx_hash not in transactions:
@@ -298,7 +331,10 @@ class Trust:
             if succeeded and tx.kind == Kind.RESULT_HASH:
                 filed = decode(tx.payload, ResultHash)
                 if filed.offer_id == task:
-                    yield filed, tx.sender, tx_proof.headers[0].height
+                    # The output begins with the kind. Rules before version 4 add nothing to that, and admit nobody.
+                    stated, (validators, _, _) = receipt.output[2:], self._epoch_context(tx_proof.certificate)
+                    counts = stated == FILING_COUNTS if stated else tx.sender in validators
+                    yield _Filing(filed, tx.sender, tx_proof.headers[0].height, counts)
 
     def _run_address(self, filed: ResultHash, server: int) -> bytes:
         """Return the signer of a server's proof of its run, or b"" if the filing has no valid one."""
@@ -312,10 +348,13 @@ class Trust:
 
     def _server_of(self, signer: bytes) -> int | None:
         """Return the number of the server that signs with this address, or None."""
+        return self._known_servers().get(signer)
+
+    def _known_servers(self) -> dict[bytes, int]:
         servers = {terms.signer: number for number, (_, terms) in self.terms.items()}
         servers |= {member.address: member.server for handover in self.handovers for member in handover.members}
         servers |= {server.signer: server.id for server in self.genesis.servers}
-        return servers.get(signer)
+        return servers
 
 
 def newest_epoch(proofs: Iterable[StatedProof]) -> int:
@@ -352,7 +391,8 @@ def _as_certified(server: rest.Server, terms: ServerTerms, now_ms: int) -> rest.
     if keys is not None:
         document = _verify_key_document(server.id, keys, terms.meta_hash)
         keys = replace(keys, public_url=document.public_url, network_url=document.endpoint)
-    return replace(server, live=terms.is_live(now_ms), credit=terms.credit, advert=_advert_of(terms), keys=keys)
+    live, signer = terms.is_live(now_ms), hex0x(terms.signer)
+    return replace(server, signer=signer, live=live, credit=terms.credit, advert=_advert_of(terms), keys=keys)
 
 
 def _advert_of(terms: ServerTerms) -> rest.Advert | None:

@@ -257,6 +257,9 @@ def _verify_and_open(
         confirmed_by = trust.confirming_servers(certified, proofs.confirmations)
         if 1 + len(confirmed_by) < offer.runs:
             raise _Unconfirmed(f"{1 + len(confirmed_by)} of {offer.runs} servers have filed the result", field="result")
+        if doubt := trust.doubt_of(certified, proofs.confirmations, offer.runs):
+            fix = "ask the consortium's operators to run `edgora consortium upgrade`"
+            raise Untrusted(f"the result is not verified: {doubt}", field="verify", fix=fix)
     context = Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
     sealing_key = session.wallet.sealing
     try:

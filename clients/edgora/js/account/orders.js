@@ -5,6 +5,7 @@
 
 import { maxFaulty } from "../keys/certificates.js";
 import { formatBytes, formatCount, formatMoney, formatMs, PAGE_BYTES } from "../wire/amounts.js";
+import { hex0x } from "../wire/bytes.js";
 import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
 import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
@@ -104,7 +105,9 @@ export async function mostFuel(session) {
  * @returns {OrderQuote}
  */
 function computeQuote(session, wanted, preferences, info, listed, source) {
-  const live = liveSellers(listed);
+  // Only validators and admitted servers run verified tasks. Admission is a node's word, which cannot take a validator away.
+  const mayVerify = (/** @type {any} */ { audits, signer }) => audits !== false || session.trust.validators.some((address) => hex0x(address) === signer);
+  const live = liveSellers(preferences.verify ? listed.filter(mayVerify) : listed);
   if (preferences.verify && !haveTerms(listed)) throw upgradeNeeded(info, "a verified result", "verify", "leave it out");
   const runs = maxFaulty(session.trust.validators.length) + 1;
   const order = { ...wanted, runMs: haveTerms(listed) ? (wanted.runMs ?? defaultRunMs(wanted, live)) : 0 };

@@ -32,6 +32,7 @@ import {
  * @typedef {object} CertifiedResult a result that a quorum of the consortium certified
  * @property {number} code
  * @property {string} codeName
+ * @property {boolean} executorCounts whether the executor is shown to be a validator or an admitted server
  * @property {Octets} resultDigest
  * @property {Octets} cipherDigest
  * @property {number} fuelUsed
@@ -246,14 +247,14 @@ export class Trust {
    * @returns {CertifiedResult | null}
    */
   certifiedResult(task, cipherDigest, proofs) {
-    for (const { filed, sender, height } of this.#acceptedFilings(task, proofs)) {
+    for (const { filed, sender, height, counts } of this.#acceptedFilings(task, proofs)) {
       const executor = this.#serverOf(sender);
       if (!filed.cipherDigest || hex0x(filed.cipherDigest) !== cipherDigest || executor === undefined) continue;
       const { code, resultDigest, fuelUsed } = filed;
       const own = filed.held.find(({ server }) => server === executor);
       return {
         code, codeName: RESULT_CODES[code] ?? String(code), resultDigest, cipherDigest: filed.cipherDigest, fuelUsed, executor, height,
-        spent: Number(own?.seenMs ?? 0), runAddress: () => this.#runAddress(filed.offerId, own),
+        executorCounts: counts, spent: Number(own?.seenMs ?? 0), runAddress: () => this.#runAddress(filed.offerId, own),
       };
     }
     return null;
@@ -266,19 +267,46 @@ export class Trust {
    * @param {StatedProof[]} proofs
    */
   confirmingServers(task, result, proofs) {
+    return [...this.#confirmations(task, result, proofs).keys()].sort((a, b) => a - b);
+  }
+
+  /**
+   * Say why the executor and the servers that confirm it in `proofs` do not verify a result. Null if they do.
+   * @param {string} task
+   * @param {CertifiedResult} result
+   * @param {StatedProof[]} proofs
+   * @param {number} needed
+   */
+  doubtOf(task, result, proofs, needed) {
+    const servers = new Map([[result.executor, result.executorCounts], ...this.#confirmations(task, result, proofs)]);
+    const strangers = [...servers.keys()].filter((server) => !servers.get(server));
+    if (servers.size - strangers.length >= needed) return null;
+    const doubt = `${servers.size - strangers.length} of ${needed} servers are shown to have computed it`;
+    if (!strangers.length) return doubt;
+    return `${doubt}: server ${strangers.join(" and ")} filed the same, but was neither a validator nor admitted, and ` +
+      "anybody can register such servers. Rules before version 4 count them all the same";
+  }
+
+  /**
+   * Return whether each confirming server counts towards f + 1.
+   * @param {string} task
+   * @param {CertifiedResult} result
+   * @param {StatedProof[]} proofs
+   */
+  #confirmations(task, result, proofs) {
     const [auditDigest, runAddress] = [keccak(result.resultDigest, result.cipherDigest), result.runAddress()];
-    /** @type {Map<string, number>} by sender */
+    /** @type {Map<string, [number, boolean]>} by sender */
     const servers = new Map();
-    for (const { filed, sender } of this.#acceptedFilings(task, proofs)) {
+    for (const { filed, sender, counts } of this.#acceptedFilings(task, proofs)) {
       const agrees = filed.code === result.code && filed.fuelUsed === result.fuelUsed && bytesEqual(filed.resultDigest, auditDigest);
       if (!agrees || filed.held.length !== 1) continue;
       // A server that joined later may be unknown here. The ledger has checked that the number is the sender's.
       const [part] = filed.held;
       const isOther = part.server !== result.executor && (this.#serverOf(sender) ?? part.server) === part.server;
       const hasRun = !bytesEqual(runAddress, ZERO_ADDRESS) && bytesEqual(this.#runAddress(filed.offerId, part), runAddress);
-      if (isOther && hasRun) servers.set(hex0x(sender), part.server);
+      if (isOther && hasRun) servers.set(hex0x(sender), [part.server, counts]);
     }
-    return [...new Set(servers.values())].sort((a, b) => a - b);
+    return new Map(servers.values());
   }
 
   /** The signer of a server's proof of its run. @param {Octets} offerId @param {{server: number, signature: Octets}} [part] */
@@ -303,7 +331,10 @@ export class Trust {
       // Skip a filing whose receipt is of another transaction, or that the ledger refused (a code other than 0).
       if (!bytesEqual(Tx.digest(tx, this.domain), receipt.txHash) || receipt.code || tx.kind !== KIND.RESULT_HASH) continue;
       const filed = decode(ResultHash, tx.payload);
-      if (hex0x(filed.offerId) === task) yield { filed, sender: tx.sender, height: Number(txProof.headers[0].height) };
+      // The output begins with the kind. Rules before version 4 add nothing to that, and admit nobody.
+      const [validators] = this.#verifyingContext(txProof.certificate);
+      const counts = receipt.output.length > 2 ? receipt.output[2] === 1 : validators.some((address) => bytesEqual(address, tx.sender));
+      if (hex0x(filed.offerId) === task) yield { filed, sender: tx.sender, height: Number(txProof.headers[0].height), counts };
     }
   }
 }
@@ -322,10 +353,11 @@ function decodeKeyDocument({ id, keys }, certified) {
 }
 
 /** Overwrite a listed server's claims with its certified terms. @param {any} server @param {ServerTermsFields} terms @param {number} nowMs */
-function asCertified(server, { advert, credit, fit, leaving, metaHash, registered }, nowMs) {
+function asCertified(server, { advert, credit, fit, leaving, metaHash, registered, signer }, nowMs) {
   const metadata = server.keys && decodeKeyDocument(server, metaHash);
   return {
     ...server,
+    signer: hex0x(signer),
     live: Boolean(advert && advert.capacity > 0 && advert.untilMs > nowMs && fit && registered && !leaving),
     credit,
     advert: advert && { ...advert, forward: String(advert.forward), until_ms: advert.untilMs },

@@ -180,6 +180,8 @@ async function verifyAndOpen(session, { task, salt, secret, submission }, { enve
   if (1 + confirmedBy.length < mustAgree) {
     throw new Unconfirmed("untrusted", `${1 + confirmedBy.length} of ${mustAgree} servers have filed the result`, { field: "result" });
   }
+  const doubt = mustAgree > 1 && trust.doubtOf(task, certified, confirmations, mustAgree);
+  if (doubt) throw untrusted(`the result is not verified: ${doubt}`, { field: "verify", fix: "ask the consortium's operators to run `edgora consortium upgrade`" });
   const open = async () => {
     if (!offer.long?.runtime || !secret || !isReference(parts)) return openResult(envelope, wallet, sealContext(trust, offer), resultDigest, task, secret);
     const { downloadResult } = await import("../files/download.js"); // few pages need it

@@ -343,6 +343,12 @@ class Server:
     """Null until this node has obtained a document that matches `meta_hash`."""
     position_m: list[float] | None
     """The server's self-reported position: x and y in metres."""
+    audits: bool = True
+    """Whether it audits and runs verified tasks. Since version 4 of the rules only validators and admitted servers do."""
+    admitted: bool = False
+    """Whether a quorum has admitted it for that."""
+    admission_votes: list[int] = field(default_factory=list)
+    """The server ids of the validators that have voted to change `admitted`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

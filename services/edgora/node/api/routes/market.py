@@ -34,7 +34,7 @@ from edgora.wire.market.terms import Terms, runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, TaskState
 from edgora.wire.tasks.classes import ModelClass
 from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES
-from edgora.wire.versions import NEWEST_VERSION
+from edgora.wire.versions import NEWEST_VERSION, rules_of
 
 __all__ = ["router"]
 
@@ -68,7 +68,7 @@ def router(
         now = member.clock.now_ms()
         executor = follower.executor  # executes the ledger's blocks, not tasks
         validators = executor.members.addresses
-        has_runtimes = executor.upgrades.version_at(follower.height + 1) >= 3
+        has_runtimes = rules_of(executor.upgrades.version_at(follower.height + 1)).long_forms
         return resources.build(
             rest.Info,
             genesis,
@@ -137,6 +137,7 @@ def router(
             signer=server.signer,
             network_url=document.endpoint,
         )
+        admission = member.market.admission(server.id)
         return resources.build(
             rest.Server,
             server,
@@ -148,6 +149,9 @@ def router(
             reputation=resources.build(rest.Reputation, server, score=score),
             keys=key_document,
             position_m=position_mm and [mm / 1000 for mm in position_mm],
+            audits=member.market.execution.counts(server.id),
+            admitted=admission.admitted,
+            admission_votes=list(admission.votes),
         )
 
     @routes.get("/servers", responses=errors(503))
