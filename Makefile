@@ -160,7 +160,7 @@ test-ray: $(VENV)/.ray ## experiments on a real Ray of this machine: 250 MB
 ci-platforms: $(VENV)/.dev node_modules/.ready
 	EDGORA_REQUIRE_DOCKER=1 $(BIN)/pytest -q -m docker tests/e2e/test_containers.py
 	$(BIN)/pytest -q -m 'not docker' tests/e2e/test_stored_data.py tests/e2e/test_wheel.py tests/e2e/test_chart.py \
-	  tests/e2e/test_node_processes.py tests/e2e/test_chaos.py
+	  tests/e2e/test_node_processes.py tests/e2e/test_chaos.py tests/e2e/test_trust_live.py
 
 ci-models: $(VENV)/.dev node_modules/.ready
 	$(BIN)/edgora runtime install onnx

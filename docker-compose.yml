@@ -34,7 +34,7 @@ x-node: &node
   <<: *hardened
   image: ${EDGORA_NODE_IMAGE:-edgora-node}
   restart: unless-stopped
-  stop_grace_period: 20s # both processes of a node end in order
+  stop_grace_period: 30s # a node finishes or hands over its work
   depends_on:
     deployer: { condition: service_completed_successfully }
     redis: { condition: service_healthy }

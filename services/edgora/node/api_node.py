@@ -40,6 +40,7 @@ from edgora.node.duties.parts import MarketParts
 from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import Supply
 from edgora.node.limits.load_shedding import LoadShedder
+from edgora.node.runs.drain import Drain, Owed
 from edgora.node.runs.pacing import Pace
 from edgora.node.runs.parts import RunParts
 from edgora.node.runs.task_run import TaskRunner
@@ -231,7 +232,7 @@ class ApiNode:
         computing = RunParts(
             member, settings, data.bulk, runner, market.audit_chains, ports.bus, ports.builds, ports.classes
         )
-        self._runs = computing.runs
+        self._runs, self._drain = computing.runs, Drain(member, consensus, market.adverts)
         data.peer_answers.progress_of = self._runs.progress_of
         self.paces: Mapping[bytes, Pace] = computing.pacing.paces
         """By offer id: the pace (throttled speed) of each task that this node ran, and the reason for it."""
@@ -338,6 +339,10 @@ class ApiNode:
             if self.failed is not None and not self.failed.done():
                 self.failed.set_exception(error)
                 self.failed.exception()  # marks the exception as retrieved, so awaiting `failed` is optional
+
+    async def drain(self) -> Owed:
+        """Finish or hand over what this server owes, and return what is left. Keep serving `app` meanwhile."""
+        return await self._drain.run()
 
     def end_streams(self) -> None:
         """Close the open event streams, so that the web server can shut down."""

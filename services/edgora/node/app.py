@@ -156,6 +156,8 @@ async def _serve_http(node: ApiNode, settings: NodeSettings, stop: asyncio.Event
     assert node.failed is not None  # `start` has made this future, which raises any error that stops the node
     try:
         await wait_until_stopped(stop, node.failed, serving)
+        if stop.is_set():
+            await node.drain()
     finally:
         node.end_streams()
         server.should_exit = True

@@ -110,6 +110,7 @@ SENTENCES = {
     "STOP_REFUTED": "disputed: server {0} stopped it as slow, and the auditors found that it is not",
     "NOTHING_FILED": "late: server {0} filed nothing in time",
     "OVERDUE": "server {0} filed nothing in the time that it needed",
+    "HANDED_OVER": "server {0} was stopped, and gave it back",
     "ABSENT": "server {0} went away",
     "NO_KEY": "disputed: {1} auditors did not get input, key, files or module from server {0}",
     "NO_VERDICT": "disputed: the audit of server {0}'s result came to no verdict, nobody is charged",

@@ -73,6 +73,8 @@ class RuleSet:
     """The least fine follows the validators' asks, and `audit_pay` only caps it."""
     standstills: bool = False
     """The time in which the ledger made no block counts against no server."""
+    hand_overs: bool = False
+    """An executor that has withdrawn its advert gives a task back without blaming the source."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -130,12 +132,14 @@ _FOURTH = replace(
     changes="Only validators, and servers that a quorum has admitted, audit and count towards a verdict. "
     "An executor that owes its auditors something gets no work, and is fined only after a grace of up to half an hour. "
     "The least fine follows the asks. "
+    "A server that stops hands its tasks over. "
     "An auditor that was busy or away pays nothing, and a standstill of the ledger makes no server late.",
     last_kind=Kind.ADMIT,
     admission=True,
     grace=True,
     fines_follow_asks=True,
     standstills=True,
+    hand_overs=True,
 )
 _RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH}
 

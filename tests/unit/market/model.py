@@ -179,6 +179,8 @@ class Model:
             task.reopened += 1
             task.first_code = task.code if event.reason.code != "OVERDUE" else None
             task.first = event.server
+        if event.reason.code == "HANDED_OVER":
+            task.kept = False
         if event.reason.code == "WALL":
             self._late(event.server, task, now)
         if event.reason.code == "OVERDUE":

@@ -65,6 +65,8 @@ class Child:
     environment: Mapping[str, str] = field(default_factory=dict)
     stop_s: float = _STOP_GRACE_S
     """How long the process may take to exit after SIGTERM."""
+    stops_first: bool = False
+    """Whether it needs the others while it stops: a node's API process files what it still owes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,7 +159,13 @@ def node_children(plan: LaunchConfig) -> list[Child]:
         environment |= {"EDGORA_CONTRACT_CODE_HASH": contract["code_hash"], "EDGORA_CONTRACT_BLOCK": first_block}
     return [
         Child(f"node{plan.index}.consensus", "edgora.node.consensus_app", ("--config", str(config_path))),
-        Child(f"node{plan.index}.api", "edgora.node.app", ("api",), {k: str(v) for k, v in environment.items()}),
+        Child(
+            f"node{plan.index}.api",
+            "edgora.node.app",
+            ("api",),
+            {k: str(v) for k, v in environment.items()},
+            stops_first=True,
+        ),
     ]
 
 
@@ -235,8 +243,13 @@ async def stop_children(running: Sequence[asyncio.subprocess.Process], within_s:
             await process.wait()
 
 
-async def run_until_one_ends(children: Sequence[Child], group: ChildGroup | None = None) -> tuple[str, int]:
-    """Run the children until one exits, and return its name and status. The rest are stopped, also on cancellation."""
+async def run_until_one_ends(
+    children: Sequence[Child], group: ChildGroup | None = None, *, in_order: bool = False
+) -> tuple[str, int]:
+    """Run the children until one exits, and return its name and status. The rest are stopped, also on cancellation.
+
+    With `in_order`, those with `stops_first` are stopped before the others.
+    """
     running = await start_children(children, group)
     try:
         exits = {asyncio.ensure_future(process.wait()): child for process, child in zip(running, children, strict=True)}
@@ -244,6 +257,9 @@ async def run_until_one_ends(children: Sequence[Child], group: ChildGroup | None
         first = done.pop()
         return exits[first].name, first.result()
     finally:
+        for process, child in zip(running, children, strict=True):
+            if in_order and child.stops_first:
+                await stop_children([process], child.stop_s)
         await stop_children(running, max((child.stop_s for child in children), default=0))
 
 
@@ -265,7 +281,7 @@ async def run_children(children: Sequence[Child]) -> int:
 
     Return 0 after a signal. Otherwise return the child's exit status if it is positive, else 1.
     """
-    first_exit = await until_signal([run_until_one_ends(children)])
+    first_exit = await until_signal([run_until_one_ends(children, in_order=True)])
     if first_exit is None:
         return 0
     name, status = first_exit

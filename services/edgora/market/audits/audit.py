@@ -150,29 +150,29 @@ def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: R
     if code == ResultCode.WALL and standstills.excuses(execution, task):
         lifecycle.take_back(execution, replace(task, result=None), "STANDSTILL")
         return
+    hands_over = execution.rules.hand_overs and execution.state.servers[executor].has_withdrawn
+    reason = "HANDED_OVER" if hands_over and code == ResultCode.UNAVAILABLE else code.name
     if code == ResultCode.WALL:  # the run exceeded its wall-clock limit
         lifecycle.count_late(execution, task, executor, "WALL")
-    elif code == ResultCode.UNAVAILABLE:  # the executor could not fetch the input
-        execution.state.put_ban(
-            task.offer.source, executor, execution.now_ms + BAN_MS
-        )  # it gets no tasks from this source
-    elif execution.now_ms > task.offer.deadline_ms:  # BAD_INPUT or BAD_MODULE, filed too late
+    elif reason == "UNAVAILABLE":  # the executor could not fetch the input, and gets no tasks from this source
+        execution.state.put_ban(task.offer.source, executor, execution.now_ms + BAN_MS)
+    elif code in _BAD_TASK_CODES and execution.now_ms > task.offer.deadline_ms:
         lifecycle.free_room(execution, executor, task.weight)
         late_by_ms = execution.now_ms - task.offer.deadline_ms
         end_late(execution, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by_ms)))
         return
-    source_withheld = code == ResultCode.UNAVAILABLE and executor != task.offer.source
+    source_withheld = reason == "UNAVAILABLE" and executor != task.offer.source
     if source_withheld and execution.rules.withheld_inputs and not task.reopened:
         task = replace(task, excluded=(task.offer.source,))  # a source must gain nothing by withholding an input
     if not task.reopened and lifecycle.can_reassign(execution, task, executor):
-        lifecycle.reopen(execution, replace(task, result=None), code.name, accused=code in _BAD_TASK_CODES)
+        lifecycle.reopen(execution, replace(task, result=None), reason, accused=code in _BAD_TASK_CODES)
         return
     lifecycle.free_room(execution, executor, task.weight)
     server = execution.state.servers[executor]
     execution.state.put_server(replace(server, failed=server.failed + 1))
     if code in _BAD_TASK_CODES:
         lifecycle.update_reputation(execution, task, executor, lifecycle.measured_ms(task))
-    lifecycle.end_unpaid(execution, task, TaskState.FAILED, Reason(code.name, task.offer_id.hex(), (executor,)))
+    lifecycle.end_unpaid(execution, task, TaskState.FAILED, Reason(reason, task.offer_id.hex(), (executor,)))
 
 
 def _end_excused(execution: Execution, task: Task, executor: int) -> None:

@@ -71,6 +71,7 @@ class Adverts:
         self._speeds: dict[Callable[[], int], int] = {}
         """What each way of measuring has found."""
         self._troubled_polls = 0
+        self._withdrawn = False
         self.says = "not started"
         """This duty's line in /v1/status."""
         self._backoff_s = FIRST_BACKOFF_S
@@ -84,6 +85,12 @@ class Adverts:
             filed = await self._file_if_due()
             if not filed:
                 await wait_at_most(POLL_S, self._alarm.wait())
+
+    def withdraw(self) -> None:
+        """Sell nothing more until the node's next start."""
+        if not self._withdrawn:
+            self._withdrawn = True
+            self._alarm.set()
 
     async def _measured(self, measure: Callable[[], int]) -> int:
         if measure not in self._speeds:
@@ -139,7 +146,8 @@ class Adverts:
         wanted = await self._wanted(server.credit)
         now = member.ledger_ms()
         new_tip = self._tip(server)
-        advert = replace(wanted, until_ms=now + settings.valid_ms, tip=new_tip)
+        capacity = 0 if self._withdrawn else wanted.capacity
+        advert = replace(wanted, capacity=capacity, until_ms=now + settings.valid_ms, tip=new_tip)
         changed = server.advert is not None and (_terms(server.advert) != _terms(advert) or self._has_new_terms(advert))
         due = advert_due(member.market, member.index, now, lead_ms=settings.valid_ms // 2)
         if not (due or changed or new_tip):

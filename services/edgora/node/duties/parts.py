@@ -40,16 +40,17 @@ class MarketParts:
 
         self.audit_chains = audit_chains
         self.rounds = Rounds(member, bus)
+        self.adverts = Adverts(
+            member,
+            self.audit_chains,
+            settings.advert,
+            measure_speed,
+            Supply(settings, left_for_tasks=(classes or ClassesInUse()).left_of),
+            data.files.models.to_list,
+            measure_core,
+        )
         self.duties: list[Duty] = [
-            Adverts(
-                member,
-                self.audit_chains,
-                settings.advert,
-                measure_speed,
-                Supply(settings, left_for_tasks=(classes or ClassesInUse()).left_of),
-                data.files.models.to_list,
-                measure_core,
-            ),
+            self.adverts,
             self.rounds,
             AbsenceDuty(member, consensus),
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),

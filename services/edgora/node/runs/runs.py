@@ -15,6 +15,7 @@ import logging
 import secrets
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -289,9 +290,23 @@ class Runs:
                 await asyncio.sleep(FETCH_RETRY_S)
         return await self._fetch(duty, work, pins)
 
+    async def _fetch_input(self, duty: RunDuty) -> InputRecord:
+        fetch = partial(self._bulk.sealed_input, duty.offer_id, duty.offer, [duty.offer.source])
+        if not duty.input_withheld:
+            return await fetch()
+        # The UE may bring the input meanwhile, which a source that sends it slowly must not hide.
+        from_source = asyncio.ensure_future(fetch())
+        try:
+            while not from_source.done() and not self._bulk.has(StorageArea.INPUTS, duty.offer_id):
+                await asyncio.wait([from_source], timeout=FETCH_RETRY_S)
+            return from_source.result() if from_source.done() else await fetch()
+        finally:
+            from_source.cancel()
+            await asyncio.gather(from_source, return_exceptions=True)
+
     async def _fetch(self, duty: RunDuty, work: _Work, pins: AsyncExitStack) -> _Fetched | RunOutcome:
         offer = duty.offer
-        record = await self._bulk.sealed_input(duty.offer_id, offer, [offer.source])
+        record = await self._fetch_input(duty)
 
         def report_files(have: int, total: int) -> None:
             work.advance(have, total)

@@ -51,6 +51,10 @@ class ServerTerms(msgspec.Struct, frozen=True, array_like=True):
     credit: U48 = 0
     """The fuel that the server may hold at once."""
 
+    @property
+    def has_withdrawn(self) -> bool:
+        return self.advert is not None and not self.advert.capacity
+
     def is_live(self, now_ms: int) -> bool:
         """Return whether the server may get new work."""
         sells = self.advert is not None and self.advert.capacity > 0 and self.advert.until_ms > now_ms

@@ -1,0 +1,94 @@
+"""Finishes or hands over what a server owes before its node stops, and says what is left (operating.md).
+
+A server owes its runs, its audits, and the input of each result that may still be audited. One that owes nothing stops
+at once. Any other stops selling, and goes on for a limited time.
+"""
+
+import asyncio
+import logging
+from typing import NamedTuple
+
+from edgora.market.duties import audits_owed, runs_owed
+from edgora.node.duties.adverts import Adverts
+from edgora.node.runs.task_run import NO_DIGEST
+from edgora.node.view.member import Member, wait_at_most
+from edgora.ports.consensus import Consensus
+from edgora.wire.errors import Unavailable
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.times import grace_ms
+from edgora.wire.market.transactions import ResultCode, ResultHash, TaskState
+
+__all__ = ["FINISH_S", "HAND_OVER_S", "Drain", "Owed"]
+
+_log = logging.getLogger("edgora.node")
+FINISH_S, HAND_OVER_S = 15.0, 3.0
+"""With the time for open requests, they fit into the 30 s after which container engines are told to kill a node."""
+_LOOK_S = 0.5
+
+
+class Owed(NamedTuple):
+    """Offer ids."""
+
+    runs: list[bytes]
+    audits: list[bytes]
+    results: list[bytes]
+    """This server's own, which auditors may still ask about."""
+
+
+class Drain:
+    def __init__(self, member: Member, consensus: Consensus, adverts: Adverts) -> None:
+        self._member, self._consensus, self._adverts = member, consensus, adverts
+
+    def _owed(self) -> Owed:
+        market, index = self._member.market, self._member.index
+        return Owed(
+            [duty.offer_id for duty in runs_owed(market, index)],
+            [duty.offer_id for duty in audits_owed(market, index)],
+            [task.offer_id for task in market.tasks(TaskState.DONE) if task.executor == index],
+        )
+
+    async def run(self) -> Owed:
+        """Return what the server still owes when its time is over."""
+        owed = self._owed()
+        if not any(owed):
+            return owed
+        counts = {name: len(tasks) for name, tasks in owed._asdict().items()}
+        _log.warning("stopping: takes no more work, and finishes what it owes", extra={**counts, "most_s": FINISH_S})
+        await wait_at_most(FINISH_S, self._finish())
+        await wait_at_most(HAND_OVER_S, self._hand_over())
+        owed = self._owed()
+        self._report(owed)
+        return owed
+
+    async def _finish(self) -> None:
+        while any(self._owed()) and await self._ledger_goes_on():
+            self._adverts.withdraw()
+            await self._member.wait_for_block(_LOOK_S)
+
+    async def _ledger_goes_on(self) -> bool:
+        try:
+            return (await self._consensus.status()).waiting != "NO_QUORUM"
+        except Unavailable:
+            return False
+
+    async def _hand_over(self) -> None:
+        """Give back the unfinished runs. Earlier rules would take that as a complaint about their sources."""
+        member, runs = self._member, self._owed().runs
+        has_withdrawn = member.own_record is not None and member.own_record.has_withdrawn
+        if not (runs and member.market.rules.hand_overs and has_withdrawn and await self._ledger_goes_on()):
+            return
+        filings = (ResultHash(task, ResultCode.UNAVAILABLE, NO_DIGEST, fuel_used=0) for task in runs)
+        receipts = await asyncio.gather(*(member.submit_tx(Kind.RESULT_HASH, f, offer_id=f.offer_id) for f in filings))
+        _log.warning("stopping: runs handed over", extra={"count": sum(not receipt.code for receipt in receipts)})
+
+    def _report(self, owed: Owed) -> None:
+        if not any(owed):
+            _log.warning("stopping: owes nothing more")
+        if owed.runs or owed.audits:
+            extra = {"runs": len(owed.runs), "audits": len(owed.audits)}
+            _log.warning("stopping: leaves work to other servers, or to its next start", extra=extra)
+        market = self._member.market
+        when = f"within {grace_ms(market.params) // 1000} s" if market.rules.grace else "at once"
+        for task in owed.results:
+            detail = f"start this node again {when}, or it may be fined"
+            _log.warning("stopping: auditors may still need a task", extra={"task": task, "detail": detail})

@@ -1,0 +1,313 @@
+"""What the real nodes and the SDK do about liars, accidents and strangers, with the default market."""
+
+import asyncio
+import json
+import logging
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from msgspec import structs
+
+from edgora.client import Order
+from edgora.client.keys.trust import Untrusted, hex0x
+from edgora.client.proofs import check_document, document_of
+from edgora.client.tasks.transactions import post_task_action
+from edgora.crypto.seal import Envelope
+from edgora.deploy.simulated import Hooks, SimulatedPlatform
+from edgora.deploy.simulated.echo_runner import WASM
+from edgora.deploy.simulated.platform import ADVERT
+from edgora.deploy.simulated.seeds import known_sealing_key
+from edgora.node.data.peers import decode_answer, decode_request
+from edgora.node.runs.drain import FINISH_S
+from edgora.wire.chain.settlement import decode_payload
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market import events
+from edgora.wire.market.transactions import Admit, Dispute, ResultCode
+from edgora.wire.tasks import peer
+from edgora.wire.tasks.inputs import TaskInput
+
+pytestmark = pytest.mark.asyncio
+ORDER = Order(
+    module=WASM, plaintext=TaskInput(b"", b"hello" * 200).pack(), fuel_limit=10**7, output_octets=4_096, memory_pages=16
+)
+ON_0 = replace(ORDER, source=0, at_source=True)
+HANGS = TaskInput(b"hang", b"hello").pack()
+CHEAP, DEAR = (ADVERT.model_copy(update={"ask": ask}) for ask in (0.01, 1))
+GRACE_S = 1_800
+
+
+def answering(change):
+    """The hooks of a node whose answers to other servers pass through `change(request, answer)`."""
+
+    def wrap(handler):
+        async def answer(caller, data):
+            return encode(await change(decode_request(data), decode_answer(await handler(caller, data))))
+
+        return answer
+
+    return Hooks(answers=wrap)
+
+
+async def false_result_key(_, answer):
+    other = known_sealing_key(5).public.spki
+    return structs.replace(answer, result_key=other) if isinstance(answer, peer.InputAnswer) else answer
+
+
+async def rubbish_result_key(_, answer):
+    return structs.replace(answer, result_key=b"rubbish") if isinstance(answer, peer.InputAnswer) else answer
+
+
+async def false_context(_, answer):
+    if not isinstance(answer, peer.InputAnswer):
+        return answer
+    return structs.replace(answer, head=encode(structs.replace(decode(answer.head, Envelope), aad=bytes(160))))
+
+
+async def byte_by_byte(_, answer):
+    if not isinstance(answer, peer.InputAnswer):
+        return answer
+    await asyncio.sleep(4)
+    return structs.replace(answer, data=answer.data[:1])
+
+
+async def no_module(request, answer):
+    return peer.Refusal("not_found", "not here") if isinstance(request, peer.GetModule) else answer
+
+
+INPUT_TRICKS = [false_result_key, rubbish_result_key, false_context, byte_by_byte]
+
+
+async def computed(platform, order):
+    """A task that is done, and its user, who can still dispute it."""
+    user = platform.user(nearest=1)
+    task = (await user.compute(order)).task
+    return task, user
+
+
+async def dispute(user, task):
+    await user._run(post_task_action(user.session, "dispute", Kind.DISPUTE, Dispute(task), 2))
+
+
+async def ended(platform, task, seconds=3 * GRACE_S):
+    """Why a task was not paid, or None if it was."""
+    async with asyncio.timeout(seconds):
+        while platform.state(task, 1) not in {"SETTLED", "REFUNDED"} or platform.ledger.market.batch():
+            await asyncio.sleep(5)
+    return next((event.reason.code for event in platform.events(events.TaskEnded) if event.offer_id == task), None)
+
+
+def fined(platform):
+    """The servers from whose stake the chain has taken something."""
+    return {part.server for data in platform.chain.payloads for part in decode_payload(data, 6).penalties}
+
+
+def sparing(**arguments):
+    """A platform that audits only what is disputed."""
+    platform = SimulatedPlatform(**arguments)
+    return SimulatedPlatform(**arguments, params=structs.replace(platform.genesis.market, audit_bps=0))
+
+
+@pytest.mark.parametrize(
+    ("trick", "version"), [*((trick, 3) for trick in (*INPUT_TRICKS, no_module)), (byte_by_byte, 4), (no_module, 4)]
+)
+async def test_an_executor_that_keeps_its_auditors_from_running_the_task_is_fined(trick, version):
+    platform = sparing(version=version)
+    platform.hooks[0] = answering(trick)
+    async with platform:
+        task, user = await computed(platform, ON_0)
+        await dispute(user, task)
+        assert (await ended(platform, task), fined(platform)) == ("NO_KEY", {0})
+
+
+@pytest.mark.parametrize("trick", INPUT_TRICKS)
+async def test_auditors_go_on_to_an_honest_source(trick):
+    platform = sparing(adverts=[CHEAP])
+    platform.hooks[0] = answering(trick)
+    async with platform:
+        task, user = await computed(platform, replace(ORDER, source=1, fuel_limit=10**9))
+        await dispute(user, task)
+        assert (await ended(platform, task, 60), fined(platform)) == (None, set())
+        assert [event.executor for event in platform.events(events.ResultFiled)] == [0]
+
+
+@pytest.mark.parametrize("trick", INPUT_TRICKS)
+async def test_a_source_makes_no_executor_late_or_wrong(trick):
+    platform = SimulatedPlatform(adverts=[DEAR])
+    platform.hooks[0] = answering(trick)
+    async with platform:
+        delivery = await platform.user().compute(replace(ORDER, source=0, fuel_limit=10**9))
+        assert delivery.output == b"olleh" * 200
+        assert [event.code for event in platform.events(events.ResultFiled)] == [ResultCode.UNAVAILABLE, ResultCode.OK]
+        assert [server.id for server in platform.ledger.market.servers() if server.late or server.disputed] == []
+
+
+@pytest.mark.parametrize("lie", [{"signature": bytes(65)}, {"server": 3}])
+async def test_a_holder_with_a_false_confirmation_is_passed_over(lie):
+    async def false_confirmation(_, answer):
+        return structs.replace(answer, **lie) if isinstance(answer, peer.Kept) else answer
+
+    platform = SimulatedPlatform(adverts=[DEAR])
+    platform.hooks[0] = answering(false_confirmation)
+    async with platform:
+        await platform.user().compute(replace(ORDER, source=0, fuel_limit=10**9))
+        assert [receipt.code for _, receipt in platform.ordered(Kind.RESULT_HASH)][:1] == [0]
+        assert platform.events(events.TaskReopened) == []
+
+
+@pytest.mark.parametrize(
+    ("away_s", "outcome"), [(86, (None, set())), (GRACE_S, (None, set())), (GRACE_S + 60, ("NO_KEY", {0}))]
+)
+async def test_an_executor_that_is_away_during_an_audit_has_half_an_hour(away_s, outcome):
+    async with sparing() as platform:
+        task, user = await computed(platform, ON_0)
+        await platform.kill(0)
+        await dispute(user, task)
+        await asyncio.sleep(away_s)
+        await platform.add_node(0)
+        assert (await ended(platform, task), fined(platform)) == outcome
+        await platform.until(lambda: platform.ledger.market.is_live(platform.ledger.market.server(0)))
+
+
+async def test_an_executor_is_paid_although_its_auditors_are_busy_for_ten_minutes():
+    async with sparing() as platform:
+        platform.runners[0].released.set()
+        task, user = await computed(platform, replace(ON_0, plaintext=HANGS))
+        await dispute(user, task)
+        await asyncio.sleep(600)
+        platform.runners[2].released.set()
+        assert (await ended(platform, task), fined(platform)) == (None, set())
+
+
+async def test_a_standstill_of_the_ledger_makes_nobody_late():
+    async with SimulatedPlatform() as platform:
+        ticket = await platform.user().submit(replace(ON_0, plaintext=HANGS))
+        await platform.runners[0].begun.wait()
+        await platform.stand_still(600)
+        assert await ended(platform, ticket.task) == "STANDSTILL"
+        assert platform.ledger.market.server(0).late == 0
+
+
+# ---- strangers -------------------------------------------------------------------------------------------------------
+
+
+async def admit(platform, server):
+    for node in platform.nodes[:3]:
+        await node._outbox.send(Kind.ADMIT, encode(Admit(server, admitted=True)))
+
+
+def doubt_of_javascript(platform, proofs, task, cipher_digest):
+    trust = (Path(__file__).parents[2] / "clients/edgora/js/keys/trust.js").as_uri()
+    code = f"""
+        import {{ readFileSync }} from "node:fs";
+        import {{ Trust }} from "{trust}";
+        const [genesis, {{ items, confirmations }}, task, digest] = JSON.parse(readFileSync(0));
+        const trust = new Trust(genesis, null);
+        console.log(JSON.stringify(trust.doubtOf(task, trust.certifiedResult(task, digest, items), confirmations, 2)));
+    """
+    given = json.dumps([hex0x(encode(platform.genesis)), proofs, hex0x(task), hex0x(cipher_digest)])
+    return json.loads(subprocess.check_output(["node", "--input-type=module", "-e", code], input=given.encode()))
+
+
+async def test_cheap_strangers_get_plain_tasks_and_no_verified_ones():
+    async with SimulatedPlatform(strangers=2, adverts=[ADVERT] * 4 + [CHEAP] * 2) as platform:
+        user, order = platform.user(), replace(ORDER, fuel_limit=10**9)
+        assert (await user.compute(order)).executor in {4, 5}
+        verified = await user.compute(replace(order, verify=True))
+        assert {verified.executor, *verified.confirmed_by} <= {0, 1, 2, 3}
+        assert [server.audits for server in await user.servers()] == [True] * 4 + [False] * 2
+
+
+async def test_the_proof_of_an_admitted_servers_result_holds_offline():
+    async with SimulatedPlatform(strangers=1) as platform:
+        await admit(platform, 4)
+        user = platform.user()
+        ticket = await user.submit(replace(ORDER, source=4, at_source=True, verify=True))
+        delivery = await user.deliver(ticket)
+        document = document_of(user.session.known()[0], ticket, delivery, with_salt=True)
+        checks = {check.name: check for check in check_document(document, None, delivery.output)}
+        assert [check.sentence for check in checks.values() if not check.ok] == []
+        assert checks["verified"].sentence.startswith("servers 4 and ")
+
+
+@pytest.mark.parametrize(("version", "admitted", "is_verified"), [(3, False, False), (4, True, True)])
+async def test_both_clients_count_a_strangers_confirmation_only_if_it_is_admitted(version, admitted, is_verified):
+    paced = ADVERT.model_copy(update={"speed": 10**8})  # a server with cores is drawn before these
+    async with SimulatedPlatform(version=version, strangers=1, adverts=[ADVERT, paced, paced, paced]) as platform:
+        if admitted:
+            await admit(platform, 4)
+        user = platform.user()
+        ticket = await user.submit(replace(ON_0, verify=True))
+        if is_verified:
+            assert (await user.deliver(ticket)).confirmed_by == (4,)
+        else:
+            with pytest.raises(
+                Untrusted, match=r"1 of 2 servers .* server 4 filed the same, but was neither a validator"
+            ):
+                await user.deliver(ticket)
+        proofs = (await platform.clients[0].get(f"/v1/tasks/{hex0x(ticket.task)}/proof")).json()
+        (filed,) = platform.events(events.ResultFiled)
+        doubt = doubt_of_javascript(platform, proofs, ticket.task, filed.cipher_digest)
+        assert doubt is None if is_verified else "server 4 filed the same, but was neither" in doubt
+
+
+async def test_validators_verify_a_result_under_the_earlier_rules_too():
+    async with SimulatedPlatform(version=3) as platform:
+        assert len((await platform.user().compute(replace(ORDER, verify=True))).confirmed_by) == 1
+
+
+# ---- a node that is stopped ------------------------------------------------------------------------------------------
+
+
+async def test_a_node_that_owes_nothing_stops_at_once():
+    async with SimulatedPlatform() as platform:
+        began_ms = platform.clock.now_ms()
+        assert not any(await platform.nodes[0].drain())
+        assert platform.clock.now_ms() == began_ms
+
+
+async def test_a_node_finishes_its_run_and_waits_until_the_result_stands(caplog):
+    async with SimulatedPlatform() as platform:
+        ticket = await platform.user().submit(replace(ON_0, plaintext=HANGS))
+        await platform.runners[0].begun.wait()
+        for runner in platform.runners:
+            asyncio.get_running_loop().call_later(FINISH_S / 3, runner.released.set)
+        assert not any(await platform.nodes[0].drain())
+        await platform.kill(0)
+        assert await ended(platform, ticket.task) is None
+        assert not platform.ledger.market.is_live(platform.ledger.market.server(0))
+        assert "stopping: owes nothing more" in caplog.messages
+        await platform.add_node(0)
+        await platform.until(lambda: platform.ledger.market.is_live(platform.ledger.market.server(0)), 5)
+
+
+async def test_a_node_hands_a_long_run_over_and_nobody_is_blamed():
+    async with SimulatedPlatform(adverts=[CHEAP]) as platform:
+        user = platform.user()
+        ticket = await user.submit(replace(ORDER, plaintext=HANGS, source=1, fuel_limit=10**10))
+        await platform.runners[0].begun.wait()
+        for runner in platform.runners[1:]:
+            runner.released.set()
+        assert not any(await platform.nodes[0].drain())
+        await platform.kill(0)
+        assert (await user.deliver(ticket)).output == b"olleh"
+        market = platform.ledger.market
+        assert [event.reason.code for event in platform.events(events.TaskReopened)] == ["HANDED_OVER"]
+        assert (market.server(0).late, market.task(ticket.task).excluded, len(market.execution.state.bans)) == (
+            0,
+            (0,),
+            0,
+        )
+
+
+async def test_a_node_that_leaves_an_audit_of_its_result_open_says_when_it_must_be_back(caplog):
+    async with sparing() as platform:
+        platform.runners[0].released.set()
+        task, user = await computed(platform, replace(ON_0, plaintext=HANGS))
+        await dispute(user, task)
+        await platform.until(lambda: platform.nodes[0].follower.market.task(task).audit.number)
+        assert (await platform.nodes[0].drain()).results == [task]
+        (warning,) = [r for r in caplog.records if r.levelno == logging.WARNING and getattr(r, "task", None) == task]
+        assert warning.detail == "start this node again within 1800 s, or it may be fined"
