@@ -11,7 +11,7 @@ const KIND_DESCRIPTIONS = {
   CHAIN_FACT: "what validators saw on the chain", RECONFIG: "changes of the validator set",
   EVIDENCE: "evidence of misbehaviour", NOOP: "nothing", DRAW: "audit draws", CANCEL: "tasks called off",
   DISPUTE: "results disputed", WORK: "proofs of work", ABSENT: "reports of servers that went away", RAISE: "votes for more credit",
-  GAS: "measurements of the chain's gas",
+  GAS: "measurements of the chain's gas", ADMIT: "votes on who audits",
 };
 
 export function mountBlock(root, platform, params) {
