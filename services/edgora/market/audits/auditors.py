@@ -18,7 +18,16 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events, times
 from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, Advert, ResultCode
 
-__all__ = ["budget_ms_at", "draw_auditors", "fetch_ms_at", "hash_to_int", "let_stand", "may_stand", "witness_of"]
+__all__ = [
+    "budget_ms_at",
+    "draw_auditors",
+    "fetch_ms_at",
+    "hash_to_int",
+    "let_stand",
+    "may_have_a_friend",
+    "may_stand",
+    "witness_of",
+]
 
 _OFFLINE_GRACE_MS = 60_000
 """The minimum duration of a second draw, and the duration of a draw without auditors. `audit_max_ms` caps it."""
@@ -29,6 +38,11 @@ def hash_to_int(digest: bytes) -> int:
     return int.from_bytes(digest, "big")
 
 
+def may_have_a_friend(execution: Execution, task: Task) -> bool:
+    """Whether the executor and its witness can both be faulty within the bound f."""
+    return execution.rules.admission and execution.confirmations_needed(task) > 1
+
+
 def witness_of(execution: Execution, task: Task) -> int | None:
     """Pick the witness by the hash of the offer id: a live server other than executor and source, or else None."""
     assert task.executor is not None
@@ -36,9 +50,7 @@ def witness_of(execution: Execution, task: Task) -> int | None:
     if not live:
         return None
     barred = {task.executor, task.offer.source}
-    if not execution.counts(task.executor):
-        # A witness that proposes the result's block can try hashes until its number spares the result. For an executor
-        # that counts, that takes a second fault.
+    if may_have_a_friend(execution, task):  # who knew the witness's number could try hashes until it spares the result
         barred.add(execution.state.signers.get(execution.proposer, task.executor))
     first = hash_to_int(keccak(task.offer_id)) % len(live)
     for offset in range(len(live)):

@@ -3,9 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import AdmissionChanged
-from edgora.wire.market.transactions import FILING_COUNTS, FILING_OF_STRANGER, Admit, OfferFlag, TaskState
+from edgora.wire.market.transactions import FILING_COUNTS, FILING_OF_STRANGER, Admit, Draw, OfferFlag, TaskState
 from unit.market.audited import code
 from unit.market.cores import CORES_PARAMS, Cores, M
 
@@ -142,3 +143,23 @@ def test_the_proposer_of_a_strangers_result_is_not_its_witness():
         witnesses.add(w.task(w.id).audit.witness)
         w.bill()
     assert witnesses == {2, 3}
+
+
+def test_a_witness_cannot_skip_the_numbers_that_select_a_strangers_result():
+    """Half of the numbers select it. The witness knows which, and reveals those as if for earlier results."""
+    w, audits = world(audit_bps=5_000), 0
+    for _ in range(12):
+        assert run(w) == 4
+        w.ends(**RUN)
+        task = w.task(w.id)
+        witness = w.seller(task.audit.witness)
+        while w.task(w.id).audit.witness is not None and not w.auditors(w.id):
+            number = witness.draw(w.market, w.height).preimage
+            selects = int.from_bytes(keccak(number + task.result.block_hash + w.id)) % 10_000 < 5_000
+            w.accepted(witness.key, Kind.DRAW, Draw(number, up_to=0 if selects else w.height))
+        audits += bool(w.auditors(w.id))
+        while w.auditors(w.id):
+            w.confirm(**RUN)
+        w.run_until(lambda: w.market.batch() is not None)
+        w.settle()
+    assert 3 <= audits <= 9
