@@ -190,7 +190,7 @@ async def test_a_server_that_stops_in_mid_run_runs_the_task_again_without_harm(p
     assert await faults(platform) == [(0, 0)] * 4
 
 
-async def test_an_executor_that_alone_finds_a_run_slow_is_paid_for_the_fuel_only(platform: Platform) -> None:
+async def test_an_executor_that_alone_finds_a_run_slow_makes_the_user_pay_the_fuel_only(platform: Platform) -> None:
     task = await (await platform.funded_ue()).long(args=b"hang", fuel_limit=MINUTE_OF_FUEL).submit()
     platform.runners[await running_on(platform, task)].cpu_ms = 4_000
     for runner in platform.runners:

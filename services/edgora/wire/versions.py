@@ -73,6 +73,8 @@ class RuleSet:
     """The least fine follows the validators' asks, and `audit_pay` only caps it."""
     standstills: bool = False
     """The time in which the ledger made no block counts against no server."""
+    timings_spare_stakes: bool = False
+    """What may follow from a host's speed costs no stake: a refuted claim, or a stop that cannot be repeated exactly."""
     hand_overs: bool = False
     """An executor that has withdrawn its advert gives a task back without blaming the source."""
 
@@ -133,12 +135,13 @@ _FOURTH = replace(
     "An executor that owes its auditors something gets no work, and is fined only after a grace of up to half an hour. "
     "The least fine follows the asks. "
     "A server that stops hands its tasks over. "
-    "An auditor that was busy or away pays nothing, and a standstill of the ledger makes no server late.",
+    "A server that was slow, busy or away pays nothing, and a standstill of the ledger makes no server late.",
     last_kind=Kind.ADMIT,
     admission=True,
     grace=True,
     fines_follow_asks=True,
     standstills=True,
+    timings_spare_stakes=True,
     hand_overs=True,
 )
 _RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH}

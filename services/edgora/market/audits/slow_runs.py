@@ -5,7 +5,7 @@ also has `spent`, the worth of the run's processor time in fuel. If the executor
 stopped the run for its time, that is a claim. A claim is always audited, and the auditors time the same run.
 
 Nobody's own figure raises its pay, and one that is far from the others' lowers it. An auditor that refutes a claim is
-paid too, by the executor.
+paid too, from the executor's pay.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -45,7 +45,7 @@ class Judgement(NamedTuple):
     charge: int
     """The fuel that the executor is paid for."""
     timed: Mapping[int, int]
-    """The fuel that the UE pays each auditor for; empty unless the run was found slow."""
+    """The fuel that the UE pays each auditor for: its time if the run was found slow, its share if it refuted that."""
     penalties: tuple[events.PenaltyPart, ...]
     refuted: bool
 
@@ -125,6 +125,8 @@ def judge(execution: Execution, task: Task, auditors: Sequence[int], *, last: bo
     backed = _BACKING_FACTOR * found >= claim
     noise = times.spent_fuel(times.BASE_MS, run.speed)
     refuting = [server for server, spent in timings.items() if _REFUTING_FACTOR * spent + noise < claim]
+    if not backed and len(refuting) > f and execution.rules.timings_spare_stakes:
+        return _shared_with(sorted(refuting), task, runs=f + 1 if is_verified(task) else 1)
     if not backed and len(refuting) > f:
         wei = to_u96(task.offer.cost(min(claim, task.offer.fuel_limit)))
         penalties = tuple(events.PenaltyPart(task.executor, server, wei) for server in sorted(refuting))
@@ -142,6 +144,15 @@ def judge(execution: Execution, task: Task, auditors: Sequence[int], *, last: bo
         earned = _earned(timings.get(server, 0), min(claim, others) if backed else agreed)
         timed[server] = _payable(task, times.charged_fuel(fuel, earned, run.speed))
     return Judgement(charge, timed, (), refuted=False)
+
+
+def _shared_with(refuting: Sequence[int], task: Task, runs: int) -> Judgement:
+    """The UE pays for `runs` as it would without the claim. The executor keeps one share of its own, and no more."""
+    unit = task.offer.LINE_FUEL  # the contract rounds each line up to it
+    units, _ = task.offer.line(task.run.charge)
+    kept = units // (1 + len(refuting))
+    each = (runs * units - kept) // len(refuting)
+    return Judgement(kept * unit, dict.fromkeys(refuting, each * unit), (), refuted=True)
 
 
 def _largest(rank: int, figures: Iterable[int]) -> int:

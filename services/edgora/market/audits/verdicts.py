@@ -18,7 +18,8 @@ from edgora.market.tasks import debts, lifecycle
 from edgora.market.tasks.checks import AuditFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
-from edgora.wire.market.transactions import Reason, ResultCode, TaskState, audit_digest
+from edgora.wire.market.transactions import STOPPED_CODES, Reason, ResultCode, TaskState, audit_digest
+from edgora.wire.tasks.classes import stops_at_fuel
 
 __all__ = ["close_auditors", "end_without_verdict", "evaluate_filings", "file_audit", "run_out_of_time"]
 
@@ -240,6 +241,10 @@ def _apply_verdict(
     )
     if execution.rules.engine_changes:  # a server that has changed its engine could not run the task
         idle = [server for server in idle if _could_audit(execution, task, server)]
+    if execution.rules.timings_spare_stakes and task.code in STOPPED_CODES and not stops_at_fuel(task.offer.runtime):
+        against = [
+            server for server in against if server == executor
+        ]  # a quick auditor ends where a slow one is stopped
     task = _release_auditors(execution, task)
     auditors = sorted(server for server in agreeing if server != executor)
     penalties = [part for server in sorted(against) for part in stakes.split_fine(execution, task, server, auditors)]
@@ -297,5 +302,7 @@ def _apply_judgement(
         return
     task = with_run(task, replace(task.run, charge=charge))
     lifecycle.finalise(execution, task, fines + penalties)
-    if timed or (_ue_asked(execution, task) and not refuted):
+    if refuted:
+        lifecycle.book_auditors(execution, task, timed.items())
+    elif timed or _ue_asked(execution, task):
         lifecycle.pay_auditors(execution, task, auditors, timed)

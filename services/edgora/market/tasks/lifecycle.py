@@ -11,7 +11,7 @@ and on its auditors while DONE. A server's credit limits its room. Credit grows 
     CERTIFIED -> FINAL | UNPAYABLE        EXPIRED .. UNPAYABLE -> REFUNDED
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -32,6 +32,7 @@ __all__ = [
     "ask_to_stop",
     "assign",
     "auditor_fuel",
+    "book_auditors",
     "can_reassign",
     "certify",
     "count_late",
@@ -373,8 +374,13 @@ def pay_auditors(
     if task.offer_id not in execution.state.disputes and needed > execution.f:
         # The UE did not choose an executor that needs one more auditor, and pays for f of them as always.
         owed = ((auditor, fuel * execution.f // needed) for auditor, fuel in owed)
+    book_auditors(execution, task, owed)
+
+
+def book_auditors(execution: Execution, task: Task, owed: Iterable[tuple[int, int]]) -> None:
+    """Charge the UE of a FINAL task for these pairs of (auditor, fuel). A lock can pay none."""
     paid = tuple((auditor, fuel) for auditor, fuel in owed if fuel)
-    if not paid:
+    if not paid or is_paid_by_lock(task.offer):
         return
     if task.offer_id in execution.state.disputes:
         execution.state.disputes.put(task.offer_id, DisputeRecord(paid))

@@ -194,7 +194,8 @@ def _check_agreement(task: Task, f: int) -> Iterator[str]:
         figures = [run.spent, *(spent for server, spent in run.timings if server in agreeing)]
         if run.spent < charge or sum(spent >= charge for spent in figures) <= f:
             yield f"J10: charged {charge} fuel for its time, which servers found to be worth {figures}"
-    if charge < filing.fuel_used and not run.cancel_ms:
+    is_refuted = sum(4 * spent < run.spent for _, spent in run.timings) > f  # then its auditors share its pay
+    if charge < filing.fuel_used and not run.cancel_ms and not is_refuted:
         yield f"J4: charged {charge} of the {filing.fuel_used} fuel that it used"
     paid_ms, took_ms = run.cancel_ms + 500 - task.assigned_ms, task.result.done_ms - task.assigned_ms
     went_on_for_pay = run.cancel_ms and charge * took_ms > max(filing.fuel_used, run.spent) * paid_ms

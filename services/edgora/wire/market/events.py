@@ -383,7 +383,7 @@ class SlowRunJudged(WireEvent, frozen=True):
     charged: U48
     refuted: bool
     penalties: tuple[PenaltyPart, ...]
-    """What the executor pays the auditors if they refuted it."""
+    """Before version 4 of the rules, what the executor pays the auditors if they refuted it."""
 
 
 class ResultDisputed(WireEvent, frozen=True):

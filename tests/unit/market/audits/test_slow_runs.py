@@ -90,7 +90,31 @@ def test_one_auditor_cannot_refute_an_honest_claim_and_loses_by_trying(w):
     assert (w.penalties(), w.faults()) == ([], [])
 
 
-def test_a_refuted_claim_costs_the_executor_the_audits_and_the_user_nothing(w):
+@pytest.mark.parametrize(("flags", "each", "bill"), [(OfferFlag.AUDITABLE, 30, 90), (VERIFY, 75, 180)])
+def test_a_refuted_claim_costs_the_executor_most_of_its_pay_no_stake_and_the_user_nothing(flags, each, bill):
+    w, run = Cores(), {"fuel_used": 90 * M}
+    w.start(flags=flags)
+    w.ends(**run, spent=600 * M)
+    auditors = [w.confirm(**run, spent=25 * M) for _ in range(2)]
+    task = w.task(w.id)
+    assert (task.charged_fuel, w.penalties()) == (30 * M, [])
+    assert w.market.auditor_payments(task) == dict.fromkeys(auditors, each * M * 100)
+    assert w.bill() == bill * M * 100
+
+
+@pytest.mark.parametrize(("is_stopped", "faults"), [(True, []), (False, [0])])
+def test_no_auditor_is_fined_because_it_is_quicker_or_slower_than_one_that_ends_a_classic_run(is_stopped, faults):
+    w = Cores(replace(CORES_PARAMS, audit_bps=10_000))
+    w.start(runtime="")
+    w.ends(**STOP, spent=BUDGET)
+    ended, stopped = {"fuel_used": 9 * M, "spent": BUDGET - 1}, {**STOP, "spent": BUDGET}
+    w.confirm(**ended)
+    w.confirm(**(stopped if is_stopped else ended))
+    assert (w.state() == TaskState.FINAL, w.faults()) == (is_stopped, faults)
+
+
+def test_before_version_4_a_refuted_claim_costs_the_executor_the_audits(w):
+    w.version = 3
     w.ends(**RUN, spent=600 * M)
     auditors = sorted(w.confirm(**RUN, spent=25 * M) for _ in range(2))
     assert w.penalties() == [(0, auditor, 600 * M * 100) for auditor in auditors]
@@ -138,7 +162,7 @@ def test_a_false_stop_is_not_paid(w):
     for _ in range(2):
         w.confirm(**STOP, spent=3 * M)
     assert (w.state(), w.task(w.id).reason.code, w.faults()) == (TaskState.DISPUTED, "STOP_REFUTED", [0])
-    assert [wei for *_, wei in w.penalties()] == [1_000 * M * 100] * 2
+    assert w.penalties() == []
     assert w.market.account(w.ue.address).reserved == 0
 
 

@@ -131,7 +131,7 @@ def test_a_stranger_and_a_faulty_validator_cannot_make_a_run_slow():
     w.confirm(spent=900 * M, **RUN)
     while w.state() == TaskState.DONE:
         w.confirm(spent=25 * M, **RUN)
-    assert w.bill() == 100 * M * 100
+    assert w.bill() == 3 * 33_333_000 * 100  # it shares the fuel's price with the two that refute it
 
 
 def test_the_proposer_of_a_strangers_result_is_not_its_witness():
