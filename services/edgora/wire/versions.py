@@ -77,6 +77,10 @@ class RuleSet:
     """What may follow from a host's speed costs no stake: a refuted claim, or a stop that cannot be repeated exactly."""
     hand_overs: bool = False
     """An executor that has withdrawn its advert gives a task back without blaming the source."""
+    free_late_retries: bool = False
+    """A run that began late, because an earlier server lost the task, is not paid if its deadline stops it."""
+    audits_what_few_can_run: bool = False
+    """If too few servers can run a task to convict a liar, its result is always audited, so that no lie is paid."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -134,7 +138,9 @@ _FOURTH = replace(
     changes="Only validators, and servers that a quorum has admitted, audit and count towards a verdict. "
     "An executor that owes its auditors something gets no work, and is fined only after a grace of up to half an hour. "
     "The least fine follows the asks. "
+    "A task that few servers can run is always audited. "
     "A server that stops hands its tasks over. "
+    "A missed deadline is free if an earlier server had lost the task. "
     "A server that was slow, busy or away pays nothing, and a standstill of the ledger makes no server late.",
     last_kind=Kind.ADMIT,
     admission=True,
@@ -143,6 +149,8 @@ _FOURTH = replace(
     standstills=True,
     timings_spare_stakes=True,
     hand_overs=True,
+    free_late_retries=True,
+    audits_what_few_can_run=True,
 )
 _RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH}
 

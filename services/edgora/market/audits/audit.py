@@ -35,7 +35,7 @@ The module `auditors` draws the auditors, `verdicts` counts their filings, and `
 from msgspec.structs import replace
 
 from edgora.market.audits import slow_runs
-from edgora.market.audits.auditors import draw_auditors, hash_to_int, may_have_a_friend, witness_of
+from edgora.market.audits.auditors import draw_auditors, hash_to_int, is_beyond_fines, may_have_a_friend, witness_of
 from edgora.market.audits.verdicts import close_auditors, evaluate_filings, file_audit, run_out_of_time
 from edgora.market.model.costs import auditable
 from edgora.market.model.execution import BAN_MS, Execution
@@ -211,7 +211,7 @@ def draw(execution: Execution, witness: Server, payload: Draw) -> None:
         may_spare = result.height <= payload.up_to
         if (may_spare or may_have_a_friend(execution, task)) and execution.now_ms <= audit.draw_by_ms:
             seed = keccak(payload.preimage + result.block_hash + task.offer_id)
-            if hash_to_int(seed) % BASIS_POINTS < rates[task.executor]:
+            if hash_to_int(seed) % BASIS_POINTS < rates[task.executor] or is_beyond_fines(execution, task):
                 draw_auditors(execution, task, number=1, seed=seed, witness=witness.id)
             elif may_spare:
                 execution.emit(events.AuditDrawn(task.offer_id, 1, witness.id, audited=False, auditors=()))

@@ -21,8 +21,10 @@ from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, 
 __all__ = [
     "budget_ms_at",
     "draw_auditors",
+    "eligible_auditors",
     "fetch_ms_at",
     "hash_to_int",
+    "is_beyond_fines",
     "let_stand",
     "may_have_a_friend",
     "may_stand",
@@ -60,13 +62,28 @@ def witness_of(execution: Execution, task: Task) -> int | None:
     return None
 
 
+def _can_repeat(execution: Execution, server: Server, task: Task) -> bool:
+    offer = task.offer
+    return can_audit_in_time(execution, server, offer) and (
+        not execution.is_long(offer) or execution.can_run(server, offer, execution.engine_of(task))
+    )
+
+
+def is_beyond_fines(execution: Execution, task: Task) -> bool:
+    """Whether fewer than 2f + 1 servers that count can run the task, so that the honest ones may not outvote a liar."""
+    if not (execution.rules.audits_what_few_can_run and execution.params.audit_bps):
+        return False
+    servers = (s for s in execution.state.servers.values() if execution.counts(s.id) and not s.leaving)
+    return sum(_can_repeat(execution, server, task) for server in servers) <= 2 * execution.f
+
+
 def _may_be_drawn_again(execution: Execution, filing: Filing, number: int) -> bool:
     if number == LAST_DRAW:
         return filing.code not in JUDGING_CODES
     return execution.rules.patient_audits and filing.code == ResultCode.NO_KEY
 
 
-def _eligible_auditors(execution: Execution, task: Task, audit: Audit, number: int, seed: bytes) -> list[Server]:
+def eligible_auditors(execution: Execution, task: Task, audit: Audit, number: int, seed: bytes) -> list[Server]:
     """The servers that can audit the task, starting at the one that `seed` selects. The source comes last."""
     # Since version 2 the seed selects among live servers only. Among all servers, it would favour a server whose
     # predecessors in the list have left.
@@ -82,15 +99,14 @@ def _eligible_auditors(execution: Execution, task: Task, audit: Audit, number: i
         for a in audit.auditors
         if a.filing is not None and not _may_be_drawn_again(execution, a.filing, number)
     }
-    offer, engine = task.offer, execution.engine_of(task)
+    offer = task.offer
     eligible = [
         server
         for server in servers
         if server.id != task.executor
         and server.id not in already_filed
         and (execution.is_live(server) or number == LAST_DRAW)
-        and can_audit_in_time(execution, server, offer)
-        and (not execution.is_long(offer) or execution.can_run(server, offer, engine))
+        and _can_repeat(execution, server, task)
     ]
     eligible.sort(key=lambda server: server.id == offer.source)
     if slow_runs.is_audited_at_once(task):  # somebody waits for this audit, and a paced server cannot time a run
@@ -143,7 +159,7 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
     """
     audit = task.audit
     assert audit is not None
-    eligible = _eligible_auditors(execution, task, audit, number, seed)
+    eligible = eligible_auditors(execution, task, audit, number, seed)
     has_too_few = sum(map(execution.is_live, eligible)) < execution.confirmations_needed(task)
     if has_too_few and may_stand(execution, task):
         let_stand(execution, task)

@@ -266,6 +266,20 @@ def test_a_run_that_had_its_promised_time_is_paid_when_its_deadline_stops_it():
     assert (w.task(w.id).charged_fuel, w.faults()) == (327_500_000, [])
 
 
+def test_a_deadline_is_free_if_an_earlier_server_has_used_up_its_time():
+    w = Cores()
+    deadline_ms = w.now_ms + 33_000
+    w.start(deadline_ms=deadline_ms)
+    w.run(30_000)
+    w.ends(code=ResultCode.WALL)
+    w.sell(0)  # it is the source
+    w.run_until(lambda: w.state() == TaskState.ASSIGNED)
+    w.run(deadline_ms - w.now_ms)
+    w.ends(**STOP, spent=400 * M)
+    assert (w.state(), w.ending().reason.code) == (TaskState.LATE, "DEADLINE_SHORT")
+    assert w.task(w.id).executor not in w.faults()
+
+
 def test_an_advert_of_many_slots_excuses_no_more_than_64_budgets():
     w = Cores(cores=1, slots=65_535)
     w.start()

@@ -163,3 +163,13 @@ def test_a_witness_cannot_skip_the_numbers_that_select_a_strangers_result():
         w.run_until(lambda: w.market.batch() is not None)
         w.settle()
     assert 3 <= audits <= 9
+
+
+@pytest.mark.parametrize(("small", "is_audited"), [((3,), False), ((2, 3), True)])
+def test_what_too_few_validators_can_run_to_convict_a_liar_is_always_audited(small, is_audited):
+    w = world(audit_bps=1, stranger_ask=90)
+    w.sell(*small, memory_mib=512)
+    w.start(memory_pages=16_384, runtime="wasi")
+    w.ends(**RUN)
+    w.draw(w.id)
+    assert w.auditors(w.id) == ([1] if is_audited else [])
