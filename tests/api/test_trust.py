@@ -157,6 +157,29 @@ async def test_a_holder_with_a_false_confirmation_is_passed_over(lie):
         assert platform.events(events.TaskReopened) == []
 
 
+async def test_a_cancel_while_the_finished_result_is_copied_does_not_cut_the_pay():
+    copying = asyncio.Event()
+
+    async def slow_copy(request, answer):
+        if isinstance(request, peer.HoldResult):
+            copying.set()
+            await asyncio.sleep(0.9)
+        return answer
+
+    platform = sparing()
+    platform.hooks.update({holder: answering(slow_copy) for holder in (1, 2, 3)})
+    large = replace(ON_0, plaintext=TaskInput(b"", bytes(3 * peer.CHUNK)).pack(), output_octets=4 * peer.CHUNK)
+    async with platform:
+        user = platform.user()
+        ticket = await user.submit(large)
+        await copying.wait()
+        await user.cancel(ticket.task)
+        assert await ended(platform, ticket.task) is None
+        task = platform.ledger.market.task(ticket.task)
+        assert task.result.filed_ms > task.run.cancel_ms + 2_000 > 2_000
+        assert task.charged_fuel == task.result.filing.fuel_used > 0
+
+
 @pytest.mark.parametrize(
     ("away_s", "outcome"), [(86, (None, set())), (GRACE_S, (None, set())), (GRACE_S + 60, ("NO_KEY", {0}))]
 )

@@ -38,7 +38,7 @@ MUTANTS = {
         "edgora.market.audits.audit", "in_time = result.done_ms <= task.offer.deadline_ms", "in_time = True"
     ),
     "audit minority paid": Edit(
-        "edgora.market.audits.verdicts", "if len(agreeing) > execution.f:", "if len(agreeing) >= 1:"
+        "edgora.market.audits.verdicts", "if sum(map(execution.counts, agreeing)) > execution.f:", "if agreeing:"
     ),
     "reserved not freed": Edit(
         "edgora.market.tasks.lifecycle",
@@ -61,11 +61,13 @@ MUTANTS = {
     "memory not allocated": Edit("edgora.market.model.rules", "    if server.memory_mib:\n", "    if False:\n"),
     "long runs take no seat": Edit("edgora.market.model.rules", "> times.LONG_MS:", "> 10**9:"),
     "slow on the executor's word": Edit(
-        "edgora.market.audits.slow_runs", "min(claim, _largest(f, timings.values()))", "claim"
+        "edgora.market.audits.slow_runs",
+        "min(claim, _largest(execution.confirmations_needed(task), timings.values()))",
+        "claim",
     ),
-    "one auditor refutes": Edit("edgora.market.audits.slow_runs", "len(refuting) > f:", "len(refuting) > 0:"),
-    "one auditor that gives up fines": Edit(
-        "edgora.market.audits.verdicts", "len(gave_up) > execution.f:", "len(gave_up) > 0:"
+    "one auditor refutes": Edit("edgora.market.audits.slow_runs", "len(refuting) > f and", "len(refuting) > 0 and"),
+    "one auditor that complains fines": Edit(
+        "edgora.market.audits.verdicts", "len(complaints) > execution.f:", "len(complaints) > 0:"
     ),
     "cancel does not cap the charge": Edit("edgora.market.audits.slow_runs", "if not run.cancel_ms:", "if True:"),
     "verified by chance only": Edit(

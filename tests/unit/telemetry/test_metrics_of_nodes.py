@@ -12,6 +12,7 @@ from edgora.node.view.member import Member
 from edgora.ports.consensus import ConsensusStatus
 from edgora.telemetry.metrics import NodeMetrics
 from edgora.wire.market.transactions import TaskState
+from edgora.wire.versions import rules_of
 
 STATUS = ConsensusStatus(
     epoch=0,
@@ -71,7 +72,7 @@ def health(now_ms: int, **market: Any) -> Health:
     tasks = market.get("tasks", [])
     followed = SimpleNamespace(
         execution=SimpleNamespace(state=SimpleNamespace(open=market.get("open", ()))),
-        version=3,
+        rules=rules_of(3),
         engines=engine_ids,
         round_state=lambda: market.get("round"),
         tasks=lambda *states: iter([task for task in tasks if task.state in states]),
