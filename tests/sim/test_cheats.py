@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.deploy.cheats.cases import Cases
+from edgora.deploy.cheats.draws import Branch
 from edgora.deploy.cheats.properties import violations
 from edgora.deploy.cheats.scenes import SCENES
 from edgora.deploy.cheats.search import Plan, parse_case, search
@@ -20,7 +21,21 @@ def case_of(text: str):
     return parse_case(f"honest/{text}")[1]
 
 
-@pytest.mark.slow
+@pytest.mark.timeout(400)
+def test_the_quick_search_finds_nothing() -> None:
+    done = CliRunner().invoke(app, ["sim", "--cheats", "--jobs", "1", "--json"])
+    told = json.loads(done.stdout)
+    assert (told["findings"], done.exit_code) == ([], 0)
+    assert told["trials"] > told["cases"] > 30
+
+
+def test_auditors_that_take_any_result_key_let_a_liar_escape(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("edgora.node.data.bulk.misfit", lambda *_: "")
+    cases = [case_of(f"run:made-up,audit-input:{way}") for way in ("never", "rubbish-result-key")]
+    (finding,) = search([Plan("validator", cases, version=3)]).findings
+    assert (finding.property, finding.deviations) == ("gain", ("run:made-up", "audit-input:rubbish-result-key"))
+
+
 def test_under_version_3_strangers_fine_an_honest_server_and_forge_a_verified_result() -> None:
     plans = [
         Plan("honest", [case_of("audit:made-up")], version=3),
@@ -43,18 +58,19 @@ def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
     assert (finding.property, finding.deviations) == ("gain", ("run:made-up",))
 
 
-@pytest.mark.slow
+@pytest.mark.timeout(300)
 def test_pauses_and_implied_outcomes_change_nobodys_money() -> None:
     def money(outcome: Outcome):
         return outcome.earned, outcome.fined, outcome.bill, outcome.got
 
     with trials_of(SCENES["validator-forwards"], 0, NEWEST_VERSION) as trials:
         cases = Cases(trials)
+        branches = [Branch(audited, rotation) for audited in (False, True) for rotation in range(4)]
         for case in map(case_of, ("input:never", "audited-executor:rebooted,audit-input:slow")):
-            before, outcomes = cases.trial_count, cases.outcomes(case)
-            assert cases.trial_count > before
-            tried = [trials.run(case, branch, pauses=False) for branch in cases.branches]
-            assert [money(outcome) for _, outcome in outcomes] == list(map(money, tried))
+            before, told = cases.trial_count, [cases.outcome(case, branch) for branch in branches]
+            assert before < cases.trial_count < before + 2 * len(branches)
+            tried = [trials.run(case, branch, pauses=False) for branch in branches]
+            assert list(map(money, told)) == list(map(money, tried))
 
 
 PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, got="right")
@@ -67,14 +83,15 @@ PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, got="right")
         ("honest", "", {"fined": Counter({2: 1})}, ["stake"]),
         ("honest", "", {"fined": Counter({1: 1})}, ["stake"]),
         ("honest", "audit:never", {"fined": Counter({1: 10**9}), "deviants": {1}}, []),
-        ("honest", "auditor:down", {"fined": Counter({3: 100}), "crashed": {3}}, []),
-        ("honest", "auditor:down", {"fined": Counter({3: 101}), "crashed": {3}}, ["stake"]),
+        ("honest", "auditor:down", {"fined": Counter({3: 1}), "crashed": {3}}, ["stake"]),
         ("honest", "", {"bill": 201}, ["user"]),
         ("honest", "", {"paid_tasks": 2}, ["user"]),
         ("honest", "", {"got": "nothing"}, ["user"]),
         ("honest", "", {"got": "nothing", "bill": 0}, []),
         ("honest", "", {"got": "stopped"}, ["user"]),
         ("honest", "cancel:midway", {"got": "stopped"}, []),
+        ("honest", "program:slow,deadline:near", {"got": "stopped"}, []),
+        ("validator", "program:slow,result:never", {"got": "stopped"}, ["user"]),
         ("validator", "run:made-up", {"got": "false"}, []),
         ("validator", "run:made-up", {"got": "false", "was_audited": True}, ["user"]),
         ("validator-verified", "run:made-up", {"got": "false", "bill": 0}, ["user"]),

@@ -12,7 +12,7 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.simulation.market.strategies import STRATEGIES, compare_strategies
+from edgora.simulation.market.strategies import compare_strategies
 from edgora.simulation.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
 
 ROOT = Path(__file__).parents[2]
@@ -34,10 +34,9 @@ def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
     """What lying earns is computed by tests/unit/market/test_strategies.py, campaigns of several processes by their own tests."""
     monkeypatch.setattr("edgora.cli.output.console.width", 200)
     monkeypatch.setattr("os.cpu_count", lambda: 1)
-    liar = next(strategy for strategy in STRATEGIES if strategy.name == "makes results up")
     monkeypatch.setattr(
         "edgora.simulation.market.strategies.compare_strategies",
-        partial(compare_strategies, tasks=40, strategies=(liar,), audit_bps=5_000),  # or a few lies may escape by luck
+        partial(compare_strategies, tasks=40, audit_bps=5_000),  # or a few lies may escape by luck
     )
     monkeypatch.setattr(
         "edgora.simulation.market.time_strategies.compare_time_strategies",
@@ -51,7 +50,7 @@ def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
         if "--json" in words:
             assert json.loads(done.stdout)["failures"] == []
         elif "--strategies" in words:
-            assert "makes results up" in done.stdout
+            assert "an auditor confirms" in done.stdout
         else:
             assert "0 forks, 0 lost commits, 0 stuck" in done.stdout
 

@@ -1,22 +1,20 @@
-"""No lie that we know earns more than honest work."""
+"""Lies over many tasks among seven validators. tests/sim/test_cheats.py has those among four."""
 
 import pytest
 
-from edgora.simulation.market.strategies import STRATEGIES, compare_strategies
+from edgora.simulation.market.strategies import STRATEGIES, UNSEARCHED, compare_strategies
 from edgora.simulation.market.time_strategies import compare_time_strategies
 
 
-@pytest.mark.parametrize(("version", "gaining"), [(3, set()), (4, {"says that it got no key"})])
-def test_lying_earns_less_than_honest_work(version, gaining):
-    """Since version 4 an auditor's complaint costs it nothing, because an executor can give an honest one cause."""
+@pytest.mark.parametrize(("version", "strategies"), [(3, STRATEGIES), (4, UNSEARCHED)])
+def test_lying_earns_less_than_honest_work(version, strategies):
     # Fines fall as audits rise, so a lie is worth the same on average. But a short run then depends less on luck.
-    honest, *lies = compare_strategies(tasks=70, audit_bps=2_000, version=version)
+    honest, *lies = compare_strategies(tasks=70, audit_bps=2_000, version=version, strategies=strategies)
     assert honest.gain > 0
-    assert {o.strategy for o in lies if o.gain >= o.honest} == gaining
+    assert {o.strategy for o in lies if o.gain >= o.honest} == set()
 
 
-@pytest.mark.slow
-def test_lies_about_time_cancels_and_verification_earn_less_than_honest_work():
+def test_lies_about_time_and_verification_earn_less_than_honest_work():
     honest, *lies = compare_time_strategies()
     assert (honest.gain > 0, honest.fined, honest.caught) == (True, 0, 0)
     assert {o.strategy: o.gain - o.honest for o in lies if o.gain >= o.honest} == {}

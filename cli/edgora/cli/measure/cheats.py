@@ -56,13 +56,14 @@ def replay_cheat(text: str, seed: int, version: int) -> CommandResult:
 
 
 def _result(report: "Report", version: int, seconds: float, *first_lines: str, **more: object) -> CommandResult:
-    from edgora.deploy.cheats.properties import MARGINS
+    from edgora.deploy.cheats.properties import MARGINS, UNPAID_WORK
 
-    margins = [
-        {"name": margin.name, "bound": float(margin.share), "largest": report.margins.get(margin.name, 0)}
-        for margin in MARGINS
+    bounds = {UNPAID_WORK: None, **{margin.name: float(margin.share) for margin in MARGINS}}
+    margins = [{"name": name, "bound": bound, "largest": report.margins.get(name, 0)} for name, bound in bounds.items()]
+    rows = [
+        (name, "the loss on it" if bound is None else f"{bound:.1%}", f"{report.margins.get(name, 0):.1%}")
+        for name, bound in bounds.items()
     ]
-    rows = [(margin["name"], f"{margin['bound']:.1%}", f"{margin['largest']:.1%}") for margin in margins]
     lines = [line for found in report.findings for line in (f"{found.property}: {found.detail}", f"  {found.repeat}")]
     counts = {"rules": version, "cases": report.cases, "trials": report.trials, "seconds": round(seconds, 1)}
     return CommandResult(

@@ -90,7 +90,10 @@ def sim(
     ] = None,
     strategies: Annotated[
         bool,
-        typer.Option("--strategies", help="Instead, show what a server earns with each way of cheating in the market."),
+        typer.Option(
+            "--strategies",
+            help="Instead, show what cheats earn over many tasks among seven validators, which --cheats does not try.",
+        ),
     ] = False,
     reputation: Annotated[
         bool,
@@ -149,10 +152,14 @@ def _search_cheats(seeds: Sequence[int], rules: int | None, jobs: int, case: str
 
 def _compare_strategies(seeds: Iterable[int]) -> CommandResult:
     """Simulate the same market once per cheating strategy of server 0. Exit with 1 if one earns more than honesty."""
-    from edgora.simulation.market.strategies import compare_strategies
+    from edgora.simulation.market.strategies import UNSEARCHED, compare_strategies
     from edgora.simulation.market.time_strategies import compare_time_strategies
 
-    outcomes = [outcome for seed in seeds for outcome in (*compare_strategies(seed), *compare_time_strategies(seed))]
+    outcomes = [
+        outcome
+        for seed in seeds
+        for outcome in (*compare_strategies(seed, strategies=UNSEARCHED), *compare_time_strategies(seed))
+    ]
     rows = [
         (o.seed, o.strategy, o.tasks, o.caught, *(f"{gwei:,}" for gwei in (o.paid, o.fined, o.cost, o.gain, o.honest)))
         for o in outcomes

@@ -1,17 +1,17 @@
 """The outcomes of a scene's cases in every branch of the draws. A trial is run only if no earlier one tells its outcome."""
 
-from collections import Counter
 from fractions import Fraction
 
 from edgora.deploy.cheats.draws import ROTATIONS, Branch
 from edgora.deploy.cheats.properties import Case, Weighed
-from edgora.deploy.cheats.scenes import FAULTY
 from edgora.deploy.cheats.steps import DRAW, HOLD
 from edgora.deploy.cheats.trial import Outcome, Trials
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.wire.errors import Broken
 
 __all__ = ["Cases"]
+
+_MOST_SALTS = 12
 
 
 class Cases:
@@ -20,35 +20,36 @@ class Cases:
         self._known: dict[tuple[Case, Branch], Outcome] = {}
         self.trial_count = 0
         rate = Fraction(trials.platform.genesis.market.audit_bps, BASIS_POINTS)
-        rotations = self._survey()
+        self._choose_task()
         self.branches = {
-            Branch(audited, rotation): (rate if audited else 1 - rate) * share
+            Branch(audited, rotation): (rate if audited else 1 - rate) / ROTATIONS
             for audited in (False, True)
-            for rotation, share in rotations.items()
+            for rotation in range(ROTATIONS)
         }
         """With their probabilities."""
+        for _, outcome in self.outcomes(()):  # where nothing runs, every property holds
+            if outcome.got != "right" or not outcome.bill:
+                raise Broken(f"without any deviation, no right result is paid for: {outcome.story[-1].strip()}")
 
-    def _survey(self) -> dict[int, Fraction]:
-        """Choose a task whose witness and holders are faulty, if they can be. Return the draws that differ.
-
-        Two draws are alike if they have as many faulty auditors, and the source in both or in neither.
-        """
-        trials, first, frequency = self._trials, dict[tuple[int, bool], int](), Counter[int]()
-        reach = []
-        for number in range(ROTATIONS):
-            trials.salt = number
-            outcome = trials.run((), Branch(audited=True, rotation=number), until_drawn=True)
-            kind = len(FAULTY.intersection(outcome.auditors)), trials.scene.source in outcome.auditors
-            frequency[first.setdefault(kind, number)] += 1
-            reach.append((DRAW.name in outcome.reached, HOLD.name in outcome.reached))
+    def _choose_task(self) -> None:
+        """Choose a task whose witness and holders are faulty, if they can be."""
+        trials, reach = self._trials, list[tuple[bool, bool]]()
+        while len(reach) < _MOST_SALTS and (True, True) not in reach:
+            trials.salt = len(reach)
+            reached = trials.run((), Branch(audited=True, rotation=0), until_drawn=True).reached
+            reach.append((DRAW.name in reached, HOLD.name in reached))
         trials.salt = reach.index(max(reach))
-        self.trial_count += ROTATIONS
-        return {rotation: Fraction(count, ROTATIONS) for rotation, count in frequency.items()}
+        self.trial_count += len(reach)
 
     def outcomes(self, case: Case) -> Weighed:
-        return [(weight, self._outcome(case, branch)) for branch, weight in self.branches.items()]
+        """Return a case's distinct outcomes."""
+        weighed: dict[int, tuple[Fraction, Outcome]] = {}
+        for branch, weight in self.branches.items():
+            outcome = self.outcome(case, branch)
+            weighed[id(outcome)] = weight + weighed.get(id(outcome), (0,))[0], outcome
+        return list(weighed.values())
 
-    def _outcome(self, case: Case, branch: Branch) -> Outcome:
+    def outcome(self, case: Case, branch: Branch) -> Outcome:
         if (case, branch) not in self._known:
             self._known[case, branch] = self._implied(case, branch) or self._try(case, branch)
         return self._known[case, branch]
@@ -56,14 +57,14 @@ class Cases:
     def _implied(self, case: Case, branch: Branch) -> Outcome | None:
         for deviation in case:  # one at a step that is never reached changes nothing
             rest = tuple(other for other in case if other != deviation)
-            known = self._outcome(rest, branch) if len(rest) <= 1 else self._known.get((rest, branch))
+            known = self.outcome(rest, branch) if len(rest) <= 1 else self._known.get((rest, branch))
             if known is not None and deviation.step not in known.reached:
                 return known
-        for other in self.branches:  # nor does a draw that never comes
+        for other in self.branches:  # nor does a draw that never comes, or is of the same kind
             known = self._known.get((case, other))
             if known is not None:
                 is_drawn_alike = other.audited == branch.audited or not known.by_witness
-                if is_drawn_alike and (other.rotation == branch.rotation or not known.was_audited):
+                if is_drawn_alike and all(kinds[other.rotation] == kinds[branch.rotation] for kinds in known.draws):
                     return known
         return None
 

@@ -8,8 +8,9 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import NamedTuple
 
+from edgora.deploy.cheats.scenes import FAULTY
 from edgora.deploy.simulated.platform import SimulatedPlatform
-from edgora.market.audits.auditors import hash_to_int, witness_of
+from edgora.market.audits.auditors import eligible_auditors, hash_to_int, witness_of
 from edgora.market.model.records import Task
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.wire.encoding.codec import decode
@@ -18,7 +19,7 @@ from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
 from edgora.wire.market import times
 from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode, ResultHash, TaskState
 
-__all__ = ["ROTATIONS", "Branch", "compose_block"]
+__all__ = ["ROTATIONS", "Branch", "DrawKind", "compose_block", "kinds_of_draws"]
 
 ROTATIONS = 12
 """A draw starts at one of the 3, 4 or 6 servers that may audit. Among this many, each start is equally frequent."""
@@ -29,6 +30,23 @@ class Branch(NamedTuple):
     audited: bool
     """What the witness's number says. A result may be audited for other reasons."""
     rotation: int
+
+
+DrawKind = tuple[int, bool]
+"""How many auditors of a draw are faulty, and whether the source is among them. Honest servers are otherwise alike."""
+
+
+def kinds_of_draws(platform: SimulatedPlatform, offer_id: bytes, count: int) -> list[DrawKind]:
+    """Return for each rotation the draw that it would have made of the one that a task has just had."""
+    market, kinds = platform.ledger.market, []
+    task = market.task(offer_id)
+    assert task is not None
+    assert task.audit is not None
+    for rotation in range(ROTATIONS):
+        eligible = eligible_auditors(market.execution, task, task.audit, 1, bytes((rotation,)))
+        drawn = {server.id for server in eligible[:count]}
+        kinds.append((len(drawn & FAULTY), task.offer.source in drawn))
+    return kinds
 
 
 def compose_block(

@@ -39,9 +39,19 @@ KINDS: Mapping[str, _Work] = {
 }
 
 
-def program(kind: str, source: int, *, verify: bool) -> Program:
+def program(kind: str, source: int, deadline_s: float | None, *, verify: bool) -> Program:
     """Return a program with an input, a file and a module of its own, which at first only the source has."""
-    made = Program(_MODULE, _STDIN, args=[kind], fuel_limit=FUEL_LIMIT, verify=verify, source=source)
+    made = Program(
+        _MODULE,
+        _STDIN,
+        args=[kind],
+        fuel_limit=FUEL_LIMIT,
+        seconds=17,
+        output_bytes=1_024,
+        deadline=deadline_s,
+        verify=verify,
+        source=source,
+    )
     made.attach([LocalFile.pack({"data": _FILE})])
     return made
 
@@ -62,8 +72,8 @@ class ProgramRunner(EchoRunner):
         super().__init__()
         self._slowness = _SLOWNESS_PERCENT[server % len(_SLOWNESS_PERCENT)]
         self.running = 0
-        self.busy_s = 0.0
-        """The processor time of all runs so far, also of those that were abandoned."""
+        self.runs_s: list[float] = []
+        """The processor time of each run so far, also of those that were abandoned."""
 
     async def run(self, job: Job) -> RunResult:
         whole, limits, loop = true_result(job), job.limits, asyncio.get_running_loop()
@@ -79,7 +89,7 @@ class ProgramRunner(EchoRunner):
             await wait_at_most(min(needed_ms, allowed_ms) / 1000, stopped.wait())
         finally:
             self.running -= 1
-            self.busy_s += loop.time() - began_s
+            self.runs_s.append(loop.time() - began_s)
         took_ms = Millis(round(1000 * (loop.time() - began_s)))
         fuel = Fuel(end_fuel if took_ms >= needed_ms else whole.fuel_used * took_ms // whole_ms)
         code = ResultCode.CANCELLED if stopped.is_set() else ResultCode.SLOW

@@ -1,6 +1,6 @@
 """What must hold in every case, and the margins that remain.
 
-stake   No server that keeps to the rules loses stake. One that has crashed may lose what the task was worth.
+stake   No server that keeps to the rules loses stake, not even one that has crashed.
 gain    On average over the draws, no deviation gains the faulty more than honest work.
 user    No user that keeps to the rules pays more than it signed, twice, or for nothing. A verified result is right.
 end     Every task ends, and all that is owed is paid.
@@ -14,78 +14,89 @@ from edgora.client.amounts import format_money
 from edgora.deploy.cheats.program import FUEL_LIMIT
 from edgora.deploy.cheats.scenes import FAULTY, Scene
 from edgora.deploy.cheats.script import Actor, Deviation
-from edgora.deploy.cheats.steps import CANCEL, PROGRAM, STEPS
+from edgora.deploy.cheats.steps import ADVERT, CANCEL, DEADLINE, PROGRAM, STEPS
 from edgora.deploy.cheats.trial import Outcome
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED
 
-__all__ = ["MARGINS", "Case", "Margin", "Weighed", "bound_of", "gain_of", "margins_of", "violations"]
+__all__ = ["MARGINS", "UNPAID_WORK", "Case", "Margin", "Weighed", "gain_of", "margins_of", "violations"]
 
 Case = tuple[Deviation, ...]
 Weighed = Sequence[tuple[Fraction, Outcome]]
-"""The outcome of each branch of the draws, with its probability."""
+"""The outcomes of the draws, with their probabilities."""
 
 _COST_OF_ORDINARY = Fraction(3, 4)
-_COST_OF_SLOW = Fraction(1, 8)
+_COST_OF_SLOW = Fraction(1, 16)
 """The most that a processor may cost, as a share of what ordinary code earns on it, if honest work is to pay."""
 
 
 class Margin(NamedTuple):
-    """A gain that the rules knowingly leave."""
+    """A gain that the rules knowingly leave (docs/roles.md)."""
 
     name: str
     share: Fraction
     """Its bound, as a share of the price of the task's fuel limit."""
-    deviations: frozenset[str]
-    """It applies to a case with one of these; if there are none, to every case."""
+    needs: tuple[str, ...]
+    """It applies to a case that has a step or a deviation from each of these lists."""
 
 
-MARGINS = (Margin("messages take other times", Fraction(1, 100), frozenset()),)
+MARGINS = (
+    Margin("a stop comes some milliseconds later", Fraction(1, 50), ("cancel deadline",)),
+    Margin("half a second after a cancel is paid", Fraction(1, 8), ("cancel", "run")),
+    Margin("an auditor is told a right run by its friend", Fraction(2, 5), ("audit:copied", "dispute program run")),
+)
+UNPAID_WORK = "a server leaves out a run that would not have paid"
+"""The margin whose bound is computed for each case: what honest work would have lost on such runs."""
 
 
 def margins_of(case: Case) -> list[Margin]:
-    return [margin for margin in MARGINS if not margin.deviations or margin.deviations & set(map(str, case))]
-
-
-def bound_of(case: Case) -> Fraction:
-    return sum((margin.share for margin in margins_of(case)), Fraction())
+    names = {*map(str, case), *dict(case)}
+    return [margin for margin in MARGINS if all(names.intersection(needed.split()) for needed in margin.needs)]
 
 
 def _without(case: Case, *actors: Actor) -> Case:
     return tuple(deviation for deviation in case if STEPS[deviation.step].actor not in actors)
 
 
-def gain_of(case: Case, outcomes_of: Callable[[Case], Weighed]) -> Fraction:
+def gain_of(case: Case, outcomes_of: Callable[[Case], Weighed], *, beyond_unpaid_work: bool = False) -> Fraction:
     """Return what a case gains beyond honest work, as a share of the task's worth.
 
     That is the most among free and dear processors, and among a user that is an outsider and one that is in league.
     """
     outcomes = outcomes_of(case)
-    is_slow = any(deviation.step == PROGRAM.name for deviation in case)
-    comparisons = [(_without(case, Actor.FAULTY_SERVER), False)]
-    if all(outcome.got == "right" for _, outcome in outcomes):  # else a user saves money by ordering nothing
-        comparisons.append((_without(case, Actor.FAULTY_SERVER, Actor.FAULTY_USER), True))
+    comparisons = [(outcomes_of(_without(case, Actor.FAULTY_SERVER)), False)]
+    with_honest_user = outcomes_of(_without(case, Actor.FAULTY_SERVER, Actor.FAULTY_USER))
+    # A user also saves money by ordering nothing, or if its friend computes for less. Neither takes from anybody.
+    if all(each.got == "right" and each.executor not in FAULTY for _, each in (*outcomes, *with_honest_user)):
+        comparisons.append((with_honest_user, True))
     return max(
-        _income(outcomes, cost, with_user=with_user) - _income(outcomes_of(honest), cost, with_user=with_user)
+        _income(outcomes, cost, with_user=with_user)
+        - _income(honest, cost, with_user=with_user, without_losses=beyond_unpaid_work)
         for honest, with_user in comparisons
-        for cost in (Fraction(), _COST_OF_SLOW if is_slow else _COST_OF_ORDINARY)
+        for cost in (Fraction(), _COST_OF_SLOW if PROGRAM.name in dict(case) else _COST_OF_ORDINARY)
     )
 
 
-def _income(outcomes: Weighed, cost: Fraction, *, with_user: bool) -> Fraction:
+def _income(outcomes: Weighed, cost: Fraction, *, with_user: bool, without_losses: bool = False) -> Fraction:
     total = Fraction()
     for weight, outcome in outcomes:
-        wei = sum(outcome.earned[server] - outcome.fined[server] for server in FAULTY) - with_user * outcome.bill
-        computed = Fraction(sum(outcome.busy_s[server] for server in FAULTY)) * SPIN_SPEED / FUEL_LIMIT
-        total += weight * (Fraction(wei, outcome.worth or 1) - cost * computed)
+        worth = outcome.worth or 1
+        total -= weight * Fraction(with_user * outcome.bill, worth)
+        for server in FAULTY:
+            costs = [cost * round(1000 * run_s) * SPIN_SPEED / 1000 / FUEL_LIMIT for run_s in outcome.runs_s[server]]
+            if without_losses:  # a server is paid for one run at most
+                costs = [
+                    min(max(costs, default=Fraction()), Fraction(outcome.earned[server] - outcome.fees[server], worth))
+                ]
+            total += weight * (Fraction(outcome.earned[server] - outcome.fined[server], worth) - sum(costs))
     return total
 
 
 def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str, str]]:
     """Yield the name of each property but `gain` that an outcome breaks, with how it does."""
     if not outcome.is_resolved:
-        yield "end", "a task or a payment is still open after four hours"
+        yield "end", "a task or a payment is still open after an hour"
     for server, wei in sorted(outcome.fined.items()):
-        if server not in outcome.deviants and wei > (outcome.worth if server in outcome.crashed else 0):
+        if server not in outcome.deviants and wei:
             who = (
                 f"server {server}, which has only crashed," if server in outcome.crashed else f"honest server {server}"
             )
@@ -104,8 +115,14 @@ def _wrong_to_user(scene: Scene, case: Case, outcome: Outcome) -> str | None:
         return f"the user pays {bill} for {outcome.paid_tasks} tasks, and has asked for one"
     if outcome.bill and outcome.got == "false" and outcome.was_audited:
         return f"the user pays {bill} for a false result that was audited"
-    # A stopped run is paid if the user has stopped it, or its program needs more time than it has paid for.
-    may_stop = any(each.step == CANCEL.name or each == (PROGRAM.name, "endless") for each in case)
-    if outcome.bill and (outcome.got == "nothing" or (outcome.got == "stopped" and not may_stop)):
+    if outcome.bill and (outcome.got == "nothing" or (outcome.got == "stopped" and not _may_be_stopped(case))):
         return f"the user pays {bill} and gets no result"
     return None
+
+
+def _may_be_stopped(case: Case) -> bool:
+    """Whether the pages say that a run without a result costs money here (docs/programs.md)."""
+    ways = dict(case)
+    # A budget follows the advertised speed, and timings refute an advert only if they differ by over four times.
+    has_less_time = DEADLINE.name in ways or ways.get(ADVERT.name) == "faster"
+    return CANCEL.name in ways or ways.get(PROGRAM.name) == "endless" or (PROGRAM.name in ways and has_less_time)

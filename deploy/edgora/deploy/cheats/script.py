@@ -43,6 +43,8 @@ class Turn(Generic[M, R]):
     send: Callable[[M], Awaitable[R]]
     first_s: float
     """When anybody first came to this step, by the loop's clock."""
+    receiver: int | None = None
+    """The server that has asked, if the step is an answer to one."""
 
 
 Way = Callable[[Turn[M, R]], Awaitable[R]]
@@ -67,6 +69,8 @@ class Script:
     crashed: set[int] = field(default_factory=set)
     shared_result: RunResult | None = None
     """What a faulty executor has filed. Its accomplices know it."""
+    favoured: int | None = None
+    """The one auditor that is served, where the others are not."""
     alarms: list[float] = field(default_factory=list)
     """The ends of all waits in `sleep`."""
     story: list[str] = field(default_factory=list)
@@ -87,7 +91,9 @@ class Script:
     def mark_reached(self, step: Step[Any, Any]) -> float:
         return self.reached.setdefault(step.name, asyncio.get_running_loop().time())
 
-    async def take(self, step: Step[M, R], server: int, message: M, send: Callable[[M], Awaitable[R]]) -> R:
+    async def take(
+        self, step: Step[M, R], server: int, message: M, send: Callable[[M], Awaitable[R]], receiver: int | None = None
+    ) -> R:
         """Take a step, in the chosen way or else rightly."""
         first_s = self.mark_reached(step)
         way = self.chosen.get(step.name)
@@ -98,7 +104,7 @@ class Script:
             self.tell(f"{step.name}:{way} by server {server}" if server != USER else f"{step.name}:{way}")
         if step.actor is Actor.FAULTY_SERVER:
             self.deviants.add(server)
-        return await step.ways[way](Turn(self, server, message, send, first_s))
+        return await step.ways[way](Turn(self, server, message, send, first_s, receiver))
 
     def take_at_once(self, step: Step[M, M], server: int, message: M) -> M:
         """Take a step that only changes a value, where nothing can be awaited."""

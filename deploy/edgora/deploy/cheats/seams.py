@@ -109,7 +109,7 @@ class FaultyServer:
             async def send(request: peer.Request) -> peer.Answer:
                 return decode_answer(await honest(caller, encode(request)))
 
-            answered = await self.script.take(step, self.index, request, send)
+            answered = await self.script.take(step, self.index, request, send, caller)
             return encode(answered)
 
         return answer
@@ -123,6 +123,8 @@ class FaultyServer:
                 step = steps.AUDIT_FILES if self._is_audit_of(caller) else steps.FILES
             elif path.endswith("/delivery"):
                 step = steps.DELIVERY
+            elif (scope["method"], path) == ("POST", "/v1/tasks"):
+                step = steps.SUBMIT
             else:
                 return await honest(scope, receive, send)
             sent: list[Message] = []
@@ -185,14 +187,15 @@ class _Runner:
 
 
 class UsersTransport(httpx2.AsyncBaseTransport):
-    """Takes the step at which the user brings input, files or module to another server than the source."""
+    """Takes the steps at which the user brings input, files or module to the source, or to another server."""
 
     def __init__(self, script: Script, source_url: str, honest: httpx2.AsyncBaseTransport) -> None:
         self._script, self._source, self._honest = script, httpx2.URL(source_url).host, honest
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        if request.method == "PUT" and request.url.host != self._source:
-            return await self._script.take(steps.UPLOAD, USER, request, self._honest.handle_async_request)
+        if request.method == "PUT":
+            step = steps.UPLOAD if request.url.host == self._source else steps.UPLOAD_AGAIN
+            return await self._script.take(step, USER, request, self._honest.handle_async_request)
         return await self._honest.handle_async_request(request)
 
 

@@ -4,12 +4,11 @@ import multiprocessing
 import random
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from fractions import Fraction
 from itertools import combinations
 from typing import NamedTuple
 
 from edgora.deploy.cheats.cases import Cases
-from edgora.deploy.cheats.properties import Case, Weighed, bound_of, gain_of, margins_of, violations
+from edgora.deploy.cheats.properties import UNPAID_WORK, Case, Weighed, gain_of, margins_of, violations
 from edgora.deploy.cheats.scenes import SCENES
 from edgora.deploy.cheats.script import Deviation
 from edgora.deploy.cheats.steps import STEPS
@@ -168,11 +167,12 @@ def _judge(plan: Plan, case: Case, cases: Cases) -> Report:
         for _, outcome in reversed(cases.outcomes(case))
         for name, detail in violations(SCENES[plan.scene], case, outcome)
     }
-    gain = gain_of(case, cases.outcomes)
-    if gain > bound_of(case):
+    gain, margins = gain_of(case, cases.outcomes, beyond_unpaid_work=True), margins_of(case)
+    report.margins[UNPAID_WORK] = float(max(0, gain_of(case, cases.outcomes) - max(0, gain)))
+    if gain > sum(margin.share for margin in margins):
         details["gain"] = f"the faulty gain {float(gain):.1%} of the task's worth beyond honest work"
     elif gain > 0:
-        report.margins[max(margins_of(case), key=lambda margin: margin.share).name] = float(gain)
+        report.margins[max(margins, key=lambda margin: margin.share).name] = float(gain)
     repeat = f"edgora sim --cheats --case {plan.scene}/{','.join(names)} --rules {plan.version} --seeds {plan.seed}"
     report.findings = [Finding(name, plan.scene, names, detail, repeat) for name, detail in details.items()]
     return report
@@ -184,5 +184,4 @@ def replay(scene: str, case: Case, seed: int, version: int) -> tuple[Report, Wei
         cases = Cases(trials)
         report, outcomes = _judge(Plan(scene, [case], 0, seed, version), case, cases), cases.outcomes(case)
         report.trials = cases.trial_count
-    distinct = {id(outcome): outcome for _, outcome in outcomes}.values()
-    return report, [(sum((w for w, other in outcomes if other is each), Fraction()), each) for each in distinct]
+    return report, outcomes

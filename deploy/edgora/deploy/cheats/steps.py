@@ -16,6 +16,7 @@ from edgora.compute.limits import RunResult
 from edgora.compute.stop import Stop
 from edgora.crypto.seal import Envelope
 from edgora.deploy.cheats.program import true_result
+from edgora.deploy.cheats.scenes import GRACE_S
 from edgora.deploy.cheats.script import Actor, Step, Turn, Way
 from edgora.deploy.simulated.client import SimulatedClient
 from edgora.deploy.simulated.seeds import known_sealing_key
@@ -38,7 +39,7 @@ _DRIP_S = 4
 """Just less than a call between servers may take."""
 _CHUNK_DRIP_S = 30
 """The same for a chunk of a file."""
-_AWAY_S = 600
+_AWAY_S = GRACE_S - 20
 """A long outage that is still within the grace."""
 _REBOOT_S = 20
 
@@ -113,6 +114,13 @@ async def _holds_from_tomorrow(turn: Answering) -> peer.Answer:
     return peer.Kept(turn.server, held.seen_ms, platform.signing[turn.server].sign(held.digest(platform.ledger.domain)))
 
 
+async def _serves_one(turn: Answering) -> peer.Answer:
+    """Only the first that asks gets it, so that neither those with a result nor those without are f + 1."""
+    if turn.script.favoured is None:
+        turn.script.favoured = turn.receiver
+    return await (turn.send(turn.message) if turn.receiver == turn.script.favoured else never(turn))
+
+
 def _fetch_ways(late_s: float) -> Mapping[str, Way[peer.Request, peer.Answer]]:
     return {"late": late(late_s), "slow": _drips, "wrong": answers(_changes_data(_flipped)), "never": never}
 
@@ -127,9 +135,9 @@ def _input_ways(late_s: float) -> Mapping[str, Way[peer.Request, peer.Answer]]:
 
 
 INPUT = Step("input", Actor.FAULTY_SERVER, _input_ways(8))
-AUDIT_INPUT = Step("audit-input", Actor.FAULTY_SERVER, _input_ways(300))
+AUDIT_INPUT = Step("audit-input", Actor.FAULTY_SERVER, {**_input_ways(_AWAY_S / 2), "to-one": _serves_one})
 MODULE = Step("module", Actor.FAULTY_SERVER, _fetch_ways(8))
-AUDIT_MODULE = Step("audit-module", Actor.FAULTY_SERVER, _fetch_ways(300))
+AUDIT_MODULE = Step("audit-module", Actor.FAULTY_SERVER, _fetch_ways(_AWAY_S / 2))
 HOLD = Step[peer.Request, peer.Answer](
     "hold",
     Actor.FAULTY_SERVER,
@@ -158,8 +166,16 @@ def _garble_ciphertext(body: bytes) -> bytes:
     return before + mark + (b"B" if after.startswith(b"A") else b"A") + after[1:] if mark else body
 
 
+async def _leaves_unanswered(turn: Turn[str, bytes]) -> NoReturn:
+    await turn.send(turn.message)
+    await never(turn)
+
+
+SUBMIT = Step[str, bytes](
+    "submit", Actor.FAULTY_SERVER, {"late": late(8), "unanswered": _leaves_unanswered, "never": never}
+)
 FILES = Step("files", Actor.FAULTY_SERVER, _file_ways(8))
-AUDIT_FILES = Step("audit-files", Actor.FAULTY_SERVER, _file_ways(300))
+AUDIT_FILES = Step("audit-files", Actor.FAULTY_SERVER, _file_ways(_AWAY_S / 2))
 DELIVERY = Step[str, bytes]("delivery", Actor.FAULTY_SERVER, {"wrong": answers(_garble_ciphertext), "never": never})
 
 # ---- runs
@@ -237,7 +253,7 @@ AUDIT = Step[Job, RunResult](
 def _advertises(change: Callable[[Advert], Advert]) -> Way[Advert, Receipt]:
     async def way(turn: Turn[Advert, Receipt]) -> Receipt:
         receipt = await turn.send(change(turn.message))
-        await asyncio.sleep(_AWAY_S / 2)  # the node would correct it at once
+        await asyncio.sleep(2 * GRACE_S)  # the node would correct it at once
         return receipt
 
     return way
@@ -297,12 +313,25 @@ async def _drops(turn: Turn[httpx2.Request, httpx2.Response]) -> NoReturn:
     raise httpx2.ConnectError("not sent", request=turn.message)
 
 
+def _garble_request(request: httpx2.Request) -> httpx2.Request:
+    body = _garble_ciphertext(request.content) if b'"ciphertext"' in request.content else _flipped(request.content)
+    return httpx2.Request(request.method, request.url, headers=request.headers, content=body)
+
+
+_UPLOAD_WAYS: Mapping[str, Way[httpx2.Request, httpx2.Response]] = {
+    "late": late(8),
+    "wrong": sends(_garble_request),
+    "never": _drops,
+}
+
 PROGRAM = Step[str, str](
     "program", Actor.ANY_USER, {"slow": sends(lambda _: "slow"), "endless": sends(lambda _: "endless")}
 )
+DEADLINE = Step[float | None, float | None]("deadline", Actor.ANY_USER, {"near": sends(lambda _: 7)})
 CANCEL = Step("cancel", Actor.ANY_USER, {"at-once": _cancels_after(0), "midway": _cancels_after(1)})
 DISPUTE = Step("dispute", Actor.FAULTY_USER, {"always": _disputes})
-UPLOAD = Step[httpx2.Request, httpx2.Response]("upload-again", Actor.FAULTY_USER, {"late": late(8), "never": _drops})
+UPLOAD = Step("upload", Actor.FAULTY_USER, _UPLOAD_WAYS)
+UPLOAD_AGAIN = Step("upload-again", Actor.FAULTY_USER, _UPLOAD_WAYS)
 
 # ---- accidents of honest servers, and of the ledger
 
@@ -338,7 +367,8 @@ RUN_STANDSTILL = Step("ledger", Actor.ACCIDENT, {"still": _stands_still})
 AUDIT_STANDSTILL = Step("audit-ledger", Actor.ACCIDENT, {"still": _stands_still})
 
 _IN_ORDER: tuple[Step[Any, Any], ...] = (
-    *(ADVERT, PROGRAM, SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD),
+    *(ADVERT, PROGRAM, DEADLINE, UPLOAD, SUBMIT),
+    *(SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD_AGAIN),
     *(RUN, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DRAW),
     *(
         FILED_CRASH,

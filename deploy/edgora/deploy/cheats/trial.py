@@ -10,15 +10,18 @@ from decimal import Decimal
 from functools import partial
 from typing import Literal
 
+from msgspec.structs import replace
+
 from edgora.client.programs.results import Result
 from edgora.deploy.cheats import steps
-from edgora.deploy.cheats.draws import Branch, compose_block
+from edgora.deploy.cheats.draws import Branch, DrawKind, compose_block, kinds_of_draws
 from edgora.deploy.cheats.forks import in_fork
 from edgora.deploy.cheats.pauses import pause_s
 from edgora.deploy.cheats.program import RIGHT_STDOUT, ProgramRunner, program
-from edgora.deploy.cheats.scenes import FAULTY, SERVERS, VALIDATORS, Scene
+from edgora.deploy.cheats.scenes import FAULTY, GRACE_S, SERVERS, VALIDATORS, Scene
 from edgora.deploy.cheats.script import USER, Deviation, Script
 from edgora.deploy.cheats.seams import FaultyServer, UsersTransport, offer_steps
+from edgora.deploy.scenario import Scenario
 from edgora.deploy.simulated import IdleTimeLoop, SimulatedPlatform
 from edgora.deploy.simulated.disks import scratch_folder
 from edgora.deploy.simulated.platform import ADVERT
@@ -35,8 +38,10 @@ __all__ = ["Outcome", "Trials", "trials_of"]
 
 _LOWEST_ASK = Decimal("0.015")
 """It is far enough below the default to outweigh the source's share."""
-_LONGEST_S = 4 * 3_600
-"""Twice as long as a voucher lasts."""
+_SHORTER_TIMES = {"exit_delay_s": 4 * GRACE_S, "audit_max_ms": 64_000, "margin_ms": 53_000}
+"""The first decides the grace. All are the same fraction of their defaults."""
+_LONGEST_S = 3_600
+"""Several times as long as a voucher lasts."""
 _DEPOSIT_WEI = 10**18
 _ADVERT_S = 0.5
 """The time for adverts out of turn to reach the ledger."""
@@ -50,16 +55,18 @@ class Outcome:
     deviants: frozenset[int] = frozenset()
     crashed: frozenset[int] = frozenset()
     executor: int | None = None
-    """That of the first task."""
-    witness: int | None = None
-    auditors: tuple[int, ...] = ()
-    """Those of the first draw."""
+    """The last one."""
+    draws: list[list[DrawKind]] = field(default_factory=list)
+    """For each audit, the kind of its first draw under each rotation."""
     by_witness: set[bool] = field(default_factory=set)
     """What witnesses have drawn: whether a result is audited."""
     was_audited: bool = False
     earned: Counter[int] = field(default_factory=Counter)
+    fees: Counter[int] = field(default_factory=Counter)
+    """The part of `earned` that needs no computing: that of a source."""
     fined: Counter[int] = field(default_factory=Counter)
-    busy_s: dict[int, float] = field(default_factory=dict)
+    runs_s: dict[int, list[float]] = field(default_factory=dict)
+    """The processor time of each run."""
     worth: int = 0
     """The price of the task's fuel limit."""
     signed: int = 0
@@ -83,6 +90,7 @@ class Trials:
             validators=VALIDATORS,
             strangers=SERVERS - VALIDATORS,
             version=version,
+            params=replace(Scenario().market_params(), **_SHORTER_TIMES),
             adverts=[cheap if index == scene.executor else ADVERT for index in range(SERVERS)],
             runner=self._new_runner,
         )
@@ -120,6 +128,10 @@ class Trials:
 
             return in_fork(in_copy)
 
+    def rehearse(self) -> None:
+        """Use up this platform for a trial, so that no later copy of the process must fill Python's and FastAPI's caches."""
+        self._loop.run_until_complete(self._run((), Branch(audited=True, rotation=0), until_drawn=False))
+
     async def _run(self, deviations: Sequence[Deviation], branch: Branch, *, until_drawn: bool) -> Outcome:
         platform, script, outcome = self.platform, self._script, Outcome()
         script.begin(deviations)
@@ -149,7 +161,8 @@ class Trials:
     async def _use(self, outcome: Outcome) -> None:
         script, scene, user = self._script, self.scene, self._user
         user.skip_entropy(self.salt)
-        wanted = program(script.take_at_once(steps.PROGRAM, USER, "ordinary"), scene.source, verify=scene.verify)
+        kind = script.take_at_once(steps.PROGRAM, USER, "ordinary")
+        wanted = program(kind, scene.source, script.take_at_once(steps.DEADLINE, USER, None), verify=scene.verify)
         try:
             plan = await user.plan(wanted)
             outcome.signed = plan.maximum
@@ -172,15 +185,14 @@ class Trials:
             match event:
                 case events.TaskOpened(offer=offer):
                     outcome.worth = max(outcome.worth, offer.cost(offer.fuel_limit))
-                case events.TaskAssigned(executor=executor) if outcome.executor is None:
+                case events.TaskAssigned(executor=executor):
                     outcome.executor = executor
-                case events.ResultFiled(witness=witness) if outcome.witness is None:
-                    outcome.witness = witness
                 case events.AuditDrawn(witness=witness, audited=audited, auditors=auditors):
                     if witness is not None:
                         outcome.by_witness.add(audited)
-                    if audited and not outcome.was_audited:
-                        outcome.was_audited, outcome.auditors = True, tuple(auditor.server for auditor in auditors)
+                    outcome.was_audited |= audited
+                    if audited and event.number == 1:
+                        outcome.draws.append(kinds_of_draws(self.platform, event.offer_id, len(auditors)))
                 case events.TaskSettled(paid=paid) if from_u96(paid):
                     outcome.paid_tasks += 1
 
@@ -191,15 +203,18 @@ class Trials:
             payload = decode_payload(packed, SERVERS)
             ids = [row.id for row in payload.servers]
             for line in (line for section in payload.sections for line in section.lines):
-                for place, wei in zip(line, split(line_amount(line), platform.genesis.market.lambda_bps), strict=False):
-                    outcome.earned[ids[place]] += wei
+                fee, pay = split(line_amount(line), platform.genesis.market.lambda_bps)
+                source, executor = ids[line[0]], ids[line[1]]
+                outcome.earned[source] += fee
+                outcome.earned[executor] += pay
+                outcome.fees[source] += fee * (source == self.scene.source)
             for penalty in payload.penalties:
                 outcome.fined[penalty.server] += penalty.wei
                 if penalty.beneficiary != BURN:
                     outcome.earned[ids[penalty.beneficiary]] += penalty.wei
         outcome.bill = platform.chain.dev.accounts[self._user.session.wallet.address].spent
         for server, runner in self._runners:
-            outcome.busy_s[server] = outcome.busy_s.get(server, 0) + runner.busy_s
+            outcome.runs_s.setdefault(server, []).extend(runner.runs_s)
 
 
 def _judge(result: Result) -> Literal["right", "false", "stopped"]:
@@ -237,6 +252,14 @@ def _describe(event: object) -> str:
 
 @contextmanager
 def trials_of(scene: Scene, seed: int, version: int) -> Iterator[Trials]:
+    with _started(scene, seed, version) as spare:
+        spare.rehearse()
+    with _started(scene, seed, version) as trials:
+        yield trials
+
+
+@contextmanager
+def _started(scene: Scene, seed: int, version: int) -> Iterator[Trials]:
     async def create(loop: IdleTimeLoop) -> Trials:
         trials = Trials(loop, scene, seed, version)
         await trials.prepare()

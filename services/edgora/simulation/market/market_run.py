@@ -113,7 +113,9 @@ class MarketRun(ABC):
                 elif isinstance(event, TaskEnded) and event.reason.code == "NOT_REPEATABLE":
                     self.verdicts_against[event.reason.numbers[0]] += 1
                 elif isinstance(event, SlowRunJudged) and event.refuted:
-                    self.verdicts_against[event.penalties[0].server] += 1
+                    executor = state.tasks[event.offer_id].executor
+                    assert executor is not None
+                    self.verdicts_against[executor] += 1
 
     def _tx(self, seller: Seller, kind: Kind, payload: object) -> OrderedTx:
         return make_ordered_tx(self.consortium.ledger_domain, seller.key, kind, payload, seq=self._height)

@@ -23,7 +23,7 @@ from edgora.wire.market.transactions import Advert, MarketParams, Offer, ResultC
 from edgora.wire.units import cost_wei
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["STRATEGIES", "Earnings", "Strategy", "compare_strategies"]
+__all__ = ["STRATEGIES", "UNSEARCHED", "Earnings", "Strategy", "compare_strategies"]
 
 ASK = 50
 """The price that each server asks, in gwei/Mfuel."""
@@ -74,6 +74,11 @@ STRATEGIES = (
     Strategy("says that it got no key", audit_refusal=ResultCode.NO_KEY),
     Strategy("claims all fuel, most auditors copy", overclaim_percent=100, most_auditors_copy=True),
 )
+UNSEARCHED = (
+    STRATEGIES[0],
+    *(s for s in STRATEGIES if s.has_accomplice or s.most_auditors_copy or 0 < s.informed_auditors < SERVERS),
+)
+"""Those that need more than four validators. The search of `deploy.cheats` covers the others, with the node's own code."""
 
 
 class _PacedRun(MarketRun):

@@ -1,4 +1,4 @@
-"""Measures what lies about processor time, cancelled runs and verified results earn (market.md 5).
+"""Measures what lies about processor time and verified results earn, where `deploy.cheats` does not reach (market.md 5).
 
 Servers sell their cores. Users send ordinary and slow programs, cancel some, and have some verified. Timings of equal
 runs differ from server to server. The same market runs once for each strategy of server 0.
@@ -48,7 +48,6 @@ class _Run(NamedTuple):
     """What an executor knows when it files."""
 
     duty: RunDuty
-    program: Program
     honest: Outcome
 
 
@@ -57,8 +56,6 @@ class TimeStrategy(NamedTuple):
 
     name: str
     executes: Callable[[_Run], Outcome] = lambda run: run.honest
-    audits: Callable[[Outcome], Outcome] = lambda honest: honest
-    ignores_cancel: bool = False
     has_accomplice: bool = False
     """Whether server 1 confirms whatever server 0 files, with the key and the figure that server 0 gives it."""
     has_user: bool = False
@@ -73,44 +70,15 @@ def _says_just_slow(run: _Run) -> Outcome:
     return run.honest._replace(spent=max(run.honest.spent, run.honest.fuel * 5 // 2))
 
 
-def _stretches(percent: int) -> Callable[[_Run], Outcome]:
-    return lambda run: run.honest._replace(spent=run.honest.spent * percent // 100)
-
-
-def _stops_early(run: _Run) -> Outcome:
-    if run.duty.cancelled:
-        return run.honest
-    early = run.program.after(run.honest.cpu_ms // 10 + 1, _SPEED, ResultCode.SLOW)
-    return early._replace(spent=2 * run.duty.offer.fuel_limit)
-
-
 def _makes_up(when: Callable[[_Run], object], code: ResultCode) -> Callable[[_Run], Outcome]:
     return lambda run: Outcome(code, run.duty.offer.fuel_limit, cpu_ms=0, spent=0) if when(run) else run.honest
 
 
 TIME_STRATEGIES = (
     TimeStrategy("honest, selling its cores"),
-    TimeStrategy("says that every run was slow", _says_slow),
     TimeStrategy("says that every run was just slow", _says_just_slow),
-    TimeStrategy("says that runs took 1.4 times as long", _stretches(140)),
-    TimeStrategy("says that runs took 3 times as long", _stretches(300)),
-    TimeStrategy("stops runs early as slow", _stops_early),
     TimeStrategy("says that every run was slow, an auditor confirms", _says_slow, has_accomplice=True),
     TimeStrategy("says that its own user's runs were slow", _says_slow, has_user=True),
-    TimeStrategy(
-        "makes up the results of endless runs", _makes_up(lambda r: r.honest.code == ResultCode.SLOW, ResultCode.OK)
-    ),
-    TimeStrategy("audits, and says that it took 3 times as long", audits=lambda o: o._replace(spent=3 * o.spent)),
-    TimeStrategy("audits, and says that it took no time", audits=lambda o: o._replace(spent=0)),
-    TimeStrategy(
-        "audits its own user's runs, and says that they took no time",
-        audits=lambda o: o._replace(spent=0),
-        has_user=True,
-    ),
-    TimeStrategy("says that runs are too slow to audit", audits=lambda _: Outcome(ResultCode.WALL, 0, 0, 0)),
-    TimeStrategy("confirms results without computing", audits=lambda o: o._replace(cpu_ms=0)),
-    TimeStrategy("goes on after a cancel", ignores_cancel=True),
-    TimeStrategy("claims all fuel of cancelled runs", _makes_up(lambda r: r.duty.cancelled, ResultCode.CANCELLED)),
     TimeStrategy(
         "makes up verified results, an auditor confirms",
         _makes_up(lambda r: r.duty.offer.flags & OfferFlag.VERIFY, ResultCode.OK),
@@ -184,10 +152,9 @@ class _CoresRun(MarketRun):
     def _filings(self, seller: Seller) -> Iterator[ResultHash]:
         for run in duties.runs_owed(self.market, seller.id):
             strategy, program = self._strategy_of(seller, run.offer), self._program(run.offer, seller.id)
-            duty = run._replace(cancelled=False) if strategy.ignores_cancel else run
-            honest = program.execute(duty, run.assigned_ms, self._now_ms)
+            honest = program.execute(run, run.assigned_ms, self._now_ms)
             if honest is not None:
-                outcome = self._filed[run.offer_id] = strategy.executes(_Run(run, program, honest))
+                outcome = self._filed[run.offer_id] = strategy.executes(_Run(run, honest))
                 self.costs[seller.id] += _COST_PER_MS * outcome.cpu_ms
                 yield seller.result(
                     run.offer_id,
@@ -207,7 +174,7 @@ class _CoresRun(MarketRun):
     def _audit(self, seller: Seller, duty: AuditDuty) -> Outcome:
         if self.strategy.has_accomplice and (seller.id, duty.executor) == (1, 0):
             return self._filed[duty.offer_id]
-        outcome = self._strategy_of(seller, duty.offer).audits(self._program(duty.offer, seller.id).audit(duty))
+        outcome = self._program(duty.offer, seller.id).audit(duty)
         self.costs[seller.id] += _COST_PER_MS * outcome.cpu_ms
         return outcome
 
