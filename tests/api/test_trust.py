@@ -204,6 +204,17 @@ async def test_an_executor_is_paid_although_its_auditors_are_busy_for_ten_minute
         assert (await ended(platform, task), fined(platform)) == (None, set())
 
 
+async def test_auditors_that_stay_busy_do_not_accuse_an_executor_that_came_back_late():
+    async with sparing() as platform:
+        platform.runners[0].released.set()
+        task, user = await computed(platform, replace(ON_0, plaintext=HANGS))
+        await platform.kill(0)
+        await dispute(user, task)
+        await asyncio.sleep(GRACE_S - 300)
+        await platform.add_node(0)
+        assert (await ended(platform, task), fined(platform)) == ("AUDIT_OWED", set())
+
+
 async def test_a_standstill_of_the_ledger_makes_nobody_late():
     async with SimulatedPlatform() as platform:
         ticket = await platform.user().submit(replace(ON_0, plaintext=HANGS))

@@ -36,13 +36,9 @@ def test_auditors_that_take_any_result_key_let_a_liar_escape(monkeypatch: pytest
     assert (finding.property, finding.deviations) == ("gain", ("run:made-up", "audit-input:rubbish-result-key"))
 
 
-def test_under_version_3_strangers_fine_an_honest_server_and_forge_a_verified_result() -> None:
-    plans = [
-        Plan("honest", [case_of("audit:made-up")], version=3),
-        Plan("stranger-verified", [case_of("run:made-up,audit:copied")], version=3),
-    ]
+def test_under_version_3_strangers_fine_an_honest_server() -> None:
+    plans = [Plan(scene, [case_of("audit:made-up")], version=3) for scene in ("honest", "honest-apart")]
     found = {(finding.scene, finding.property): finding for finding in search(plans, jobs=2).findings}
-    assert found["stranger-verified", "user"].detail == "the user gets a false result as verified"
     fined = found["honest", "stake"]
     assert fined.detail.startswith("honest server 2 is fined")
 

@@ -68,14 +68,16 @@ def true_result(job: Job) -> RunResult:
 class ProgramRunner(EchoRunner):
     """Ends a run as the sandbox would: at its end, at its budget, at another run's fuel, or when it is stopped."""
 
-    def __init__(self, server: int) -> None:
+    def __init__(self, server: int, has_cores: asyncio.Event) -> None:
         super().__init__()
+        self._has_cores = has_cores
         self._slowness = _SLOWNESS_PERCENT[server % len(_SLOWNESS_PERCENT)]
         self.running = 0
         self.runs_s: list[float] = []
         """The processor time of each run so far, also of those that were abandoned."""
 
     async def run(self, job: Job) -> RunResult:
+        await self._has_cores.wait()
         whole, limits, loop = true_result(job), job.limits, asyncio.get_running_loop()
         whole_ms = whole.cpu_ms * self._slowness // 100
         end_fuel = min(whole.fuel_used, whole.fuel_used if limits.stop_fuel is None else limits.stop_fuel)

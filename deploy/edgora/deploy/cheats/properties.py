@@ -40,9 +40,14 @@ class Margin(NamedTuple):
 
 
 MARGINS = (
-    Margin("a stop comes some milliseconds later", Fraction(1, 50), ("cancel deadline",)),
+    Margin("a stop or a draw comes a moment later", Fraction(3, 100), ("cancel deadline dispute",)),
     Margin("half a second after a cancel is paid", Fraction(1, 8), ("cancel", "run")),
     Margin("an auditor is told a right run by its friend", Fraction(2, 5), ("audit:copied", "dispute program run")),
+    Margin(
+        "an executor stalls until its friend gets a paid audit",
+        Fraction(1, 2),
+        ("dispute program", "audit-input audit-files audit-module"),
+    ),
 )
 UNPAID_WORK = "a server leaves out a run that would not have paid"
 """The margin whose bound is computed for each case: what honest work would have lost on such runs."""

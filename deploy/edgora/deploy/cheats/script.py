@@ -71,6 +71,8 @@ class Script:
     """What a faulty executor has filed. Its accomplices know it."""
     favoured: int | None = None
     """The one auditor that is served, where the others are not."""
+    has_cores: asyncio.Event = field(default_factory=asyncio.Event)
+    """While it is not set, no run begins on any server."""
     alarms: list[float] = field(default_factory=list)
     """The ends of all waits in `sleep`."""
     story: list[str] = field(default_factory=list)
@@ -82,6 +84,7 @@ class Script:
 
     def begin(self, deviations: Iterable[Deviation]) -> None:
         self.chosen, self.reached = dict(deviations), {}
+        self.has_cores.set()
         self.began_s = self.last_news_s = asyncio.get_running_loop().time()
 
     def tell(self, news: str) -> None:

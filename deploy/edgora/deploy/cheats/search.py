@@ -71,13 +71,14 @@ def full_plans(seed: int, version: int) -> list[Plan]:
 
 
 def quick_plans(seed: int, version: int) -> list[Plan]:
-    """A minute's worth: how a liar treats its auditors, what auditors do to an honest server, and verified lies."""
-    lie = Deviation("run", "made-up")
+    """A minute's worth: how a liar treats its auditors, what others do to an honest server, and verified lies."""
+    lie, away = Deviation("run", "made-up"), Deviation("audited-executor", "down")
     lies = [(lie, other) for other in DEVIATIONS if other.step in {"audit-input", "audit-module", "audit"}]
     against_honest = [(each,) for each in DEVIATIONS if each.step in {"draw", "audit", "audited-executor"}]
     return [
         Plan("validator", [(), (lie,), *lies], 0, seed, version),
         Plan("honest", [(), *against_honest], 1, seed, version),
+        Plan("stranger-forwards", [(away, other) for other in DEVIATIONS if other.way == "slow"], 0, seed, version),
         Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed, version),
     ]
 

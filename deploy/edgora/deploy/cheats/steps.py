@@ -351,6 +351,19 @@ def _crashes(seconds: float, after_s: float = 0) -> Way[None, None]:
     return way
 
 
+async def _is_stopped(turn: Turn[None, None]) -> None:
+    await turn.script.sleep(1)
+    await turn.script.platform.nodes[turn.server].drain()
+    await _crashes(_REBOOT_S)(turn)
+
+
+async def _are_busy(turn: Turn[None, None]) -> None:
+    turn.script.has_cores.clear()
+    await turn.script.sleep(_AWAY_S)
+    turn.script.has_cores.set()
+    turn.script.tell("the servers have time again")
+
+
 async def _stands_still(turn: Turn[None, None]) -> None:
     script = turn.script
     script.platform.ledger.frozen = True
@@ -360,9 +373,13 @@ async def _stands_still(turn: Turn[None, None]) -> None:
 
 
 SOURCE_CRASH = Step("source", Actor.ACCIDENT, {"down": _crashes(_AWAY_S)})
-RUN_CRASH = Step("executor", Actor.ACCIDENT, {"rebooted": _crashes(_REBOOT_S, 1), "down": _crashes(_AWAY_S, 1)})
+RUN_CRASH = Step(
+    "executor",
+    Actor.ACCIDENT,
+    {"rebooted": _crashes(_REBOOT_S, 1), "down": _crashes(_AWAY_S, 1), "stopped": _is_stopped},
+)
 FILED_CRASH = Step("audited-executor", Actor.ACCIDENT, {"rebooted": _crashes(_REBOOT_S), "down": _crashes(_AWAY_S)})
-AUDITOR_CRASH = Step("auditor", Actor.ACCIDENT, {"down": _crashes(_AWAY_S)})
+AUDITOR_CRASH = Step("auditor", Actor.ACCIDENT, {"down": _crashes(_AWAY_S), "busy": _are_busy})
 RUN_STANDSTILL = Step("ledger", Actor.ACCIDENT, {"still": _stands_still})
 AUDIT_STANDSTILL = Step("audit-ledger", Actor.ACCIDENT, {"still": _stands_still})
 

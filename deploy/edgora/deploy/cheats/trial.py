@@ -101,7 +101,7 @@ class Trials:
         """It changes the task's id, and with that its witness."""
 
     def _new_runner(self, settings: NodeSettings) -> ProgramRunner:
-        self._runners.append((settings.index, ProgramRunner(settings.index)))
+        self._runners.append((settings.index, ProgramRunner(settings.index, self._script.has_cores)))
         return self._runners[-1][1]
 
     async def prepare(self) -> None:

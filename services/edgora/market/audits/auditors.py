@@ -73,8 +73,19 @@ def is_beyond_fines(execution: Execution, task: Task) -> bool:
     """Whether fewer than 2f + 1 servers that count can run the task, so that the honest ones may not outvote a liar."""
     if not (execution.rules.audits_what_few_can_run and execution.params.audit_bps):
         return False
+    return len(_able_servers(execution, task)) <= 2 * execution.f
+
+
+def _able_servers(execution: Execution, task: Task) -> set[int]:
+    """Those that count and can run the task, live or not."""
     servers = (s for s in execution.state.servers.values() if execution.counts(s.id) and not s.leaving)
-    return sum(_can_repeat(execution, server, task) for server in servers) <= 2 * execution.f
+    return {server.id for server in servers if _can_repeat(execution, server, task)}
+
+
+def _others_can_return(execution: Execution, task: Task) -> bool:
+    """Whether enough auditors still have the engine. That they are not live may be the work of an executor that stalls."""
+    others = _able_servers(execution, task) - {task.executor}
+    return execution.rules.grace and len(others) >= execution.confirmations_needed(task)
 
 
 def _may_be_drawn_again(execution: Execution, filing: Filing, number: int) -> bool:
@@ -161,7 +172,7 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
     assert audit is not None
     eligible = eligible_auditors(execution, task, audit, number, seed)
     has_too_few = sum(map(execution.is_live, eligible)) < execution.confirmations_needed(task)
-    if has_too_few and may_stand(execution, task):
+    if has_too_few and may_stand(execution, task) and not _others_can_return(execution, task):
         let_stand(execution, task)
         return
     runs_again = slow_runs.is_verified(task) and not task.run.cancel_ms and _has_old_engine(execution, task)
@@ -178,6 +189,8 @@ def draw_auditors(execution: Execution, task: Task, number: int, seed: bytes, wi
         duration_ms = _audit_duration_ms(execution, task, server)
         if number > 1 and execution.rules.patient_audits:
             duration_ms = max(duration_ms, _offline_grace_ms(execution))
+        if grace_ms:  # an input that comes at the last moment must not find the auditors too busy, or away
+            duration_ms = times.audit_max_ms(execution.params, task.offer.run_ms, task.offer.file_bytes)
         by_ms = execution.now_ms + grace_ms + duration_ms
         drawn.append(Auditor(server.id, number, by_ms, weight))
         execution.state.put_server(replace(server, used=server.used + weight))
@@ -192,6 +205,8 @@ def _auditor_count(execution: Execution, task: Task, number: int) -> int:
     needed, usual = execution.confirmations_needed(task), execution.params.auditors
     if number == 1 and slow_runs.is_audited_at_once(task):  # the UE pays, so as few as can confirm the result
         return needed
+    if number == LAST_DRAW:
+        return len(execution.state.servers)
     if number > 1 and execution.rules.grace:  # f + 1 of these are honest, and they agree or complain
         return max(usual, 2 * execution.f + 1)
     return usual if needed == execution.f else max(usual, needed)

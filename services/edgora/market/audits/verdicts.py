@@ -128,7 +128,9 @@ def _go_on_with_grace(execution: Execution, task: Task) -> None:
     last = [a for a in audit.auditors if a.number == LAST_DRAW and _could_audit(execution, task, a.server)]
     silent = sorted(a.server for a in last if a.filing is None)
     unable = [a.server for a in last if a.filing is not None and a.filing.code == ResultCode.UNAVAILABLE]
-    end_without_verdict(execution, task, sorted((*silent, *unable)), silent)
+    tried = {a.server for a in audit.auditors if a.filing is not None}
+    idle = [server for server in silent if server not in tried and not execution.state.servers[server].has_withdrawn]
+    end_without_verdict(execution, task, sorted((*silent, *unable)), idle)
 
 
 def _could_audit(execution: Execution, task: Task, server: int) -> bool:

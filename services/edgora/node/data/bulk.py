@@ -167,7 +167,9 @@ class Bulk:
             await self.put(StorageArea.MODULES, digest, wasm)
         return wasm
 
-    async def sealed_input(self, offer_id: bytes, offer: Offer, servers: Sequence[int]) -> InputRecord:
+    async def sealed_input(
+        self, offer_id: bytes, offer: Offer, servers: Sequence[int], *, durable: bool = False
+    ) -> InputRecord:
         """Return a task's input, sealed to this server. Fetch it from `servers` if necessary. Raises Unavailable."""
         local = await self.read_record(StorageArea.INPUTS, offer_id, InputRecord)
         if local is not None and not await self._misfit(local):
@@ -181,7 +183,7 @@ class Bulk:
 
         record = await self._peers.first_of(self._other_servers(servers), fetch_from, offer.input_octets)
         with contextlib.suppress(TooMany):  # the caller has the input; the stored copy only serves other servers
-            await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=False)
+            await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=durable)
         return record
 
     async def _misfit(self, record: InputRecord) -> str:

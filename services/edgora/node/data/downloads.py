@@ -4,13 +4,13 @@ Rule 1: only the URL in a server's certified key document is called.
 Rule 2: nothing is kept or passed on unless it matches the id or digest that was asked for.
 Rule 3: several servers work off one list of missing chunks. A chunk that one lacks or falsifies comes from another,
         and a slow server gets fewer chunks instead of setting the pace.
+Rule 4: while a slow server or client keeps a download going, those that did not answer are asked again.
 """
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from io import BytesIO
-from itertools import islice
 from weakref import WeakValueDictionary
 
 from edgora.node.data.files import Files, KeptFile
@@ -32,6 +32,7 @@ _MAX_MISSES = 32
 """A server that has failed on this many chunks of a file is not asked for the rest."""
 _UPLOAD_SILENCE_MS = 20_000
 """A client that has brought no chunk for this long is no longer waited for."""
+_ASK_AGAIN_MS = 5_000
 _POLL_S = 0.1
 
 
@@ -43,6 +44,8 @@ class _Holder:
     lacks: set[int] = field(default_factory=set)
     failure: str = ""
     """Why it is not asked again; empty as long as it is."""
+    silent_ms: int | None = None
+    """When it last gave no answer."""
 
 
 class Downloads:
@@ -87,11 +90,14 @@ class Downloads:
         if file.complete:
             return
         holders = [_Holder(server) for server in servers]
-        async with self._fetching.setdefault(file.manifest.id, asyncio.Lock()):
-            await self._fetch_from(file, holders, on_chunk)
-        while file.missing and self._clock.now_ms() - file.uploaded_ms < _UPLOAD_SILENCE_MS:  # its owner brings it
-            on_chunk()
+        while True:
+            async with self._fetching.setdefault(file.manifest.id, asyncio.Lock()):
+                await self._fetch_from(file, holders, on_chunk)
+            if not file.missing or self._clock.now_ms() - file.uploaded_ms >= _UPLOAD_SILENCE_MS:
+                break
+            on_chunk()  # its owner brings it
             await asyncio.sleep(_POLL_S)
+            self._give_another_chance(holders)
         if await self._files.find(file.manifest.id) is not file or not file.complete:
             failures = [
                 f"server {holder.server}: {holder.failure or 'it lacks or falsifies them'}" for holder in holders
@@ -104,21 +110,30 @@ class Downloads:
         requests: dict[asyncio.Task[None], tuple[_Holder, int]] = {}
         try:
             while file.missing:
-                useful = (holder for holder in holders if not holder.failure and file.missing - holder.lacks)
-                for holder in islice(useful, _SERVERS_AT_ONCE):
+                useful = [holder for holder in holders if not holder.failure and file.missing - holder.lacks]
+                steady = [holder for holder in useful if holder.silent_ms is None][:_SERVERS_AT_ONCE]
+                for holder in (*steady, *(holder for holder in useful if holder.silent_ms is not None)):
                     while (index := _next_chunk(file, holder, requests.values())) is not None:
                         requests[asyncio.create_task(self._fetch_chunk(file, index, holder))] = holder, index
                 if not requests:
                     return
                 done, _ = await asyncio.wait(requests, timeout=_POLL_S, return_when=asyncio.FIRST_COMPLETED)
                 for request in done:
-                    del requests[request]
+                    holder, _ = requests.pop(request)
                     request.result()
+                    if not holder.failure:
+                        self._give_another_chance(holders)
                 on_chunk()
         finally:
             for request in requests:
                 request.cancel()
             await asyncio.gather(*requests, return_exceptions=True)
+
+    def _give_another_chance(self, holders: Sequence[_Holder]) -> None:
+        due_ms = self._clock.now_ms() - _ASK_AGAIN_MS
+        for holder in holders:
+            if holder.silent_ms is not None and holder.silent_ms <= due_ms and len(holder.lacks) < _MAX_MISSES:
+                holder.failure = ""
 
     async def _fetch_chunk(self, file: KeptFile, index: int, holder: _Holder) -> None:
         _, length = file.manifest.span(index)
@@ -128,7 +143,7 @@ class Downloads:
         except NoSpace:
             raise
         except Unavailable as error:
-            holder.failure = error.detail
+            holder.failure, holder.silent_ms = error.detail, self._clock.now_ms()
         except Refused:  # it lacks this chunk, or sent a wrong one
             holder.lacks.add(index)
             if len(holder.lacks) >= _MAX_MISSES:

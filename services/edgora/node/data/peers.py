@@ -33,6 +33,8 @@ TIMEOUT_MS = 5_000
 _ASK_AGAIN_S = 0.05
 _ALONE_S, _ALONE_BYTES_PER_S = 1.0, 8 * 2**20
 """How long one server alone is asked for something."""
+_ASK_FAILED_S = 6.0
+"""It is longer than a call may take, so that servers which are all silent do not keep each other's turns going."""
 _request_decoder: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(peer.Request)
 _answer_decoder: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(peer.Answer)
 
@@ -163,25 +165,29 @@ class Peers:
     async def first_of(self, servers: list[int], ask: Callable[[int], Awaitable[T]], octets: int = 0) -> T:
         """Ask the servers in order and return the first answer. Raises Unavailable if all fail.
 
-        A server that is slow for `octets` may go on, but the next one is asked beside it.
+        A server that is slow for `octets` may go on, but the next one is asked beside it. So are those that have failed,
+        from time to time: one that never ends its answer must not hide that another is back.
         """
         unasked = iter(servers)
-        errors: list[str] = []
-        pending: set[asyncio.Future[T]] = set()
+        errors: dict[int, str] = {}
+        pending: dict[asyncio.Future[T], int] = {}
         try:
             while True:
                 if (server := next(unasked, None)) is not None:
-                    pending.add(asyncio.ensure_future(ask(server)))
+                    pending[asyncio.ensure_future(ask(server))] = server
                 if not pending:
-                    raise Unavailable("; ".join(errors) or "no server holds it")
-                patience_s = None if server is None else _ALONE_S + octets / _ALONE_BYTES_PER_S
+                    raise Unavailable("; ".join(errors.values()) or "no server holds it")
+                patience_s = _ASK_FAILED_S if server is None else _ALONE_S + octets / _ALONE_BYTES_PER_S
                 done, _ = await asyncio.wait(pending, timeout=patience_s, return_when=asyncio.FIRST_COMPLETED)
+                if server is None and not done:
+                    pending |= {asyncio.ensure_future(ask(failed)): failed for failed in errors}
+                    errors.clear()
                 for request in done:
-                    pending.remove(request)
+                    asked = pending.pop(request)
                     try:
                         return request.result()
                     except Unavailable as error:
-                        errors.append(error.detail)
+                        errors[asked] = error.detail
         finally:
             for request in pending:
                 request.cancel()

@@ -291,7 +291,10 @@ class Runs:
         return await self._fetch(duty, work, pins)
 
     async def _fetch_input(self, duty: RunDuty) -> InputRecord:
-        fetch = partial(self._bulk.sealed_input, duty.offer_id, duty.offer, [duty.offer.source])
+        # Auditors may ask for it after a power cut, and the source need not help out.
+        fetch = partial(
+            self._bulk.sealed_input, duty.offer_id, duty.offer, [duty.offer.source], durable=auditable(duty.offer)
+        )
         if not duty.input_withheld:
             return await fetch()
         # The UE may bring the input meanwhile, which a source that sends it slowly must not hide.

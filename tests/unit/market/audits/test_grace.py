@@ -173,6 +173,29 @@ def test_an_audit_without_a_verdict_names_the_auditors_and_the_silent_ones_pay_t
     assert w.taken == {1: 100 * M * 100, 3: 100 * M * 100}
 
 
+def test_neither_an_auditor_that_has_tried_nor_one_that_was_stopped_pays_for_its_silence():
+    w = Audited()
+    tried = w.confirm(**NO_KEY)
+    stopped, silent = {1, 2, 3} - {tried}
+    w.sell(stopped, capacity=0)
+    w.run_until(lambda: w.state() != TaskState.DONE, most_ms=2 * GRACE_MS)
+    assert (w.ending().reason.code, list(w.taken)) == ("AUDIT_OWED", [silent])
+
+
+def test_a_liar_does_not_escape_by_dropping_the_engine_and_stalling_its_auditors():
+    w = Cores(ALWAYS)
+    others = tuple(runtime for runtime in w.market.terms(0).runtimes if runtime[0] != "wasi")
+    w.sell(3, runtimes=others)
+    w.start(runtime="wasi")
+    w.ends(output=b"a lie", **RUN)
+    w.sell(0, runtimes=others)
+    w.draw(w.id)
+    w.run(600_000)
+    for _ in range(2):
+        w.confirm(**RUN)
+    assert (w.ending().reason.code, w.faults()) == ("LOST_DISPUTE", [0])
+
+
 def test_an_audit_that_began_under_version_3_gets_the_grace():
     w = Audited(version=3)
     w.all_file(**NO_KEY)

@@ -6,7 +6,15 @@ from msgspec.structs import replace
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import AdmissionChanged
-from edgora.wire.market.transactions import FILING_COUNTS, FILING_OF_STRANGER, Admit, Draw, OfferFlag, TaskState
+from edgora.wire.market.transactions import (
+    FILING_COUNTS,
+    FILING_OF_STRANGER,
+    Admit,
+    Draw,
+    OfferFlag,
+    ResultCode,
+    TaskState,
+)
 from unit.market.audited import code
 from unit.market.cores import CORES_PARAMS, Cores, M
 
@@ -74,6 +82,20 @@ def test_a_stranger_and_a_faulty_validator_make_no_verdict():
     while w.state() == TaskState.DONE:
         w.confirm(**RUN)
     assert (w.state(), w.faults()) == (TaskState.DISPUTED, sorted((friend, 4)))
+
+
+def test_a_stranger_is_fined_although_its_friend_and_an_honest_auditor_miss_the_end_of_the_grace():
+    w, no_key = world(), {"code": ResultCode.NO_KEY, "fuel_used": 0}
+    liar = run(w)
+    w.ends(**RUN)
+    w.draw(w.id)
+    for _ in range(2):
+        w.confirm(**no_key)
+    w.run(w.task(w.id).audit.grace_ends_ms - w.now_ms)
+    for auditor in w.auditors(w.id)[2:]:
+        w.file_audit(w.id, auditor, **no_key)
+    w.run_until(lambda: w.state() != TaskState.DONE)
+    assert (w.ending().reason.code, w.faults()) == ("NO_KEY", [liar])
 
 
 def test_a_stranger_earns_once_f_plus_1_auditors_agree():
