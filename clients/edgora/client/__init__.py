@@ -24,6 +24,7 @@ from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result
 from edgora.client.sync import Client
+from edgora.client.tasks.delivery import NoResult
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import Journal, MemoryJournal
 
@@ -41,6 +42,7 @@ __all__ = [
     "Map",
     "MapProgress",
     "MemoryJournal",
+    "NoResult",
     "Order",
     "Outputs",
     "Plan",

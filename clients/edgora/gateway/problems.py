@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from fastapi.exceptions import RequestValidationError
@@ -18,6 +18,8 @@ from edgora.wire.rest import Problem
 __all__ = ["NoToken", "OverLimit", "RunFailed", "problem_of", "problem_response"]
 
 _log = logging.getLogger("edgora.gateway")
+_FIELD_NAMES = dict.fromkeys(("FILE", "stdin", "photo"), "body")
+"""What the SDK's inputs are called in a request."""
 
 
 class NoToken(Refused):
@@ -56,9 +58,6 @@ def problem_of(error: BaseException) -> Problem:
             known = RunFailed(error.detail, fix=error.fix)
         case Untrusted():
             known = _NodesLie(error.detail, field=error.field, fix=error.fix)
-        case Refused(field="FILE" | "stdin" | "photo"):
-            known = error
-            known.field = "body"
         case EdgoraError():
             known = error
         case RequestValidationError() | ValidationError():
@@ -70,7 +69,7 @@ def problem_of(error: BaseException) -> Problem:
         case _:
             _log.error("unexpected error", exc_info=error)
             known = EdgoraError("the gateway failed; its log says why")
-    return problem_from_error(known)
+    return replace(problem_from_error(known), field=_FIELD_NAMES.get(known.field or "", known.field))
 
 
 def _first_fault(faults: Sequence[Any]) -> Refused:

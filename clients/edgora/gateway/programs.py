@@ -10,7 +10,6 @@ from typing import Any
 import msgspec
 
 from edgora.client import KernelResult, Program, Result
-from edgora.client.amounts import format_money
 from edgora.client.functions.scripts import script_program
 from edgora.client.maps.arguments import budget_of
 from edgora.client.maps.kernels import KernelInput, KernelWork, check_file
@@ -21,7 +20,7 @@ from edgora.gateway.options import RunOptions
 from edgora.gateway.spool import Part
 from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import count_samples
-from edgora.wire.errors import NotFound, Refused
+from edgora.wire.errors import NotFound, OverBudget, Refused
 
 __all__ = ["MEMORY_PER_JSON_BYTE", "kernel_work", "only_file", "picture_memory", "program_work"]
 
@@ -48,8 +47,8 @@ def _within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
     most = jobs.max_cost(asked)
     try:
         yield most
-    except Refused as error:
-        if error.field == "max_cost" and most != asked:
+    except OverBudget:
+        if most != asked:
             raise jobs.budget.over_limit() from None
         raise
 
@@ -66,10 +65,7 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wor
 
     async def run(jobs: Jobs, output: Output) -> None:
         given = await asyncio.to_thread(read)
-        quote = await jobs.client.quote_kernel(kernel, given)
-        if asked is not None and quote.maximum > asked:
-            detail = f"{format_money(asked)} are allowed, and it can cost {format_money(quote.maximum)}"
-            raise Refused(detail, field="max_cost", fix="allow more")
+        quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
         kernel.keep_to(quote)
         jobs.budget.promise(quote.maximum)
         result = await jobs.client.run(kernel, given, max_cost=asked)
@@ -118,7 +114,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
             )
             result = await jobs.client.run(program)
         await asyncio.to_thread(_keep_program_result, jobs, result, output)
-        if max_cost != asked and "max_cost" in result.fix:  # it ran as far as the rest of the limit could pay
+        if max_cost != asked and result.over_budget:  # it ran as far as the rest of the limit could pay
             raise jobs.budget.over_limit()
         result.check()
         if options.output is not None:

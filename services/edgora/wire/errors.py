@@ -9,13 +9,23 @@ EdgoraError
 |   |-- NotFound         the resource does not exist, or no longer exists
 |   |-- Conflict         the request conflicts with existing state
 |   |-- TooMany          a rate or pool limit; retry_after_s says when to retry
+|   |-- OverBudget       `max_cost` does not cover the next task, which was not signed
+|   |-- DepositShort     the deposit does not cover the next task, and there is no faucet
+|   |-- DoesNotFit       no server takes a task with this much fuel, memory, output or files
+|   |-- NoRuntime        no server has the task's runtime
 |   `-- RuleRefused      the ledger executed the transaction and refused it; carries the receipt's code
 |-- Unavailable      this node cannot serve the request now, but another node may; 503
+|   |-- NoAnswer         the node does not answer
+|   |-- NoQuorum         too few validators answer each other
+|   |-- NoServers        too few servers sell
+|   |   `-- NoLiveRuntime    none of those that sell has the task's runtime
 |   |-- NoSpace          its disk, or its quota for files, is full; 507
 |   `-- Unknown          a timeout left the outcome unknown; send the identical bytes again; 504
 `-- Broken           an internal failure (diverged state, failed fsync, corrupt file); the process stops
 
 The API returns errors as problem+json (RFC 9457), with their `code`. The CLI exits with 2 for Refused, else with 1.
+
+Code chooses by an error's class, or by its `rule`. A class without a `code` of its own is raised by the client only.
 """
 
 import copyreg
@@ -27,10 +37,18 @@ __all__ = [
     "BadSignature",
     "Broken",
     "Conflict",
+    "DepositShort",
+    "DoesNotFit",
     "EdgoraError",
     "Forbidden",
+    "NoAnswer",
+    "NoLiveRuntime",
+    "NoQuorum",
+    "NoRuntime",
+    "NoServers",
     "NoSpace",
     "NotFound",
+    "OverBudget",
     "Refused",
     "RuleRefused",
     "TooLarge",
@@ -106,6 +124,22 @@ class TooMany(Refused):
         self.retry_after_s = retry_after_s
 
 
+class OverBudget(Refused):
+    pass
+
+
+class DepositShort(Refused):
+    pass
+
+
+class DoesNotFit(Refused):
+    pass
+
+
+class NoRuntime(Refused):
+    pass
+
+
 class RuleRefused(Refused):
     """`rule` is the name of the receipt's code, e.g. VOUCHER_SHORT."""
 
@@ -120,6 +154,22 @@ class RuleRefused(Refused):
 class Unavailable(EdgoraError):
     code = "unavailable"
     status = 503
+
+
+class NoAnswer(Unavailable):
+    pass
+
+
+class NoQuorum(Unavailable):
+    pass
+
+
+class NoServers(Unavailable):
+    pass
+
+
+class NoLiveRuntime(NoServers):
+    pass
 
 
 class NoSpace(Unavailable):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from enum import StrEnum
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 import typer
@@ -22,7 +22,7 @@ from edgora.client.keys.trust import hex0x
 from edgora.client.maps.arguments import budget_of
 from edgora.client.models import require_libraries
 from edgora.client.models.cards import DEFAULTS
-from edgora.client.models.results import Box, Found
+from edgora.client.models.results import Box, Found, Photo
 from edgora.user_files import read_file, read_stream
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.text import decode_text
@@ -103,7 +103,7 @@ def detect(
     with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
         options: dict[str, Any] = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
         answers = _each(photos, max_cost, lambda photo, left: edge.detect(photo, threshold, max_cost=left, **options))
-    if out is not None and not isinstance(answers[0], Exception):
+    if out is not None and not isinstance(answers[0], _Failure):
         _draw(photos[0], answers[0], out)
 
     def line(box: Box) -> str:
@@ -203,20 +203,35 @@ def _agreed_client(
         yield edge
 
 
+class _Failure(NamedTuple):
+    detail: str
+    line: str
+    """The same with the photo's name."""
+
+
 def _each(
-    photos: Sequence[Path], max_cost: str | None, ask: Callable[[Path, int | None], Found[Any]]
-) -> list[Found[Any] | EdgoraError]:
+    photos: Sequence[Path], max_cost: str | None, ask: Callable[[Photo, int | None], Found[Any]]
+) -> list[Found[Any] | _Failure]:
     """After the first answer, an error is kept in its photo's place: what is paid for must be reported."""
+    from edgora.client.models.ready import open_photo
+
     left = budget_of(max_cost)
-    answers: list[Found[Any] | EdgoraError] = []
+    answers: list[Found[Any] | _Failure] = []
     for photo in photos:
         try:
-            answers.append(found := ask(photo, left))
-        except EdgoraError as error:
-            if len(photos) == 1 or (error.field != "photo" and not answers):
+            image = open_photo(photo)
+        except Refused as error:
+            if len(photos) == 1:
                 raise
-            answers.append(error)
-            if left is not None and error.field != "photo":  # it may have cost an unknown part of the budget
+            answers.append(_Failure(error.detail, error.detail))
+            continue
+        try:
+            answers.append(found := ask(image, left))
+        except EdgoraError as error:
+            if not answers:
+                raise
+            answers.append(_Failure(error.detail, f"{photo}: {error.detail}"))
+            if left is not None:  # it may have cost an unknown part of the budget
                 left = 0
         else:
             left = None if left is None else left - found.cost
@@ -226,7 +241,7 @@ def _each(
 
 def _report(
     photos: Sequence[Path],
-    answers: Sequence[Found[Any] | EdgoraError],
+    answers: Sequence[Found[Any] | _Failure],
     kind: str,
     proof: Path | None,
     line: Callable[[Any], str],
@@ -234,9 +249,9 @@ def _report(
     documents: list[dict[str, Any]] = []
     lines = []
     for photo, found in zip(photos, answers, strict=True):
-        if isinstance(found, EdgoraError):
+        if isinstance(found, _Failure):
             documents.append({"photo": str(photo), "error": found.detail})
-            lines.append(found.detail if found.field == "photo" else f"{photo}: {found.detail}")
+            lines.append(found.line)
             continue
         result = found.result
         facts = {"runtime": found.runtime, "cost_wei": str(found.cost), "task": hex0x(result.task)}
@@ -246,7 +261,7 @@ def _report(
         if proof is not None:
             found.save_proof(proof)
             lines.append(f"proof in {proof}")
-    is_whole = not any(isinstance(found, EdgoraError) for found in answers)
+    is_whole = not any(isinstance(found, _Failure) for found in answers)
     return CommandResult({"photos": documents, "proof": proof and str(proof)}, *lines, success=is_whole)
 
 

@@ -151,12 +151,7 @@ def _read_kernel_job(job: Job, *, lock: bool = False) -> tuple[KernelWork, Kerne
 
 
 def _kernel_quote(client: Client, job: Job, work: KernelWork, given: KernelInput) -> Quote:
-    max_cost = budget_of(job.max_cost)
-    total = client.quote_kernel(work, given)
-    if max_cost is not None and total.maximum > max_cost:
-        detail = f"{format_money(max_cost)} are allowed, and it can cost {format_money(total.maximum)}"
-        raise Refused(detail, field="max_cost", fix="allow more")
-    return total
+    return client.quote_kernel(work, given).within(budget_of(job.max_cost))
 
 
 def _quote_document(total: Quote) -> dict[str, Any]:

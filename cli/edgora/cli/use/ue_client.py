@@ -16,7 +16,7 @@ from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import OpenLock
 from edgora.client.shell import node_urls
 from edgora.telemetry.tracing import client_span, from_environment, open_tracing
-from edgora.wire.errors import Unavailable
+from edgora.wire.errors import NoAnswer
 
 __all__ = ["end_progress", "open_client", "open_wallet"]
 
@@ -68,8 +68,8 @@ def open_client(
             if genesis_id is None:
                 error.fix = f"if it was set up anew, run `edgora pins forget {nodes[0]}`"
             raise
-        except Unavailable as error:
-            if not node and error.field == "node":
+        except NoAnswer as error:
+            if not node:
                 error.fix = "start a platform with `edgora demo --serve`, or name one with --node URL"
             raise
         trust, _ = client.session.known()

@@ -16,7 +16,7 @@ from edgora.client.network.steps import Entropy, Flow, Http, Pause, Tell, Unreac
 from edgora.wire import rest
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.encoding.codec import from_u96, to_u96
-from edgora.wire.errors import Refused, Unavailable, Unknown
+from edgora.wire.errors import DepositShort, Unavailable, Unknown
 from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.state_records import AccountTotals, account_key, read_record
 from edgora.wire.market.transactions import Offer, VoucherPart
@@ -47,7 +47,7 @@ def deposit(
     faucet = yield from _find_faucet(session)
     if faucet is None:
         trust, _ = session.known()
-        raise Refused(
+        raise DepositShort(
             f"the account 0x{session.wallet.address.hex()} holds too little and this chain has no faucet",
             field="balance",
             fix=f"deposit with depositFor(0x{session.wallet.address.hex()}) on {hex0x(trust.genesis.market_address)}",

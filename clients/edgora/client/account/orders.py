@@ -11,6 +11,7 @@ from decimal import Decimal
 from functools import lru_cache
 from statistics import median_low
 
+from edgora.client.account.budget import require_budget
 from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
 from edgora.client.amounts import format_bytes, format_money, format_ms
@@ -20,7 +21,7 @@ from edgora.client.network.steps import Flow, Http, UnixTime
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge, Unavailable
+from edgora.wire.errors import DoesNotFit, EdgoraError, NoServers, Refused, RuleRefused, TooLarge, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market import times
 from edgora.wire.market.gas import MODEL_COST, gas_flags, max_settlement_fee, min_task_pay
@@ -151,6 +152,11 @@ class Quote:
         It is free if its server was late. If the run has had its processor time by then, that time is paid.
         """
         return self.maximum if self.run_ms else Wei(0)
+
+    def within(self, max_cost: int | None) -> "Quote":
+        """Return this quote if `max_cost` wei cover its `maximum`, or if that is None. Raises OverBudget otherwise."""
+        require_budget(max_cost, self.maximum)
+        return self
 
 
 def exact_price(price: Price, field: str) -> int:
@@ -422,7 +428,7 @@ def _check_limits(order: Order, limits: rest.Limits) -> None:
         ("memory_pages", order.memory_pages, 0),
     ):
         if value < minimum:
-            raise Refused(f"{field} is {value}; {minimum} or more are allowed", field=field)
+            raise DoesNotFit(f"{field} is {value}; {minimum} or more are allowed", field=field)
     if order.run_ms is not None and not 0 < order.run_ms <= MAX_RUN_MS:
         detail = (
             f"{format_ms(order.run_ms)} of processor time are asked for; at most {MAX_RUN_MS // 1000} s are allowed"
@@ -452,15 +458,15 @@ def _no_taker_error(offer: Offer, live: Sequence[Seller], refusals: Sequence[str
     largest = max(live, key=lambda seller: (seller.terms.engine(offer.runtime) is not None, seller.room))
     objection = largest.objection(offer)
     assert objection is not None
-    most = f"at most {largest.room} fuel" if objection.field == "fuel_limit" else "less"
-    return Refused(detail, field=objection.field, fix=f"no price helps: ask for {most}, or split the work")
+    fix = f"no price helps: {objection.fix or 'ask for less'}, or split the work"
+    return type(objection)(detail, field=objection.field, fix=fix)
 
 
 def _auditors_needed(sellers: Sequence[Seller], info: rest.Info) -> int:
     """Raises Unavailable if `sellers` are too few for an audit."""
     needed = max_faulty(len(info.validators)) + 1
     if len(sellers) < needed:
-        raise Unavailable(f"{len(sellers)} servers have an advert, {needed} are needed for audits", field="servers")
+        raise NoServers(f"{len(sellers)} servers have an advert, {needed} are needed for audits", field="servers")
     return needed
 
 

@@ -5,7 +5,7 @@ from typing import NamedTuple, cast
 
 from edgora.client.amounts import format_bytes, format_ms
 from edgora.wire import rest
-from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.errors import DoesNotFit, NoRuntime, NoServers, Refused, Unavailable
 from edgora.wire.market import times
 from edgora.wire.market.terms import Terms, memory_mib
 from edgora.wire.market.transactions import Advert, Offer
@@ -49,25 +49,26 @@ class Seller(NamedTuple):
     def objection(self, offer: Offer) -> Refused | None:
         """Return why the server would not take the offer at any price, or None."""
         if self.terms.engine(offer.runtime) is None:
-            return Refused(f"server {self.id} does not have the runtime {offer.runtime}", field="runtime")
+            return NoRuntime(f"server {self.id} does not have the runtime {offer.runtime}", field="runtime")
         if offer.fuel_limit > self.room:
             detail = f"server {self.id} may hold {self.room} fuel at once, {offer.fuel_limit} are needed"
-            return Refused(detail, field="fuel_limit")
+            return DoesNotFit(detail, field="fuel_limit", fix=f"ask for at most {self.room} fuel")
         return None if self.terms.holds(offer) else self._too_large(offer)
 
     def _too_large(self, offer: Offer) -> Refused:
+        """Time and module are the same for all items of a map, so another item would be refused too."""
         limits = self.terms.limits
-        for field, what, needed, most, shown in (
-            ("seconds", "processor time", offer.run_ms, limits.run_ms, format_ms),
-            ("memory", "memory", PAGE * offer.memory_pages, PAGE * limits.memory_pages, format_bytes),
-            ("output_octets", "output", offer.output_octets, limits.output_bytes, format_bytes),
-            ("module", "module", offer.module_bytes, limits.module_bytes, format_bytes),
-            ("files", "files", offer.file_bytes, limits.file_bytes, format_bytes),
+        for kind, field, what, needed, most, shown in (
+            (Refused, "seconds", "processor time", offer.run_ms, limits.run_ms, format_ms),
+            (DoesNotFit, "memory", "memory", PAGE * offer.memory_pages, PAGE * limits.memory_pages, format_bytes),
+            (DoesNotFit, "output_octets", "output", offer.output_octets, limits.output_bytes, format_bytes),
+            (Refused, "module", "module", offer.module_bytes, limits.module_bytes, format_bytes),
+            (DoesNotFit, "files", "files", offer.file_bytes, limits.file_bytes, format_bytes),
         ):
             if needed > most:
-                return Refused(f"server {self.id} allows {shown(most)} of {what}, not {shown(needed)}", field=field)
+                return kind(f"server {self.id} allows {shown(most)} of {what}, not {shown(needed)}", field=field)
         has, needs = (format_bytes(mib * 2**20) for mib in (self.terms.memory_mib, memory_mib(offer)))
-        return Refused(f"server {self.id} has {has} of memory for runs, this one takes {needs}", field="memory")
+        return DoesNotFit(f"server {self.id} has {has} of memory for runs, this one takes {needs}", field="memory")
 
 
 def auditors_among(sellers: Sequence[Seller], validators: Sequence[bytes]) -> list[Seller]:
@@ -85,7 +86,7 @@ def live_sellers(sellers: Sequence[Seller]) -> list[Seller]:
     """Return the servers that accept tasks now. Raises Unavailable if there are none."""
     live = [seller for seller in sellers if seller.server.live and seller.advert.capacity]
     if not live:
-        raise Unavailable("no server has a live advert now", field="servers", fix="ask again in a few seconds")
+        raise NoServers("no server has a live advert now", field="servers", fix="ask again in a few seconds")
     return live
 
 
@@ -100,7 +101,7 @@ def upgrade_needed(info: rest.Info, what: str, field: str) -> Refused | Unavaila
     version, newest = (1, 1) if info.rules is None else (info.rules.version, info.rules.newest)
     if rules_of(version).long_forms:
         detail = f"no server has advertised its terms of version 3 yet, which {what} needs"
-        return Unavailable(detail, field="servers", fix="ask again in a few seconds")
+        return NoServers(detail, field="servers", fix="ask again in a few seconds")
     install = "" if rules_of(newest).long_forms else "install the newest release on their nodes and "
     return Refused(
         f"{what} needs version 3 of the rules, and this consortium follows version {version}",

@@ -202,20 +202,20 @@ def fetch_state_proof(session: Session, key: bytes) -> Flow[StateProof]:
 
 
 def require_quorum(session: Session) -> Flow[None]:
-    """Raise Unavailable if every node that answers reports no quorum. The message is the last node's explanation."""
+    """Raise NoQuorum if every node that answers reports no quorum. The message is the last node's explanation."""
     for _ in session.nodes:
         status = yield from get(session, "/v1/status", rest.Status)
         if status.waiting != "NO_QUORUM":
             return
         session.prefer_next()  # perhaps only this node is cut off
-    raise errors.Unavailable(
+    raise errors.NoQuorum(
         status.sentence, field="consensus", fix="start the silent nodes again; `edgora status` shows each of them"
     )
 
 
 def _wait_message(cause: errors.Unavailable) -> str:
     """Return the progress message that explains a wait. It is cut before "; since N ms", which changes every time."""
-    return SILENCE_MESSAGE if cause.field == "node" else cause.detail.partition("; since ")[0]
+    return SILENCE_MESSAGE if isinstance(cause, errors.NoAnswer) else cause.detail.partition("; since ")[0]
 
 
 def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
@@ -233,13 +233,13 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
             cause = error
         if session.trust is None:  # `connect` has never succeeded
             raise cause
-        if cause.field == "servers":  # the cached listing would say the same again
+        if isinstance(cause, errors.NoServers):  # the cached listing would say the same again
             session.listing = None
         session.prefer_next()
         try:
             yield from require_quorum(session)
         except errors.Unavailable as quorum_error:
-            if quorum_error.field == "consensus":
+            if isinstance(quorum_error, errors.NoQuorum):
                 cause = quorum_error
         if (yield Now()) >= deadline_ms:
             raise cause

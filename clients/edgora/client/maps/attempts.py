@@ -6,11 +6,11 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple
 
+from edgora.client.account.budget import require_budget
 from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price, server_url
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, retry_unavailable
 from edgora.client.account.session import task as task_state
-from edgora.client.amounts import format_money
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x, newest_epoch
 from edgora.client.maps.memory import ResultFolder, units_field
@@ -27,15 +27,23 @@ from edgora.client.tasks.flow import RETENTION_MS, resend, submit_with_files
 from edgora.client.tasks.stranded import post_cancel
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused, TooLarge, Unavailable
+from edgora.wire.errors import (
+    DepositShort,
+    DoesNotFit,
+    EdgoraError,
+    NotFound,
+    OverBudget,
+    Refused,
+    RuleRefused,
+    TooLarge,
+    Unavailable,
+)
 from edgora.wire.market.transactions import ResultCode
 
 __all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdrawn"]
 
 _PROBE_MS = 5_000
 _LASTING_REASONS = frozenset(("CANCELLED", "BAD_INPUT", "BAD_MODULE", "NOT_REPEATABLE", None))
-_ITEM_FIELDS = frozenset(("fuel_limit", "memory", "output_octets", "input", "file", "files"))
-"""A refusal for one of these is about the units of a task, and other units may be taken."""
 _MAP_STAGES = frozenset(("trust", "deposit", "waiting", "disputed", "uploading", "uploaded"))
 """The progress that concerns a whole map. The steps of each of its tasks would bury that."""
 
@@ -155,10 +163,11 @@ class Attempts:
         try:
             ticket, quote = yield from self._submit(attempt)
         except Refused as error:
-            if error.field in {"max_cost", "balance"} or getattr(error, "rule", "") == "DEPOSIT_SHORT":
-                return ShortOfMoney(attempt, error)
-            if isinstance(error, TooLarge) or error.field in _ITEM_FIELDS:
-                return Ended(attempt, (yield Now()), Ending(failure=error))
+            match error:
+                case OverBudget() | DepositShort() | RuleRefused(rule="DEPOSIT_SHORT"):
+                    return ShortOfMoney(attempt, error)
+                case TooLarge() | DoesNotFit() | RuleRefused(rule="NOT_AUDITABLE"):  # other units may be taken
+                    return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
         self.signed[attempt] = ticket.task
         self.report(Accepted(attempt, (yield Now()), ticket.offer.max_cost + quote.settling, _rung_of(ticket)))
@@ -171,14 +180,20 @@ class Attempts:
                 return (yield from self._submit_within(attempt, attempt.allowance, attempt.avoid))
         try:
             return (yield from self._submit_within(attempt, attempt.allowance, None))
-        except Refused as error:
-            if error.field != "balance" or attempt.least_fuel is None:
+        except DepositShort as error:
+            if attempt.least_fuel is None:
                 raise
             free = int((yield from account(self.session)).free)
             try:
-                return (yield from self._submit_within(attempt, min(free, attempt.allowance or free), None))
-            except Refused as second:
-                raise (error if second.field == "max_cost" else second) from None
+                return (
+                    yield from self._submit_within(
+                        attempt, free if attempt.allowance is None else min(free, attempt.allowance), None
+                    )
+                )
+            except OverBudget:
+                if attempt.allowance is not None and attempt.allowance <= free:
+                    raise
+                raise error from None
 
     def _submit_within(self, attempt: Attempt, allowance: int | None, avoid: int | None) -> Flow[tuple[Ticket, Quote]]:
         session, rung = self.session, attempt.rung
@@ -199,14 +214,13 @@ class Attempts:
             if allowance is not None and quote.maximum > allowance:
                 rung = rung._replace(fuel=affordable_fuel(quote, allowance))
                 if attempt.least_fuel is None or rung.fuel < attempt.least_fuel:
-                    raise self._over_budget(allowance, quote)
+                    self._require(allowance, quote)
                 changes["price"] = quote.price
             draft, order = yield from in_thread(drafted)
         try:
             state = runs.Run(source=self.source)
             quote, uploaded = yield from runs.bring_files(session, state, draft.files, order, patience_ms)
-            if allowance is not None and quote.maximum > allowance:  # another source has other fees
-                raise self._over_budget(allowance, quote)
+            self._require(allowance, quote)  # another source has other fees
             order = replace((yield from in_thread(partial(draft.order, uploaded))), **changes)
             remark = {
                 **self.remark,
@@ -238,13 +252,10 @@ class Attempts:
             raise _NowhereElse
         return min(others)[-1]
 
-    def _over_budget(self, allowance: int, quote: Quote) -> Refused:
-        return Refused(
-            f"{format_money(max(0, allowance))} are left of the {format_money(self.budget or 0)} that are allowed, "
-            f"and the next task can cost {format_money(quote.maximum)}",
-            field="max_cost",
-            fix="run it again with a larger --max-cost (max_cost=); what is done is not paid twice",
-        )
+    def _require(self, allowance: int | None, quote: Quote) -> None:
+        if allowance is not None:
+            budget = allowance if self.budget is None else self.budget
+            require_budget(budget, quote.maximum, "the next task", committed=budget - allowance)
 
     def _take_up(self, attempt: Attempt, task: bytes) -> Flow[Ended]:
         fields = self.earlier[task]

@@ -9,11 +9,11 @@ from edgora.client.account.session import Session
 from edgora.client.files import LocalFile, Uploaded
 from edgora.client.maps.sizing import Measured, Sizer, Unit
 from edgora.client.network.steps import Flow
+from edgora.client.programs.fixes import at_limit
 from edgora.client.programs.ladder import Limit, Rung
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result, limit_met, result_of
-from edgora.client.programs.runs import limit_fix
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
@@ -94,7 +94,7 @@ class ProgramWork:
     def checked(self, program: Program, ticket: Ticket, delivery: Delivery) -> None:
         """Raise TaskFailed if the task has met a limit."""
         if (met := limit_met(delivery)) is not None:
-            result = replace(result_of(ticket, delivery), fix=limit_fix(program, self.plan, met, delivery.code))
+            result = at_limit(result_of(ticket, delivery), met, program, self.plan)
             longest_ms = round(1000 * (self.plan.seconds or 0))
             is_out_of_time = delivery.code is ResultCode.SLOW and ticket.offer.run_ms >= longest_ms
             raise TaskFailed(ProgramFailed(result), None if is_out_of_time else met)

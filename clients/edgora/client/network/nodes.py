@@ -14,10 +14,10 @@ from typing import TypeVar
 import msgspec
 
 from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
+from edgora.client.network.refusals import NoRoute, NotANode, Unreadable, error_of
 from edgora.client.network.steps import Flow, Http, Now, Pause, Race, Reply, Tell, Unreachable
 from edgora.wire import errors, rest
 from edgora.wire.ledger.blocks import max_faulty
-from edgora.wire.problems import error_from_response
 from edgora.wire.urls import NOT_A_NODE_FIX, shown_url
 
 __all__ = [
@@ -49,7 +49,6 @@ Later attempts get the request's full timeout.
 """
 _INFO_PATH = "/v1/info"
 _UNREACHABLE_FIX = "check the URL, and that the node runs"
-_UNREADABLE = "the node's answer is not a"
 _ROUNDS = 4
 """The most passes over all nodes for one request."""
 _PAUSE_MS = 300
@@ -197,7 +196,7 @@ def ask_several(
         failed_passes += 1
         if single_pass or not transient or failed_passes == _ROUNDS:
             raise error
-        unreachable = error.field == "node"  # `_run_pass` sets this field when a node does not answer
+        unreachable = isinstance(error, errors.NoAnswer)
         if unreachable and not nodes.silence_reported and (yield Now()) - began_ms >= _SILENCE_MS:
             nodes.silence_reported = True
             yield Tell("waiting", SILENCE_MESSAGE)
@@ -227,12 +226,12 @@ def _run_pass(
             if reply is None:  # late but perhaps healthy, so it keeps its place in the order
                 continue
             if isinstance(reply, Unreachable):
-                problem: errors.EdgoraError = errors.Unavailable(
+                problem: errors.EdgoraError = errors.NoAnswer(
                     f"{request_line}: {reply.reason}", field="node", fix=_UNREACHABLE_FIX
                 )
             elif reply.status >= 300:  # it refuses, but it works, so it is not demoted
                 nodes.demoted.pop(base, None)
-                problems.append(error_from_response(reply.status, reply.body, request_line))
+                problems.append(error_of(reply, request_line))
                 continue
             else:
                 try:
@@ -284,7 +283,7 @@ def _best_error(problems: Sequence[errors.EdgoraError]) -> errors.EdgoraError:
     refusals = [problem for problem in problems if not isinstance(problem, errors.Unavailable | errors.TooMany)]
     specific = [problem for problem in refusals if not isinstance(problem, errors.NotFound)]
     candidates = specific or refusals or problems
-    return candidates[0] if candidates else errors.Unavailable("no node given", field="node")
+    return candidates[0] if candidates else errors.NoAnswer("no node given", field="node")
 
 
 def demote_node(nodes: Nodes, base: str) -> Flow[None]:
@@ -318,7 +317,7 @@ def decode_reply(reply: Reply, kind: type[R]) -> R:
     try:
         return msgspec.json.decode(reply.body, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise errors.Unavailable(f"{_UNREADABLE} {kind.__name__}: {error}") from None
+        raise Unreadable(f"the node's answer is not a {kind.__name__}: {error}") from None
 
 
 def connect(nodes: Nodes) -> Flow[rest.Info]:
@@ -332,12 +331,9 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
     while True:
         try:
             info = yield from get(nodes, _INFO_PATH, rest.Info)
-        except errors.EdgoraError as error:
-            if error.field is None and (error.status in {400, 404} or error.detail.startswith(_UNREADABLE)):
-                error.field, error.fix = "node", NOT_A_NODE_FIX
-                error.detail = f"{shown_url(nodes.first_node)} does not answer like a node: {error.detail}"
-                error.args = (error.detail,)
-            raise
+        except (NoRoute, NotANode, Unreadable) as error:
+            detail = f"{shown_url(nodes.first_node)} does not answer like a node: {error.detail}"
+            raise type(error)(detail, field="node", fix=NOT_A_NODE_FIX) from None
         try:
             trust = Trust.from_document(unhex(info.genesis), nodes.pinned)
             break

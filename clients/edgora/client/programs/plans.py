@@ -4,17 +4,18 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from statistics import median_low
 
+from edgora.client.account.budget import require_budget
 from edgora.client.account.orders import LEDGER_MS, Order, Quote, compute_quote, draft_offer, exact_price, server_url
 from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
-from edgora.client.amounts import format_bytes, format_money, format_ms
+from edgora.client.amounts import format_bytes, format_ms
 from edgora.client.files import Uploaded, find_source
 from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
 from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import LONG_OUTPUT, Ladder, Limit, Needs, Rung
 from edgora.client.programs.program import Program
-from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
 from edgora.wire.market import times
 from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, FileRef
@@ -105,9 +106,9 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(runtime)]
     if runtime in INSTALLED and not any(seller.terms.engine(runtime) for seller in advertisers(platform.servers)):
         fix = f"ask their operators to run `edgora runtime install {runtime}`"
-        raise Refused(f"no server has the runtime {runtime}", field="runtime", fix=fix)
+        raise NoRuntime(f"no server has the runtime {runtime}", field="runtime", fix=fix)
     if not sellers:
-        raise Unavailable(f"no live server has the runtime {runtime}", field="runtime", fix="see `edgora doctor`")
+        raise NoLiveRuntime(f"no live server has the runtime {runtime}", field="runtime", fix="see `edgora doctor`")
     known = program.known_needs((yield ReadJournal()))
     # The price follows from the first attempt, and the top of the ladder from the servers that accept that price.
     ladder, run_ms = _ladder(program, sellers)
@@ -125,9 +126,8 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         quote = yield from _sent_to_taker(session, quote, takers)
     ladder, run_ms = _ladder(program, takers or sellers)
     if program.max_cost is not None:
+        require_budget(program.max_cost, _reserve(quote, 1), "the task")
         fuel = affordable_fuel(quote, program.max_cost)
-        if not fuel:
-            raise _too_dear(program.max_cost, _reserve(quote, 1))
         ladder = replace(ladder, top=ladder.top._replace(fuel=min(ladder.top.fuel, fuel)))
     first = _first_rung(ladder, known)
     reserves = [_reserve(quote, fuel) for fuel in ladder.fuel_steps(first)]
@@ -266,11 +266,6 @@ def affordable_fuel(quote: Quote, wei: int) -> int:
     return FINE_PER_WHOLE * (max(0, wei - quote.settling) // (_reserve(quote, 1) - quote.settling))
 
 
-def _too_dear(max_cost: int, least: int) -> Refused:
-    detail = f"{format_money(max(0, max_cost))} are allowed, and the task can cost {format_money(least)}"
-    return Refused(detail, field="max_cost", fix="allow more")
-
-
 def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     """Return the plan of a single attempt with the user's own limits, for a consortium before version 3."""
     limits = platform.info.limits
@@ -308,8 +303,7 @@ def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow
     )
     ladder = Ladder(top=top, speed=1, start_pages=start_pages, input_bytes=0)
     quote = yield from compute_quote(session, _order(program, ladder, top, None), CACHE_TTL_MS)
-    if program.max_cost is not None and quote.maximum > program.max_cost:
-        raise _too_dear(program.max_cost, quote.maximum)
+    require_budget(program.max_cost, quote.maximum, "the task")
     return Plan(
         maximum=quote.maximum,
         price=quote.price,

@@ -56,6 +56,8 @@ class Result:
     ticket: Ticket = field(repr=False)
     """The last attempt, like `delivery`."""
     delivery: Delivery = field(repr=False)
+    over_budget: bool = False
+    """Whether it met a limit that a larger `max_cost` would have raised."""
 
     @property
     def ok(self) -> bool:

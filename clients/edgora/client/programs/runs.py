@@ -16,8 +16,9 @@ from edgora.client.files import LocalFile, Uploaded, upload_files
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import connect, demote_node
 from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, UnixTime, Work, WriteJournal
+from edgora.client.programs.fixes import at_limit
 from edgora.client.programs.history import needs_fields, newest_attempt
-from edgora.client.programs.ladder import Limit, Rung
+from edgora.client.programs.ladder import Rung
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result, limit_met, needs_of, result_of
@@ -31,7 +32,7 @@ from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import Wei
 
-__all__ = ["SUBMIT_PATIENCE_MS", "Run", "abandon", "bring_files", "fetch_result", "limit_fix", "longest_wait_ms", "run"]
+__all__ = ["SUBMIT_PATIENCE_MS", "Run", "abandon", "bring_files", "fetch_result", "longest_wait_ms", "run"]
 
 SUBMIT_PATIENCE_MS = 120_000
 _AFTER_DEADLINE_MS = 120_000
@@ -143,7 +144,11 @@ def _climb(
             wanted = rung
             rung, is_short_of_deposit = yield from _afford(session, state, program, agreed, wanted)
             if result is not None and rung.fuel <= result.fuel_used and rung != wanted:  # it would get no further
-                return replace(result, fix=_money_fix(state, is_short_of_deposit=is_short_of_deposit))
+                return replace(
+                    result,
+                    fix=_money_fix(state, is_short_of_deposit=is_short_of_deposit),
+                    over_budget=not is_short_of_deposit,
+                )
             if result is not None and not is_repeat:
                 yield Tell("raised", f"{result.reason}; starting again with {_describe(agreed, rung, result)}")
             try:
@@ -190,7 +195,7 @@ def _climb(
         is_out_of_time = delivery.code is ResultCode.SLOW and offer.run_ms >= round(1000 * (agreed.seconds or 0))
         above = None if is_out_of_time else agreed.ladder.above(tried, met, needs)
         if above is None:
-            return replace(result, fix=limit_fix(program, agreed, met, delivery.code))
+            return at_limit(result, met, program, agreed)
         rung, is_repeat = above, False
 
 
@@ -346,24 +351,3 @@ def _money_fix(state: Run, *, is_short_of_deposit: bool) -> str:
         f"the total of {format_money(state.total)} does not cover a larger attempt: "
         "run it again, which starts higher, with a larger --max-cost (max_cost=) if you gave one"
     )
-
-
-def limit_fix(program: Program, agreed: Plan, met: Limit, code: ResultCode) -> str:
-    """Say whose limit ended the run, and how to raise it."""
-    if met == "memory" and (program.memory_pages is not None or agreed.seconds is None):
-        return "allow more with --memory (memory=)"
-    if met == "output" and (program.output_bytes is not None or agreed.seconds is None):
-        return "allow more with --max-output (output_bytes=)"
-    if met != "fuel":
-        most = agreed.memory if met == "memory" else agreed.output_bytes
-        return f"the servers allow {format_bytes(most)} of {met}: give the program less to do at once"
-    fuel = agreed.ladder.top.fuel
-    if program.run_ms is not None and code is ResultCode.SLOW and program.run_ms <= 1000 * (agreed.seconds or 0) + 1:
-        return "allow more with --seconds (seconds=)"
-    if program.max_cost is not None and agreed.affordable_fuel(program.max_cost) <= fuel:
-        return f"that is what {format_money(program.max_cost)} cover: allow more with --max-cost (max_cost=)"
-    if program.fuel_limit is not None:
-        return "allow more with --fuel-limit (fuel_limit=)" + (", or leave it out" if agreed.seconds else "")
-    if program.run_ms is not None:
-        return "allow more with --seconds (seconds=)"
-    return "the servers allow no more: split the work into several tasks"

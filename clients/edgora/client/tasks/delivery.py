@@ -17,6 +17,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask_several, decode_reply, get, learn_epochs, weak_quorum_size
+from edgora.client.network.refusals import NoRoute
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.client.tasks.stranded import cancel_if_stranded
@@ -221,9 +222,7 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
         answers = yield from ask_several(
             session, request, partial(decode_reply, kind=rest.TaskDelivery), long_poll_ms=long_poll_ms
         )
-    except NotFound as error:
-        if error.field is not None:
-            raise  # the route exists, but the task is unknown
+    except NoRoute:
         return (yield from _fetch_in_parts(session, path))
     _, answer = answers[0]
     return answer

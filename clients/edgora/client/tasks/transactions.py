@@ -36,7 +36,7 @@ def next_tx(session: Session, kind: Kind, lane: int, seq: int, payload: bytes, f
 def is_seq_conflict(error: EdgoraError) -> bool:
     """Return whether the error means a wrong sequence number, as when another process with our key used it first."""
     rule = error.rule if isinstance(error, RuleRefused) else ""
-    return rule in {"DUPLICATE", "SEQ_GAP"} or (isinstance(error, Conflict) and error.field == "seq")
+    return rule in {"DUPLICATE", "SEQ_GAP"} or isinstance(error, Conflict)
 
 
 def post_task_action(session: Session, verb: str, kind: Kind, payload: Cancel | Dispute, lane: int) -> Flow[rest.Task]:

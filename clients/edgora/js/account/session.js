@@ -4,7 +4,7 @@
 // refuses or does not answer; the client then clears the cache and queries again.
 
 import { hex0x } from "../wire/bytes.js";
-import { isTransient, unavailable, untrusted } from "../wire/errors.js";
+import { isTransient, NoAnswer, NoQuorum, untrusted } from "../wire/errors.js";
 import { Nodes, SILENCE_MESSAGE } from "../network/nodes.js";
 import { EventFeed, monotonicMs, pause } from "../network/transport.js";
 import { serverStateKey } from "../keys/trust.js";
@@ -31,10 +31,10 @@ export const CACHE_TTL_MS = 60_000; // how long cached data counts as fresh
 
 /**
  * Return a sentence that tells the user why the client waits. It is cut before "; since N ms", which changes every time.
- * @param {EdgoraError} error
+ * @param {EdgoraError} cause
  */
-export const waitMessage = ({ field, detail }) =>
-  field === "node" ? SILENCE_MESSAGE : detail.split("; since ")[0];
+export const waitMessage = (cause) =>
+  cause instanceof NoAnswer ? SILENCE_MESSAGE : cause.detail.split("; since ")[0];
 
 /** Of two answers, return the one from the later block. @template {{height: number | bigint}} T @param {T} a @param {T} b */
 const newer = (a, b) => (a.height >= b.height ? a : b);
@@ -148,9 +148,7 @@ export class Session extends Nodes {
       if (status.waiting !== "NO_QUORUM") return;
       this.preferNext(); // perhaps only this node is cut off
     }
-    throw unavailable(status.sentence, {
-      field: "consensus", fix: "start the silent nodes again; `edgora status` shows each of them",
-    });
+    throw new NoQuorum(status.sentence);
   }
 
   /**
@@ -176,7 +174,7 @@ export class Session extends Nodes {
         await this.requireQuorum();
       } catch (error) {
         if (!isTransient(error)) throw error;
-        if (error.field === "consensus") cause = error;
+        if (error instanceof NoQuorum) cause = error;
       }
       if (monotonicMs() >= deadline) throw cause;
       const sentence = waitMessage(cause);

@@ -4,7 +4,7 @@
 // node that failed is asked last for a while. A node is identified by its base URL (`base`).
 
 import { maxFaulty } from "../keys/certificates.js";
-import { EdgoraError, isRefusal, refused, unavailable } from "../wire/errors.js";
+import { EdgoraError, NoAnswer, isRefusal, refused, unavailable } from "../wire/errors.js";
 import { race } from "./hedging.js";
 import { monotonicMs, pause, sendRequest } from "./transport.js";
 import { LaterEpoch, Trust } from "../keys/trust.js";
@@ -174,7 +174,7 @@ export class Nodes {
       const refusals = problems.filter(isRefusal);
       // Throw the most telling error: a refusal before an outage, and not_found last among the refusals.
       const bestError = refusals.find(({ code }) => code !== "not_found") ?? refusals[0] ?? problems[0];
-      const noAnswer = bestError.field === "node"; // #runPass marks a missing or invalid answer so
+      const noAnswer = bestError instanceof NoAnswer;
       const busy = problems.find(({ code }) => code === "too_many");
       // A busy node may accept what the others refused, so after a refusal it gets one wait (while busyMs is 0).
       if (busy && busyMs < (isRefusal(bestError) ? 1 : MAX_BUSY_MS)) {
@@ -222,7 +222,7 @@ export class Nodes {
         const base = order[index];
         if (!reply) continue; // slow but perhaps healthy, so it keeps its place in the order
         if ("reason" in reply) {
-          problems.push(unavailable(`${method} ${base}${path}: ${reply.reason}`, { field: "node", fix: UNREACHABLE_FIX }));
+          problems.push(new NoAnswer(`${method} ${base}${path}: ${reply.reason}`, UNREACHABLE_FIX));
           this.demoteNode(base);
         } else if (reply.status >= 300) {
           this.#demoted.delete(base);
@@ -233,7 +233,7 @@ export class Nodes {
             this.#demoted.delete(base);
             this.responsive.add(base);
           } catch (error) {
-            const invalidAnswer = unavailable(`the answer of ${base} to ${path} is invalid: ${error}`, { field: "node" });
+            const invalidAnswer = new NoAnswer(`the answer of ${base} to ${path} is invalid: ${error}`);
             problems.push(error instanceof EdgoraError ? error : invalidAnswer);
             this.demoteNode(base);
           }

@@ -23,7 +23,7 @@ const MAX_RETRIES = 10; // how often to retry when another process has taken the
  * @param {unknown} error
  */
 export const isSeqConflict = (error) =>
-  error instanceof EdgoraError && (["DUPLICATE", "SEQ_GAP"].includes(error.rule ?? "") || (error.code === "conflict" && error.field === "seq"));
+  error instanceof EdgoraError && (["DUPLICATE", "SEQ_GAP"].includes(error.rule ?? "") || error.code === "conflict");
 
 /**
  * Sign the next transaction of a lane.

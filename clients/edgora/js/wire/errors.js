@@ -1,4 +1,4 @@
-// The client's one error class. Its codes and fields match edgora.wire.errors, so a page can handle errors from nodes
+// The client's errors. Their codes and fields match edgora.wire.errors, so a page can handle errors from nodes
 // and from this client in the same way.
 
 /**
@@ -31,6 +31,22 @@ export class EdgoraError extends Error {
    */
   get passing() {
     return ["unavailable", "unknown", "too_many"].includes(this.code);
+  }
+}
+
+/** A node gave no answer, or none that can be read. */
+export class NoAnswer extends EdgoraError {
+  /** @param {string} detail @param {string} [fix] */
+  constructor(detail, fix) {
+    super("unavailable", detail, { field: "node", fix });
+  }
+}
+
+/** Too few validators answer each other. */
+export class NoQuorum extends EdgoraError {
+  /** @param {string} detail */
+  constructor(detail) {
+    super("unavailable", detail, { field: "consensus", fix: "start the silent nodes again; `edgora status` shows each of them" });
   }
 }
 

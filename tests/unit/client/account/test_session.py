@@ -27,11 +27,11 @@ def problem(status: int, code: str, **more) -> Reply:
     )
 
 
-def play(session: Session, answers, **options):
+def play(session: Session, answers, method: str = "GET", **options):
     """Run one ask against scripted answers by node; returns (requests, pauses, result or error)."""
     number = count(1)
     nodes = lambda step: answers(step.url.removesuffix("/v1/info"), next(number))
-    seen = scripted.play(ask(session, "GET", "/v1/info", **options), nodes)
+    seen = scripted.play(ask(session, method, "/v1/info", **options), nodes)
     return [asked.removeprefix("GET ") for asked in seen.asked], seen.pauses, seen.error or seen.result
 
 
@@ -67,7 +67,7 @@ def test_a_refusal_is_raised_and_typed_once_no_node_knows_better(status, code, k
 
 def test_what_a_node_that_is_behind_does_not_know_another_tells() -> None:
     session = Session(NODES, WALLET)
-    behind = lambda node, _: Reply(200, b"{}") if node == "http://c" else problem(404, "not_found")
+    behind = lambda node, _: Reply(200, b"{}") if node == "http://c" else problem(404, "not_found", field="id")
     requests, pauses, reply = play(session, behind)
     assert requests == [f"{node}/v1/info" for node in NODES]
     assert (reply.status, pauses) == (200, [])
@@ -76,7 +76,7 @@ def test_what_a_node_that_is_behind_does_not_know_another_tells() -> None:
 
 @pytest.mark.parametrize("silent", [(), ("http://a",), ("http://b", "http://c")])
 def test_what_nobody_who_answers_knows_is_not_there(silent) -> None:
-    answers = lambda node, _: Unreachable("refused") if node in silent else problem(404, "not_found")
+    answers = lambda node, _: Unreachable("refused") if node in silent else problem(404, "not_found", field="id")
     requests, pauses, error = play(Session(NODES, WALLET), answers)
     assert type(error) is NotFound
     assert (len(requests), pauses) == (3, [])
@@ -104,7 +104,7 @@ def test_a_node_that_was_named_is_the_only_one_asked() -> None:
 
 
 def test_an_empty_body_of_a_head_request_still_has_a_type() -> None:
-    *_, error = play(Session(["http://a"], WALLET), lambda *_: Reply(404, b""))
+    *_, error = play(Session(["http://a"], WALLET), lambda *_: Reply(404, b""), "HEAD")
     assert type(error) is NotFound
 
 
@@ -158,7 +158,7 @@ def test_a_node_that_is_slower_than_another_keeps_its_turn() -> None:
 
 def test_what_some_refuse_is_not_held_back_by_a_busy_node() -> None:
     busy = lambda node, _: (
-        problem(429, "too_many", retry_after_s=60) if node == "http://a" else problem(404, "not_found")
+        problem(429, "too_many", retry_after_s=60) if node == "http://a" else problem(404, "not_found", field="id")
     )
     _, pauses, error = play(Session(NODES, WALLET), busy)
     assert type(error) is NotFound

@@ -1,0 +1,44 @@
+"""For a run that has met a limit: whose limit that was, and how to raise it."""
+
+from dataclasses import replace
+
+from edgora.client.amounts import format_bytes, format_money
+from edgora.client.programs.ladder import Limit
+from edgora.client.programs.plans import Plan
+from edgora.client.programs.program import Program
+from edgora.client.programs.results import Result
+from edgora.wire.market.transactions import ResultCode
+
+__all__ = ["at_limit"]
+
+_MORE_SECONDS = "allow more with --seconds (seconds=)"
+
+
+def at_limit(result: Result, met: Limit, program: Program, agreed: Plan) -> Result:
+    """Return the result with its `fix`, given that the plan has no higher limit."""
+    if met != "fuel":
+        return replace(result, fix=_size_fix(met, program, agreed))
+    is_own_time = program.run_ms is not None and program.run_ms <= 1000 * (agreed.seconds or 0) + 1
+    if is_own_time and result.code is ResultCode.SLOW:
+        return replace(result, fix=_MORE_SECONDS)
+    if program.max_cost is not None and agreed.affordable_fuel(program.max_cost) <= agreed.ladder.top.fuel:
+        fix = f"that is what {format_money(program.max_cost)} cover: allow more with --max-cost (max_cost=)"
+        return replace(result, fix=fix, over_budget=True)
+    return replace(result, fix=_fuel_fix(program, agreed))
+
+
+def _size_fix(met: Limit, program: Program, agreed: Plan) -> str:
+    if met == "memory" and (program.memory_pages is not None or agreed.seconds is None):
+        return "allow more with --memory (memory=)"
+    if met == "output" and (program.output_bytes is not None or agreed.seconds is None):
+        return "allow more with --max-output (output_bytes=)"
+    most = agreed.memory if met == "memory" else agreed.output_bytes
+    return f"the servers allow {format_bytes(most)} of {met}: give the program less to do at once"
+
+
+def _fuel_fix(program: Program, agreed: Plan) -> str:
+    if program.fuel_limit is not None:
+        return "allow more with --fuel-limit (fuel_limit=)" + (", or leave it out" if agreed.seconds else "")
+    if program.run_ms is not None:
+        return _MORE_SECONDS
+    return "the servers allow no more: split the work into several tasks"
