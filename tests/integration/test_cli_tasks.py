@@ -14,7 +14,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from edgora.cli import app
-from edgora.client import Wallet, tiles
+from edgora.client import Journal, Wallet, tiles
 from edgora.client.kernels import from_kernel_output
 from edgora.kernels.images import Raster, photo
 from embedded import ECHO, Embedded
@@ -191,12 +191,12 @@ def test_raw_output(edgora: Edgora, tmp_path: Path) -> None:
 
 
 def test_for_people_it_shows_the_price_and_asks_before_it_signs(edgora: Edgora, home: Path) -> None:
-    before = (home / "ue.journal").read_bytes() if (home / "ue.journal").exists() else b""
+    before = Journal(home / "ue.journal").tasks()
     asked = edgora("submit", "--kernel", "spin")
     assert asked.exit_code == 1, "nobody said yes"
     assert "maximum cost" in asked.stdout
     assert "sign and submit?" in asked.stderr
-    assert ((home / "ue.journal").read_bytes() if before else b"") == before
+    assert Journal(home / "ue.journal").tasks() == before
     yes = edgora("submit", "--kernel", "spin", "--arg", "rounds=10000", "--yes")
     assert yes.exit_code == 0
     assert "certified by a quorum at height" in yes.stdout

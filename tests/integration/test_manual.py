@@ -9,7 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.client import Client
+from edgora.client import Client, Journal
 from edgora.kernels.images import photo
 from embedded import Embedded
 
@@ -71,7 +71,7 @@ def test_a_program_that_is_interrupted_goes_on(
             exec(program, {})
     exec(program, {})
     assert capsys.readouterr().out == "OK SETTLED\n"
-    assert Path("ue.journal").read_bytes().count(b'"submission"') == 1
+    assert len(Journal(Path("ue.journal")).tasks()) == 1
 
 
 @pytest.mark.usefixtures("folder")

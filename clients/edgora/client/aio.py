@@ -277,6 +277,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     async def aclose(self) -> None:
         """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""
         await self._maps.close()
+        self._close_journal()
         if self._owns_http:
             await self._http.aclose()
 

@@ -95,13 +95,15 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
     ) -> None:
         self._pins: Pins | None = None
         """Where the consortium is still to be pinned."""
+        self._own_journal: Journal | None = None
         if nodes is None:
             nodes = node_urls(os.environ.get("EDGORA_NODE", "").split() or LOCAL_NODES)
             self._pins, self._pinned_node = Pins(), nodes[0]
             genesis_id = genesis_id or self._pins.binding(nodes[0])
             if wallet is None:
                 wallet, key = open_key(None, lambda sentence: sys.stderr.write(f"edgora: {sentence}\n"))
-                journal = journal or Journal(journal_path(key))
+                if journal is None:
+                    journal = self._own_journal = Journal(journal_path(key))
         pinned = None if genesis_id is None else unhex(genesis_id)
         urls = node_urls(nodes)
         self._logins = Logins(urls)
@@ -116,6 +118,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
             open_runs=claims_of(journal.path.resolve()) if isinstance(journal, Journal) else Claims(),
         )
         self.journal = journal or MemoryJournal()
+        self._handover = journal.handover() if isinstance(journal, Journal) else None
         self._on_progress = on_progress
         self._on_done = on_done
         self._lock_opener = open_lock
@@ -123,6 +126,13 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
         self._http: HttpClient = http or self._new_http(limits=_LIMITS, max_reply_bytes=None)
         self._owns_http = http is None
         self._signing_mutex: Mutex = self._mutex_class()  # see `steps.AcquireMutex`
+
+    def _close_journal(self) -> None:
+        """From now on, an equal call does not take up the results that this client has got."""
+        if self._handover is not None:
+            self._handover.close()
+        if self._own_journal is not None:
+            self._own_journal.close()
 
     def _open_lock(self, step: OpenLock) -> LockResult:
         if self._lock_opener is None:
@@ -148,9 +158,11 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
             case Entropy(octets):
                 return os.urandom(octets)
             case WriteJournal(task, stage, fields):
+                if self._handover is not None and fields.get("closed") is True:
+                    self._handover.add(task)
                 self.journal.note(task, stage, fields)
             case ReadJournal():
-                return self.journal.tasks()
+                return self.journal.entries()
             case Tell() if self._on_progress is not None:
                 self._on_progress(step)
             case Done() if self._on_done is not None:

@@ -308,6 +308,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
     def close(self) -> None:
         """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""
         self._maps.close()
+        self._close_journal()
         if self._owns_http:
             self._http.close()
 

@@ -27,16 +27,14 @@ from edgora.client.keys.claims import Claims
 from edgora.client.keys.trust import salted_digest
 from edgora.client.maps.schedule import Recalled
 from edgora.client.maps.sizing import Unit
-from edgora.client.programs.history import Entries, newest_attempt
 from edgora.client.programs.ladder import Rung
 from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.records import Entries, Indexed, Record, all_with, newest_with
+from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, results_folder
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import Refused
 
 __all__ = ["Interrupted", "ResultFolder", "interrupted_map", "is_dropped", "units_field"]
-
-_KEPT_S = 7 * 86_400
-"""The results of a map that nobody has gone on with for this long are removed."""
 
 
 def units_field(start: int, units: Sequence[Unit]) -> str:
@@ -59,13 +57,25 @@ class Interrupted(NamedTuple):
 
 
 def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Claims) -> Interrupted | None:
-    """Return the newest map with this key, unless it has ended or is among those `running`."""
-    _, newest = newest_attempt(entries, "map_key", key) or (b"", None)
+    """Return the map with this key that is to go on, if there is one that is not among those `running`.
+
+    A program that was killed makes its calls again in their order. So the maps that it had ended come first, and then
+    the newest, unless that has ended.
+    """
+    for map_id in entries.orphans(key) if isinstance(entries, Indexed) else ():
+        own = {} if map_id in running else dict(all_with(entries, "map", map_id))
+        if any(fields["genesis_id"] == genesis_id for fields in own.values()):
+            return _recall(map_id, own)
+    _, newest = next(newest_with(entries, "map_key", key), (b"", None))
     if newest is None or newest["map"] in running or newest["genesis_id"] != genesis_id:
         return None
-    own = {task: fields for task, fields in entries.items() if fields.get("map") == newest["map"]}
-    if any(fields.get("closed") for fields in own.values()):
-        return None
+    if any(fields.get("closed") for _, fields in newest_with(entries, "map", newest["map"])):
+        return None  # one of its last attempts says so, which spares reading the others
+    own = dict(all_with(entries, "map", newest["map"]))
+    return None if any(fields.get("closed") for fields in own.values()) else _recall(newest["map"], own)
+
+
+def _recall(map_id: str, own: Mapping[bytes, Record]) -> Interrupted:
     recalled: list[Recalled] = []
     spans: list[tuple[int, ...]] = []
     cost = most = 0
@@ -75,7 +85,7 @@ def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Claims
             continue
         start, count = map(int, fields["units"].split(":")[:2])
         offer, has_ended = ticket_of(task, dict(fields)).offer, "most" in fields
-        reserve = int(fields["most" if has_ended else "reserve"])
+        reserve = int(fields["most"] if has_ended else fields["reserve"])
         span = (start, start + count, has_ended)
         at = bisect_left(spans, (start,))
         is_copy = not has_ended and spans[at : at + 1] == [span]
@@ -86,14 +96,14 @@ def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Claims
             recalled.append(Recalled(start, start + count, rung, reserve, task))
         else:
             cost, most = cost + int(fields.get("cost", 0)), most + reserve
-    return Interrupted(newest["map"], recalled, own, cost, most)
+    return Interrupted(map_id, recalled, own, cost, most)
 
 
 class ResultFolder:
     """The verified results of one map, a file for each task. Only its owner may read it. Every method blocks."""
 
     def __init__(self, journal: Path, map_id: str) -> None:
-        self._folder = Path(f"{journal}.maps") / map_id
+        self._journal, self._folder = journal, results_folder(journal, map_id)
 
     def keep(self, delivery: Delivery) -> None:
         """Raises Refused if the disk is full."""
@@ -117,9 +127,10 @@ class ResultFolder:
         return None
 
     def remove(self) -> None:
-        """Remove this map's results, and those of maps that were given up long ago."""
-        shutil.rmtree(self._folder, ignore_errors=True)
+        """Remove this map's results, unless its client does when it closes, and those that were given up long ago."""
+        if not is_held(self._journal, self._folder.name):
+            shutil.rmtree(self._folder, ignore_errors=True)
         with suppress(OSError):
             for other in list(self._folder.parent.iterdir()):
-                if time.time() - other.stat().st_mtime > _KEPT_S:
+                if time.time() - other.stat().st_mtime > RESULTS_KEPT_MS / 1000:
                     shutil.rmtree(other, ignore_errors=True)

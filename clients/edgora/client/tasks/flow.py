@@ -43,9 +43,9 @@ from edgora.client.network.steps import (
     WriteJournal,
 )
 from edgora.client.tasks.delivery import Delivery, deliver
-from edgora.client.tasks.journal import FINAL_STAGES
 from edgora.client.tasks.locks import Unsigned, interrupted_lock, lock_funds
 from edgora.client.tasks.offers import PreparedOffer, SourceFailed, ensure_funds, prepare_offer
+from edgora.client.tasks.records import RETENTION_MS, unfinished
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.client.tasks.transactions import is_seq_conflict, next_seq, next_tx, post_task_action
 from edgora.client.tasks.watch import PAST_ASSIGNED, finish, watch
@@ -74,8 +74,6 @@ __all__ = [
 
 _EXECUTE_WAIT_MS = 5_000
 """How long a node waits for the ledger to execute a task. Then the client checks for a quorum and retries."""
-RETENTION_MS = 3_600_000
-"""How long nodes keep ended tasks."""
 _SUBMIT_PATH = f"/v1/tasks?timeout_ms={_EXECUTE_WAIT_MS}"
 _STALE_OFFER_RULES = frozenset(
     (
@@ -347,9 +345,7 @@ def resume(session: Session) -> Flow[list[Ticket]]:
     refuses, tasks of other consortia, and tasks delivered so long ago that the nodes no longer keep them.
     """
     tickets = []
-    for task, fields in (yield ReadJournal()).items():
-        if fields["stage"] in FINAL_STAGES or "submission" not in fields:
-            continue
+    for task, fields in unfinished((yield ReadJournal()), (yield UnixTime())):
         if session.trust is None:
             yield from connect(session)
         trust, _ = session.known()
@@ -359,7 +355,5 @@ def resume(session: Session) -> Flow[list[Ticket]]:
             on_ledger = yield from resend(session, task, fields["submission"].encode())
             if not on_ledger:
                 continue
-        ticket = ticket_of(task, fields)
-        if fields["stage"] != "delivered" or (yield UnixTime()) < ticket.offer.deadline_ms + RETENTION_MS:
-            tickets.append(ticket)
+        tickets.append(ticket_of(task, dict(fields)))
     return tickets

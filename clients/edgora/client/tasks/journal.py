@@ -1,4 +1,4 @@
-"""The client's write-ahead journal: one line of JSON for each stage of a task, written before the client acts on it.
+"""The client's write-ahead journal: a record for each task, whose every stage is written before the client acts on it.
 
 The stages are "signed", "accepted", "delivered", and one of `FINAL_STAGES`. A task that is paid by a lock begins with
 "locking".
@@ -6,28 +6,24 @@ The stages are "signed", "accepted", "delivered", and one of `FINAL_STAGES`. A t
 After a crash the client reads the journal and resends the same signed bytes, which the ledger executes only once. It
 can then still verify and open the result.
 
-The journal holds no input and no key to an input, but it does hold the secrets that open the results. The file's mode
+The journal holds no input and no key to an input, but it does hold the secrets that open the results. Its files' mode
 is therefore 0600.
 """
 
-import fcntl
 import os
-import threading
-import weakref
+import time
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
-import msgspec
-
-from edgora.fsync import sync
-from edgora.wire.errors import Refused
+from edgora.client.tasks.records import FINAL_STAGES, Entries, Indexed, Key, Record
+from edgora.client.tasks.stored import table
+from edgora.client.tasks.stored.database import Database
+from edgora.client.tasks.stored.handover import Handover, orphans
+from edgora.client.tasks.stored.lines import Lines
+from edgora.client.tasks.stored.retention import forget_some
 
 __all__ = ["FINAL_STAGES", "Journal", "MemoryJournal"]
-
-FINAL_STAGES = frozenset(("settled", "refunded", "refused"))
-"""The stages after which nothing is left to do. "refused" means that the ledger refused the task permanently."""
 
 
 class MemoryJournal:
@@ -48,90 +44,81 @@ class MemoryJournal:
         """Return the fields of every task, oldest task first."""
         return dict(self._tasks)
 
+    def entries(self) -> Entries:
+        """Like `tasks`, to search with the functions of `records`."""
+        return cast("Entries", self.tasks())
+
 
 class Journal(MemoryJournal):
-    """A journal in a file, which several processes may use at once. Each sees what the others note.
+    """A journal in the database `PATH.sqlite`, which several processes may use at once. Each sees what the others note.
 
-    A last line that a crash left incomplete is removed. Any other damage raises Refused.
+    It takes over what earlier releases note in `PATH` itself, and keeps an ended task for 30 days. Damage raises Refused.
     """
 
     def __init__(self, path: Path) -> None:
         super().__init__()
-        self.path = path = Path(path)
-        try:
-            path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
-        except OSError as error:
-            raise Refused(f"journal {path}: {error.strerror}", field="journal") from None
-        self._close = weakref.finalize(self, os.close, self._fd)
-        self._close.atexit = False  # an exit handler may still cancel a task
-        self._read_bytes = self._read_lines = 0
-        self._mutex = threading.Lock()
-        with self._up_to_date():
-            pass
+        self.path = Path(path)
+        self._database = Database(Path(os.path.realpath(path)), table.prepare)
+        self._lines = Lines(self._database)
+        self._up_to_date()
 
     def note(self, task: bytes, stage: str, fields: Mapping[str, Any]) -> None:
-        line = msgspec.json.encode({"task": "0x" + task.hex(), "stage": stage, **fields}) + b"\n"
-        with self._up_to_date():
-            self._append(line)
-            self._read_bytes += len(line)
-            self._read_lines += 1
-            super().note(task, stage, fields)
-        if stage in {"locking", "signed"}:  # later stages need no fsync: the nodes can report them again
-            sync(self._fd)
+        database, now_ms = self._up_to_date(), _unix_ms()
+        is_new = stage in {"locking", "signed"}
+        with database.transaction(flush=is_new):  # the nodes can report later stages again
+            table.write(database, task, {**fields, "stage": stage}, now_ms)
+            if is_new:
+                forget_some(database, now_ms)
 
     def task(self, task: bytes) -> dict[str, Any] | None:
-        with self._up_to_date() if self._close.alive else nullcontext():
-            return super().task(task)
+        return cast("dict[str, Any] | None", table.read(self._up_to_date(), task))
 
     def tasks(self) -> dict[bytes, dict[str, Any]]:
-        with self._up_to_date() if self._close.alive else nullcontext():
-            return super().tasks()
+        return {task: dict(record) for task, record in table.select(self._up_to_date(), "ORDER BY number")}
 
-    @contextmanager
-    def _up_to_date(self) -> Iterator[None]:
-        """Lock the file, and read what others have added. Under the lock, a part of a line can only be a crash's."""
-        with self._mutex:
-            try:
-                with suppress(OSError):  # a network drive may have no locks
-                    fcntl.flock(self._fd, fcntl.LOCK_EX)
-                if os.fstat(self._fd).st_size != self._read_bytes:
-                    self._read_on()
-                yield
-            finally:
-                with suppress(OSError):
-                    fcntl.flock(self._fd, fcntl.LOCK_UN)
+    def entries(self) -> Entries:
+        return _Stored(self._up_to_date())
 
-    def _read_on(self) -> None:
-        self._read_bytes = min(self._read_bytes, os.fstat(self._fd).st_size)  # its owner may have emptied it
-        with open(self._fd, "rb", closefd=False) as file:
-            file.seek(self._read_bytes)
-            for line in file:
-                if not line.endswith(b"\n"):
-                    os.ftruncate(self._fd, self._read_bytes)
-                    return
-                try:
-                    entry = msgspec.json.decode(line, type=dict[str, Any])
-                    task = bytes.fromhex(entry.pop("task")[2:])  # after "0x"
-                    MemoryJournal.note(self, task, entry.pop("stage"), entry)
-                except (msgspec.DecodeError, KeyError, ValueError, TypeError) as error:
-                    detail = f"journal {self.path}, line {self._read_lines + 1}: {error}"
-                    raise Refused(f"{detail}; move the file away to start anew", field="journal") from None
-                self._read_bytes += len(line)
-                self._read_lines += 1
-
-    def _append(self, line: bytes) -> None:
-        """Write the whole line or nothing, because a partial line would corrupt the next. Raises Refused on failure."""
-        try:
-            written = os.write(self._fd, line)
-            if written == len(line):
-                return
-            line_start = os.lseek(self._fd, 0, os.SEEK_CUR) - written
-            os.ftruncate(self._fd, line_start)
-            reason = "no room for a whole line"
-        except OSError as error:
-            reason = str(error.strerror)
-        raise Refused(f"the journal cannot be written: {reason}", field="journal", fix="make room on its disk")
+    def handover(self) -> Handover:
+        """Return the place where one more client notes which results it has handed to its program."""
+        return Handover(self._database, _unix_ms)
 
     def close(self) -> None:
-        self._close()
+        self._database.close()
+
+    def _up_to_date(self) -> Database:
+        self._lines.catch_up(_unix_ms())
+        return self._database
+
+
+class _Stored(Indexed):
+    def __init__(self, database: Database) -> None:
+        self._database = database
+
+    def __getitem__(self, task: bytes) -> Record:
+        if (record := table.read(self._database, task)) is None:
+            raise KeyError(task)
+        return record
+
+    def __len__(self) -> int:
+        return int(self._database.run("SELECT count(*) FROM tasks")[0][0])
+
+    def __iter__(self) -> Iterator[bytes]:
+        return (task for (task,) in self._database.run("SELECT task FROM tasks ORDER BY number"))
+
+    def __reversed__(self) -> Iterator[bytes]:
+        return (task for task, _ in table.newest_first(self._database))
+
+    def newest_with(self, field: Key, value: str) -> Iterator[tuple[bytes, Record]]:
+        return table.newest_first(self._database, f"[{field}] = ?", (value,))
+
+    def unfinished(self, now_ms: int) -> list[tuple[bytes, Record]]:
+        # Without the plus, SQLite reads the whole table to save the sorting.
+        return table.select(self._database, "WHERE unfinished_until_ms > ? ORDER BY +number", (now_ms,))
+
+    def orphans(self, key: str) -> Iterator[str]:
+        return orphans(self._database, key, _unix_ms())
+
+
+def _unix_ms() -> int:
+    return time.time_ns() // 1_000_000

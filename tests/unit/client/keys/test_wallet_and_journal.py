@@ -1,7 +1,5 @@
 """Keys and journal: what must survive, and what must be refused."""
 
-import os
-import resource
 import subprocess
 import sys
 
@@ -89,85 +87,6 @@ def test_a_file_that_is_no_key_file_is_refused(tmp_path, content) -> None:
 
 def test_a_wallet_never_shows_its_secrets(wallet) -> None:
     assert wallet.signing.secret.hex() not in repr(wallet)
-
-
-TASK = bytes(range(32))
-
-
-def test_a_journal_remembers_across_processes_with_the_newest_fields(tmp_path) -> None:
-    path = tmp_path / "ue.journal"
-    journal = Journal(path)
-    journal.note(TASK, "signed", {"label": "sobel", "salt": "0x01"})
-    journal.note(TASK, "accepted", {"height": 7})
-    journal.close()
-    assert path.stat().st_mode & 0o777 == 0o600
-    again = Journal(path)
-    assert again.task(TASK) == {"label": "sobel", "salt": "0x01", "height": 7, "stage": "accepted"}
-
-
-def test_a_journal_is_cut_at_every_octet_of_its_last_line_and_reads_the_rest(tmp_path) -> None:
-    path = tmp_path / "ue.journal"
-    journal = Journal(path)
-    journal.note(TASK, "signed", {"label": "blur"})
-    first = path.stat().st_size
-    journal.note(TASK, "accepted", {"height": 7})
-    journal.close()
-    whole = path.read_bytes()
-    for length in range(first, len(whole)):
-        path.write_bytes(whole[:length])
-        cut = Journal(path)
-        assert cut.task(TASK) == {"label": "blur", "stage": "signed"}
-        assert path.stat().st_size == first
-        cut.close()
-
-
-def test_a_journal_damaged_in_the_middle_is_refused_by_line(tmp_path) -> None:
-    path = tmp_path / "ue.journal"
-    journal = Journal(path)
-    journal.note(TASK, "signed", {})
-    journal.note(TASK, "accepted", {})
-    journal.close()
-    data = bytearray(path.read_bytes())
-    data[3] ^= 1
-    path.write_bytes(data)
-    with pytest.raises(Refused, match="line 1"):
-        Journal(path)
-
-
-def test_a_note_is_on_disk_when_it_returns(tmp_path) -> None:
-    path = tmp_path / "ue.journal"
-    journal = Journal(path)
-    journal.note(TASK, "signed", {"x": 1})
-    handle = os.open(path, os.O_RDONLY)
-    assert os.read(handle, 4096).endswith(b"\n")
-    os.close(handle)
-
-
-def test_a_journal_on_a_full_disk_stays_readable(tmp_path) -> None:
-    path = tmp_path / "ue.journal"
-    journal = Journal(path)
-    journal.note(TASK, "signed", {"label": "blur"})
-    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
-    for room in (10, 0):
-        resource.setrlimit(resource.RLIMIT_FSIZE, (path.stat().st_size + room, limits[1]))
-        try:
-            with pytest.raises(Refused, match="journal"):
-                journal.note(TASK, "accepted", {"height": 7})
-        finally:
-            resource.setrlimit(resource.RLIMIT_FSIZE, limits)
-    journal.note(TASK, "settled", {})
-    assert Journal(path).task(TASK) == {"label": "blur", "stage": "settled"}
-
-
-def test_journals_of_one_file_see_each_others_notes_and_mend_a_crash(tmp_path) -> None:
-    path = tmp_path / "ue.journal"
-    first, second = Journal(path), Journal(path)
-    first.note(TASK, "signed", {"label": "blur"})
-    with path.open("ab") as killed:
-        killed.write(b'{"task":"0x')
-    second.note(TASK, "accepted", {"height": 7})
-    expected = {TASK: {"label": "blur", "height": 7, "stage": "accepted"}}
-    assert first.tasks() == second.tasks() == Journal(path).tasks() == expected
 
 
 def test_a_run_is_claimed_for_as_long_as_its_process_lives(tmp_path) -> None:

@@ -1,0 +1,174 @@
+"""What the journal knows of a task, and how flows search for it without reading all the others."""
+
+from abc import abstractmethod
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import Any, Literal, Required, TypeAlias, TypedDict, cast
+
+import msgspec
+
+__all__ = [
+    "FINAL_STAGES",
+    "RETENTION_MS",
+    "Entries",
+    "Indexed",
+    "Key",
+    "Record",
+    "all_with",
+    "holds_money",
+    "is_under_way",
+    "newest_with",
+    "unfinished",
+    "unfinished_until_ms",
+]
+
+FINAL_STAGES = frozenset(("settled", "refunded", "refused"))
+"""The stages after which nothing is left to do. "refused" means that the ledger refused the task permanently."""
+RETENTION_MS = 3_600_000
+"""How long nodes keep ended tasks."""
+_FOREVER = 2**63 - 1
+_SEARCHED_IN_MEMORY = 10_000
+"""How far back `newest_with` looks where there is no index, so that a call does not get ever slower."""
+
+
+class Record(TypedDict, total=False):
+    """The client's own fields of a task. Each is a column of the database; any other is a caller's remark.
+
+    Bytes are 0x-hex. Wei are decimal text, because they exceed 64 bits.
+    """
+
+    stage: Required[str]
+    # The ticket (`ticket`).
+    label: str
+    salt: str
+    secret: str
+    tx_hash: str
+    genesis_id: str
+    nodes: list[str]
+    submission: str
+    # An offer whose money is being locked (`locks`).
+    order: str
+    offer: str
+    source_url: str
+    stored: str
+    # What the ledger has said.
+    height: int
+    rule: str
+    why: str
+    code: str
+    fuel_used: int
+    cost_wei: str
+    most_wei: str
+    amount: str
+    # An attempt of a program (`programs.history`).
+    name: str
+    module: str
+    job: str
+    request: str
+    run: str
+    attempt: str
+    total: str
+    spent: str
+    needs: list[int]
+    certified: list[int]
+    ended: bool
+    # An attempt of a map (`maps.memory`).
+    map: str
+    map_key: str
+    units: str
+    raised: str
+    reserve: str
+    cost: str
+    most: str
+    packed: str
+    tile: str
+    closed: bool
+
+
+Key = Literal["stage", "run", "request", "job", "module", "map", "map_key"]
+"""The fields that have an index."""
+
+
+class Indexed(Mapping[bytes, Mapping[str, Any]]):
+    """Records by task, oldest first, which are read only when they are asked for."""
+
+    @abstractmethod
+    def __reversed__(self) -> Iterator[bytes]: ...
+
+    @abstractmethod
+    def newest_with(self, field: Key, value: str) -> Iterator[tuple[bytes, Record]]: ...
+
+    @abstractmethod
+    def unfinished(self, now_ms: int) -> list[tuple[bytes, Record]]: ...
+
+    @abstractmethod
+    def orphans(self, key: str) -> Iterator[str]:
+        """Yield the maps of this key that have ended, but whose client was killed before it closed. Oldest first."""
+
+
+Entries: TypeAlias = Indexed | dict[bytes, Mapping[str, Any]]
+"""The answer to `ReadJournal`."""
+
+
+def newest_with(entries: Entries, field: Key, value: str) -> Iterator[tuple[bytes, Record]]:
+    """Yield the recent tasks that have this value, newest first."""
+    if isinstance(entries, Indexed):
+        return entries.newest_with(field, value)
+    recent = islice(reversed(_records(entries).items()), _SEARCHED_IN_MEMORY)
+    return ((task, record) for task, record in recent if record.get(field) == value)
+
+
+def all_with(entries: Entries, field: Key, value: str) -> list[tuple[bytes, Record]]:
+    """Return all tasks that have this value, oldest first."""
+    if isinstance(entries, Indexed):
+        return list(entries.newest_with(field, value))[::-1]
+    return [(task, record) for task, record in _records(entries).items() if record.get(field) == value]
+
+
+def unfinished(entries: Entries, now_ms: int) -> list[tuple[bytes, Record]]:
+    """Return the signed tasks that are not final, without delivered ones that the nodes have forgotten. Oldest first."""
+    if isinstance(entries, Indexed):
+        return entries.unfinished(now_ms)
+    return [(task, record) for task, record in _records(entries).items() if now_ms < (unfinished_until_ms(record) or 0)]
+
+
+def _records(entries: dict[bytes, Mapping[str, Any]]) -> dict[bytes, Record]:
+    return cast("dict[bytes, Record]", entries)
+
+
+def unfinished_until_ms(record: Record) -> int | None:
+    """Return until when `unfinished` lists a task. None if it does not."""
+    if record["stage"] in FINAL_STAGES or (signed := _signed(record)) is None:
+        return None
+    return min(signed.offer.deadline_ms + RETENTION_MS, _FOREVER) if record["stage"] == "delivered" else _FOREVER
+
+
+def is_under_way(record: Record) -> bool:
+    """Return whether the client has yet to learn how a task has ended."""
+    return record["stage"] not in {"delivered", *FINAL_STAGES} and "most" not in record
+
+
+def holds_money(record: Record) -> bool:
+    """Return whether money may still be locked on the chain for a task."""
+    if record["stage"] in {"settled", "refunded"}:
+        return False
+    signed = _signed(record)
+    return "order" in record if signed is None else signed.voucher is None
+
+
+class _Offer(msgspec.Struct):
+    deadline_ms: int
+
+
+class _Signed(msgspec.Struct):
+    """The part of a submission that all releases have written alike."""
+
+    offer: _Offer
+    voucher: dict[str, Any] | None = None
+
+
+def _signed(record: Record) -> _Signed | None:
+    try:
+        return msgspec.json.decode(record["submission"], type=_Signed)
+    except (KeyError, TypeError, msgspec.DecodeError):
+        return None

@@ -1,0 +1,139 @@
+"""One SQLite file that threads, processes and forked children share. Its failures are raised as Refused."""
+
+import fcntl
+import os
+import sqlite3
+import threading
+import weakref
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from edgora.wire.errors import Refused
+
+__all__ = ["Database", "locked"]
+
+_BUSY_S = 60
+_NETWORK_DRIVES = ("nfs", "cifs", "smb", "9p", "afs", "ceph", "lustre", "gpfs", "beegfs", "fuse.", "virtiofs", "vboxsf")
+_FIXES = {
+    sqlite3.SQLITE_FULL: "make room on its disk",
+    sqlite3.SQLITE_IOERR: "make room on its disk",
+    sqlite3.SQLITE_BUSY: "end the process that keeps it locked",
+    sqlite3.SQLITE_CORRUPT: "move the file away to start anew",
+    sqlite3.SQLITE_NOTADB: "move the file away to start anew",
+}
+
+
+class Database:
+    """It connects when it is used, also after `close`. `prepare` makes the tables."""
+
+    def __init__(self, journal: Path, prepare: Callable[["Database"], None]) -> None:
+        self.journal, self.path = journal, Path(f"{journal}.sqlite")
+        self._prepare = prepare
+        self._connection: sqlite3.Connection | None = None
+        self._has_log = False
+        self.mutex = threading.RLock()
+        with _REGISTRY:
+            _DATABASES.add(self)
+
+    def run(self, statement: str, values: Sequence[object] = ()) -> list[Any]:
+        """Execute a statement, and return all its rows."""
+        with self.connected() as connection:
+            return connection.execute(statement, values).fetchall()
+
+    @contextmanager
+    def transaction(self, *, flush: bool = False) -> Iterator[None]:
+        """Write all or nothing. It survives the process; with `flush`, a power cut too."""
+        with self.connected() as connection:
+            connection.rollback()  # Ctrl-C may have struck between the last one's statements
+            connection.execute(f"PRAGMA synchronous = {'NORMAL' if self._has_log and not flush else 'FULL'}")
+            with connection:
+                connection.execute("BEGIN IMMEDIATE")
+                yield
+
+    @contextmanager
+    def connected(self) -> Iterator[sqlite3.Connection]:
+        """Keep other threads out."""
+        with self.mutex:
+            try:
+                yield self._connection or self._connect()
+            except sqlite3.DatabaseError as error:
+                fix = _FIXES.get(getattr(error, "sqlite_errorcode", 0) & 0xFF)
+                raise Refused(f"journal {self.path}: {error}", field="journal", fix=fix) from None
+            except OSError as error:
+                raise Refused(f"journal {self.journal}: {error.strerror}", field="journal") from None
+
+    def _connect(self) -> sqlite3.Connection:
+        self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        with locked(self.journal) as has_locks:  # SQLite does not wait for others when it changes a file's mode
+            # An existing file is not opened here: closing it would drop the locks of all this process's connections.
+            with suppress(FileExistsError):
+                self.path.touch(0o600, exist_ok=False)
+            uri = self.path.as_uri() + ("" if has_locks else "?nolock=1")
+            connection = sqlite3.connect(uri, timeout=_BUSY_S, isolation_level=None, check_same_thread=False, uri=True)
+            self._disconnect = weakref.finalize(self, connection.close)
+            self._disconnect.atexit = False  # an exit handler may still cancel a task
+            self._connection = connection
+            try:
+                connection.execute("PRAGMA fullfsync = ON")  # see `edgora.fsync`
+                # A write-ahead log saves most flushes, but needs memory that all its users share.
+                wanted = "WAL" if has_locks and not _is_on_network(self.path) else "TRUNCATE"
+                self._has_log = connection.execute(f"PRAGMA journal_mode = {wanted}").fetchone() == ("wal",)
+                connection.execute(f"PRAGMA journal_size_limit = {2**23}")
+                self._prepare(self)
+            except BaseException:
+                self.close()
+                raise
+        return connection
+
+    def close(self) -> None:
+        with self.mutex:
+            if self._connection is not None:
+                self._connection = None
+                self._disconnect()
+
+
+@contextmanager
+def locked(journal: Path) -> Iterator[bool]:
+    """Hold the lock that released clients take too. Yield False on a drive that has no locks."""
+    descriptor = os.open(journal, os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        has_locks = False
+        with suppress(OSError):
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            has_locks = True
+        yield has_locks
+    finally:
+        os.close(descriptor)
+
+
+def _is_on_network(path: Path) -> bool:
+    """Only Linux tells."""
+    try:
+        mounts = [line.split(" ") for line in os.fsdecode(Path("/proc/self/mounts").read_bytes()).split("\n") if line]
+    except OSError:
+        return False
+    kinds = {mount[1].replace("\\040", " "): mount[2] for mount in mounts}
+    return next((kinds[folder] for folder in map(str, path.parents) if folder in kinds), "").startswith(_NETWORK_DRIVES)
+
+
+_DATABASES = weakref.WeakSet[Database]()
+_REGISTRY = threading.Lock()
+_FORKING = ExitStack()
+
+
+def _before_fork() -> None:
+    """A child would believe that it has its parent's locks, and damage the file."""
+    _REGISTRY.acquire()
+    for database in list(_DATABASES):
+        _FORKING.enter_context(database.mutex)
+        database.close()
+
+
+def _after_fork() -> None:
+    _FORKING.close()
+    _REGISTRY.release()
+
+
+os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork)
