@@ -1,11 +1,11 @@
 """The SDK for a UE (a user's device). It needs only `wire`, `crypto` and `kernels`, and no server code.
 
-    with Client("http://127.0.0.1:8100") as ue:
-        order = order_for_kernel("sobel", Path("photo.png").read_bytes(), {})
-        delivery = ue.compute(order)
+    with Client() as edge:
+        edge.run("sobel", Path("photo.png")).save("edges.png")
 
 The client's logic is written as flows: generators that do no I/O, but yield steps such as "send this request". A new
-operation is a new flow, plus one line in each of the two clients. `../js` is the same client in JavaScript.
+operation is a flow or a method in `operations`, plus one line in each of the two clients. `../js` is a client in
+JavaScript, without functions and maps.
 """
 
 from edgora.client.account.orders import Order, Quote

@@ -5,24 +5,23 @@ A flow is a generator that yields steps, such as "send this request", and is sen
 
 import asyncio
 import os
-from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
 import httpx2
 import msgspec
 
 from edgora.client.account import exits, funding, orders, session
-from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
-from edgora.client.functions.calls import fix_shown, single_call
 from edgora.client.maps import kernels
-from edgora.client.maps.arguments import Mappable, ProofPath, ShowsProgress, kernel_driver, map_driver
 from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
+from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
-from edgora.client.models import require_libraries
-from edgora.client.models.results import Box, Found, Label, ModelSource, Photo
+from edgora.client.maps.progress import MapProgress
+from edgora.client.methods import described_as
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
@@ -40,21 +39,21 @@ from edgora.client.network.steps import (
     Unreachable,
     Work,
 )
-from edgora.client.programs import plans, runs
+from edgora.client.operations import Items, Operations
+from edgora.client.programs import plans
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
-from edgora.client.programs.results import Result
+from edgora.client.programs.results import Result, fetch_result
 from edgora.client.shell import Shell, copy_signature, loop_ms, node_urls, request_arguments
 from edgora.client.tasks import flow
-from edgora.client.tasks.flow import Delivery
 from edgora.client.tasks.locks import unless_open
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
-from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
-    from edgora.client.models.asynchronous import AsyncModel, AsyncModels
-    from edgora.client.models.ready import Vectors
+    from edgora.client.models.asynchronous import AsyncModel
+    from edgora.client.models.calls import Caller
+    from edgora.client.models.operations import Models
 
 __all__ = ["AsyncClient", "node_urls"]
 
@@ -62,6 +61,48 @@ P = ParamSpec("P")
 T = TypeVar("T")
 _EVENT_TIMEOUT = httpx2.Timeout(10.0, read=60.0)
 _MAX_QUEUED_EVENTS = 128
+_TYPES = {"ItemsT": Items, "MapT": AsyncMap[Any], "ModelT": "AsyncModel"}
+
+
+@dataclass
+class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel"]):
+    maps: AsyncMaps
+
+    async def perform(self, steps: Flow[T]) -> T:
+        result: T = await self.maps.run(steps)
+        return result
+
+    def new_map(self, driver: Driver, items: Items) -> AsyncMap[Any]:
+        return AsyncMap(self.maps, driver, items)
+
+    async def drain(self, results: AsyncMap[Any], each: Callable[[Any], Awaitable[None]]) -> MapProgress:
+        async with results:
+            async for result in results:
+                await each(result)
+        return results.progress
+
+    def new_model(self, models: "Models[AsyncMap[Any]]", caller: "Caller") -> "AsyncModel":
+        from edgora.client.models.asynchronous import AsyncModel
+
+        return AsyncModel(models, caller)
+
+
+def _operation(
+    operation: Callable[Concatenate[_Asynchronous, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
+    async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return await operation(self._operations, *args, **kwargs)
+
+    return described_as(method, operation, _TYPES)
+
+
+def _at_once(operation: Callable[Concatenate[_Asynchronous, P], T]) -> Callable[Concatenate["AsyncClient", P], T]:
+    """For an operation that waits for nothing."""
+
+    def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return operation(self._operations, *args, **kwargs)
+
+    return described_as(method, operation, _TYPES)
 
 
 def _client_method(
@@ -86,7 +127,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     plan = _client_method(plans.plan)
     submit = _client_method(flow.submit)
     deliver = _client_method(flow.deliver)
-    fetch_result = _client_method(runs.fetch_result)
+    fetch_result = _client_method(fetch_result)
     finish = _client_method(flow.finish)
     cancel = _client_method(flow.cancel)
     fund = _client_method(flow.fund)
@@ -100,175 +141,41 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     task = _client_method(session.task)
     why = _client_method(session.why)
     get = _client_method(session.get)
+    compute = _operation(_Asynchronous.compute)
+    call = _operation(_Asynchronous.call)
+    model = _operation(_Asynchronous.model)
+    classify = _operation(_Asynchronous.classify)
+    detect = _operation(_Asynchronous.detect)
+    embed = _operation(_Asynchronous.embed)
+    map = _at_once(_Asynchronous.map)
 
-    async def compute(self, order: Order, patience_ms: int = 600_000) -> Delivery:
-        """Submit an order and return its verified result. This is `submit` followed by `deliver`.
+    if TYPE_CHECKING:  # a wrapper would lose the overloads
 
-        patience_ms: The timeout for each wait in `submit`, and again for the result.
-        """
-        ticket = await self.submit(order, patience_ms=patience_ms)
-        return await self.deliver(ticket, patience_ms)
+        @overload
+        async def run(
+            self,
+            program: Program,
+            agreed: Plan | None = None,
+            *,
+            patience_ms: int | None = None,
+            detach: bool = False,
+            remark: Mapping[str, str] | None = None,
+            on_result: Callable[[Result], None] | None = None,
+        ) -> Result: ...
 
-    @overload
-    async def run(
-        self,
-        program: Program,
-        agreed: Plan | None = None,
-        *,
-        patience_ms: int | None = None,
-        detach: bool = False,
-        remark: Mapping[str, str] | None = None,
-        on_result: Callable[[Result], None] | None = None,
-    ) -> Result: ...
+        @overload
+        async def run(
+            self, program: str | KernelWork, agreed: os.PathLike[str] | bytes | KernelInput = b"", **options: Any
+        ) -> KernelResult: ...
 
-    @overload
-    async def run(
-        self, program: str | KernelWork, agreed: os.PathLike[str] | bytes | KernelInput = b"", **options: Any
-    ) -> KernelResult: ...
+        async def run(self, *args: Any, **options: Any) -> Result | KernelResult: ...
 
-    async def run(
-        self,
-        program: Program | str | KernelWork,
-        agreed: Plan | os.PathLike[str] | bytes | KernelInput | None = None,
-        *,
-        patience_ms: int | None = None,
-        detach: bool = False,
-        remark: Mapping[str, str] | None = None,
-        on_result: Callable[[Any], None] | None = None,
-        **options: Any,
-    ) -> Result | KernelResult:
-        """Run your own program to its end, and return what it wrote. A program that fails is a result too: see `check`.
+    else:
+        run = _operation(_Asynchronous.run)
 
-        Limits that you did not set start small. An attempt that meets one is paid, and the next gets more, within the
-        plan's `maximum`. With a `Journal`, later runs start with what the module needed, and an equal call takes up a
-        run whose client was killed. Cancelling the call cancels the task, for the price of what it has used.
-
-        `run("sobel", Path("photo.jpg"))` runs a bundled kernel on a file of any size, and returns a `KernelResult`.
-
-        agreed: A plan that the user has accepted. None makes one. After a kernel's name: its file, as a Path or bytes.
-        patience_ms: The timeout for each wait. None waits as long as an attempt may take.
-        detach: Leave the task running when interrupted.
-        remark: Your own fields for the journal.
-        on_result: Stores the result. Until it has returned, an equal call gets this result and pays nothing.
-        options: For a kernel: its own as `options={...}`, and `max_cost`, `max_price`, `verify` and `deadline`.
-        """
-        if not isinstance(program, Program):
-            driver = kernel_driver(
-                self.session, self.journal, program, patience_ms=patience_ms, detach=detach, remark=remark, **options
-            )
-            async with AsyncMap[KernelResult](self._maps, driver, [agreed or b""]) as results:
-                async for result in results:
-                    if on_result is not None:
-                        await asyncio.to_thread(on_result, result)
-            return result
-        if options or not isinstance(agreed, Plan | None):
-            raise Refused("a Program has its input and its options already", field="program", fix="give them to it")
-        state = runs.Run()
-        try:
-            return await self._run(runs.run(self.session, state, program, agreed, remark or {}, patience_ms, on_result))
-        except asyncio.CancelledError:
-            if not detach:
-                await self._run(runs.abandon(self.session, state))
-            raise
-
-    async def call(self, function: Callable[..., T], /, *args: Any, **keywords: Any) -> T:
-        """Call a Python function on an edge server. Return its value or raise its exception, and print what it printed.
-
-        The helpers, constants, classes and pure-Python packages that it uses go along. Raises Refused, before anything is
-        paid, for what cannot run there, and ProgramFailed if the call meets a limit. It can be cancelled.
-
-        Keywords go to the function, except for these:
-
-        packages: Installed packages to send besides those that the function is seen to use.
-        files: Files and folders that it may read, as for a `Program`.
-        seconds, memory, max_cost, verify: As for a `Program`.
-        """
-        with fix_shown():
-            batch = await asyncio.to_thread(single_call, function, args, keywords)  # it may read packages from disk
-            (outcome,) = batch.outcomes(await self.run(batch.program))
-        value: T = outcome.unwrap()
-        return value
-
-    def map(
-        self,
-        what: Mappable,
-        /,
-        *iterables: Iterable[Any] | AsyncIterable[Any],
-        ordered: bool = True,
-        return_exceptions: bool = False,
-        max_cost: int | str | None = None,
-        progress: ShowsProgress = None,
-        proof: ProofPath = None,
-        **options: Any,
-    ) -> AsyncMap[Any]:
-        """Like `Client.map`, for `async for`. The iterables may be asynchronous too. Cancelling the loop cancels the map."""
-        driver, items = map_driver(
-            self.session,
-            self.journal,
-            what,
-            iterables,
-            ordered=ordered,
-            return_exceptions=return_exceptions,
-            max_cost=max_cost,
-            progress=progress,
-            proof=proof,
-            options=options,
-        )
-        return AsyncMap(self._maps, driver, items)
-
-    async def model(
-        self,
-        source: str | os.PathLike[str],
-        *,
-        public: bool | None = None,
-        runtime: Literal["native", "sandbox"] | None = None,
-        progress: bool | None = None,
-        **limits: Any,
-    ) -> "AsyncModel":
-        """Open an ONNX model, to `run` or `map` on the servers. Nothing is sent yet. It needs the extra `models`.
-
-        Raises Refused for a file that is no model, or has operators that the servers' runtime lacks.
-
-        source: A file, a folder, or OWNER/NAME on Hugging Face, which may end in @REVISION and :FILE.
-        public: Whether anybody may read the model, so that all users share one copy. None: only the ready models.
-        runtime: "native" or "sandbox". None takes the native class where enough servers have the model installed.
-        progress: Whether to show a download on stderr. None: on a terminal only.
-        limits: For each task: `seconds`, `memory`, `max_cost`, `max_price`, `price`, `verify` and `deadline`, as for a
-        `Program`.
-        """
-        return await self._models.open(source, public=public, runtime=runtime, progress=progress, **limits)
-
-    async def classify(
-        self, photo: Photo, top: int = 5, *, model: ModelSource | None = None, **options: Any
-    ) -> Found[Label]:
-        """Say what a photo shows: the `top` labels with their scores, best first. The list has `runtime`, `cost` and
-        `save_proof`, like `Outputs`.
-
-        photo: A path, a file's content, a Pillow image, or an array of uint8.
-        model: A folder or a name on Hugging Face. By default it is ResNet-50, which is downloaded at first use.
-        options: Those of `model`.
-        """
-        return await self._models.classify(photo, top, model, options)
-
-    async def detect(
-        self, photo: Photo, threshold: float = 0.8, *, model: ModelSource | None = None, **options: Any
-    ) -> Found[Box]:
-        """Find the objects in a photo whose score is at least `threshold`, best first. See `classify`; the default is DETR."""
-        return await self._models.detect(photo, threshold, model, options)
-
-    async def embed(self, texts: str | Iterable[str], *, model: ModelSource | None = None, **options: Any) -> "Vectors":
-        """Return a vector for a text, or a row for each of many. See `classify`; the default is all-MiniLM-L6-v2.
-
-        Here `max_cost` and `progress` are for all texts together, and `proof` names a file for their proof.
-        """
-        return await self._models.embed(texts, model, options)
-
-    @cached_property
-    def _models(self) -> "AsyncModels":
-        require_libraries()
-        from edgora.client.models.asynchronous import AsyncModels
-
-        return AsyncModels(self.session, self._run, self.run, self.map)
+    @property
+    def _operations(self) -> _Asynchronous:
+        return _Asynchronous(self.session, self.journal, self._ready_models, self._maps)
 
     @cached_property
     def _maps(self) -> AsyncMaps:

@@ -20,7 +20,7 @@ from edgora.client.account.session import Session
 from edgora.client.keys.claims import Claims, claims_of
 from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.home import Pins, journal_path, open_key
-from edgora.client.keys.trust import hex0x, unhex
+from edgora.client.keys.trust import Trust, hex0x, unhex
 from edgora.client.keys.wallet import Wallet
 from edgora.client.network.exchange import Logins
 from edgora.client.network.steps import (
@@ -119,6 +119,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
         )
         self.journal = journal or MemoryJournal()
         self._handover = journal.handover() if isinstance(journal, Journal) else None
+        self._ready_models: dict[str, Any] = {}
         self._on_progress = on_progress
         self._on_done = on_done
         self._lock_opener = open_lock
@@ -126,6 +127,16 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
         self._http: HttpClient = http or self._new_http(limits=_LIMITS, max_reply_bytes=None)
         self._owns_http = http is None
         self._signing_mutex: Mutex = self._mutex_class()  # see `steps.AcquireMutex`
+
+    @property
+    def wallet(self) -> Wallet:
+        """Your keys."""
+        return self.session.wallet
+
+    @property
+    def trust(self) -> Trust:
+        """What the client has verified of the consortium. It is there once the client has connected."""
+        return self.session.known()[0]
 
     def _close_journal(self) -> None:
         """From now on, an equal call does not take up the results that this client has got."""

@@ -1,0 +1,40 @@
+"""Makes a method of either client from an operation (see `operations`)."""
+
+import inspect
+from collections.abc import Callable, Coroutine, Mapping
+from typing import Any, TypeVar
+
+__all__ = ["described_as", "to_its_end"]
+
+T = TypeVar("T")
+Method = TypeVar("Method", bound=Callable[..., Any])
+
+
+def to_its_end(operation: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine that blocks wherever it awaits. It needs no event loop, and disturbs none that is running."""
+    try:
+        operation.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    except RuntimeError as error:
+        if error.args != ("coroutine raised StopIteration",) or error.__cause__ is None:
+            raise
+        raised = error.__cause__  # by the user's function, and its caller expects it as it was
+    else:
+        raised = AssertionError("an operation of the blocking client has waited for an event loop")
+    raise raised
+
+
+def described_as(method: Method, operation: Callable[..., Any], types: Mapping[str, object]) -> Method:
+    """Give a method an operation's name, docstring and signature, with a client's `types` for the type variables."""
+
+    def own(hint: object) -> object:
+        return types.get(hint.__name__, hint) if isinstance(hint, TypeVar) else hint
+
+    signature = inspect.signature(operation)
+    parameters = [one.replace(annotation=own(one.annotation)) for one in signature.parameters.values()]
+    method.__name__ = method.__qualname__ = operation.__name__
+    method.__doc__ = operation.__doc__
+    vars(method)["__signature__"] = inspect.Signature(parameters, return_annotation=own(signature.return_annotation))
+    return method

@@ -1,0 +1,106 @@
+"""What a client does with models, written once for both clients (see `client.operations`)."""
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Any, Generic, Protocol, TypeVar
+
+from edgora.client.account.session import Session
+from edgora.client.files.transfer import in_thread
+from edgora.client.functions.calls import fix_shown
+from edgora.client.maps.progress import MapProgress
+from edgora.client.models.calls import Caller
+from edgora.client.models.cards import Purpose
+from edgora.client.models.ready import Ready, Shelf, Vectors, check_threshold, check_top
+from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo
+from edgora.client.models.work import ModelWork
+from edgora.client.network.steps import Flow
+from edgora.client.programs.plans import Plan
+from edgora.client.programs.program import Program
+from edgora.client.programs.results import Result
+from edgora.wire.errors import Refused
+
+__all__ = ["Models"]
+
+T = TypeVar("T")
+MapT = TypeVar("MapT")
+_Options = Mapping[str, Any]
+
+
+class _Operations(Protocol[MapT]):
+    session: Session
+    ready_models: dict[str, Ready]
+
+    async def perform(self, steps: Flow[T]) -> T: ...
+
+    async def run_program(self, program: Program, agreed: Plan) -> Result: ...
+
+    def map(self, what: ModelWork, /, *iterables: Any, **options: Any) -> MapT: ...
+
+    async def drain(self, results: MapT, each: Callable[[Any], Awaitable[None]]) -> MapProgress: ...
+
+
+class Models(Generic[MapT]):
+    """Files, photos and texts are read off the event loop."""
+
+    def __init__(self, edge: _Operations[MapT]) -> None:
+        self._edge = edge
+
+    async def open(self, source: ModelSource, options: _Options) -> Caller:
+        with fix_shown():
+            return await self._read(partial(Caller, source, **options))
+
+    async def run(self, caller: Caller, inputs: Mapping[str, Any], outputs: Sequence[str] = ()) -> Outputs:
+        edge = self._edge
+        with fix_shown():
+            program, agreed = await edge.perform(caller.prepare(edge.session, *caller.check(inputs, outputs)))
+            return caller.read(await edge.run_program(program, agreed), edge.session.known()[0])
+
+    def map(self, caller: Caller, items: object, outputs: Sequence[str], options: _Options, *, batches: bool) -> MapT:
+        with fix_shown():
+            for name in sorted(options.keys() - {"ordered", "return_exceptions", "max_cost", "progress", "proof"}):
+                fix = "give limits to `edge.model`"
+                raise Refused(f"{name}= is not an option of a model's map", field=name, fix=fix)
+            if isinstance(items, Mapping):
+                raise Refused("the items are one dict", field="items", fix="give a list of them, or use `run`")
+            work = ModelWork(caller, outputs, batches=batches)
+        if options.get("max_cost") is None:
+            options = {**options, "max_cost": caller.max_cost}
+        return self._edge.map(work, items, **options)
+
+    async def classify(self, photo: Photo, top: int, source: ModelSource | None, options: _Options) -> Found[Label]:
+        with fix_shown():
+            check_top(top)
+            ready = await self._ready("classify", source, options)
+            inputs, _ = await self._read(partial(ready.pixels, photo))
+        return ready.labels(await self.run(ready.caller, inputs), top)
+
+    async def detect(self, photo: Photo, threshold: float, source: ModelSource | None, options: _Options) -> Found[Box]:
+        with fix_shown():
+            check_threshold(threshold)
+            ready = await self._ready("detect", source, options)
+            inputs, size = await self._read(partial(ready.pixels, photo))
+        return ready.boxes(await self.run(ready.caller, inputs), threshold, size)
+
+    async def embed(self, texts: str | Iterable[str], source: ModelSource | None, options: _Options) -> Vectors:
+        own = dict(options)
+        progress, proof = own.get("progress"), own.pop("proof", None)
+        with fix_shown():
+            ready = await self._ready("embed", source, own | {"progress": False if callable(progress) else progress})
+            batches = await self._read(partial(ready.batches, texts))
+        if len(batches) == 1 and proof is None:
+            outputs = await self.run(ready.caller, next(iter(batches)))
+            return batches.vectors([outputs["vectors"]], outputs.runtime, outputs.cost)
+        parts = []
+
+        async def keep(outputs: Outputs) -> None:
+            parts.append(outputs["vectors"])
+
+        results = self.map(ready.caller, batches, (), {"progress": progress, "proof": proof}, batches=False)
+        ended = await self._edge.drain(results, keep)
+        return batches.vectors(parts, ready.caller.used if parts else None, ended.cost)
+
+    async def _ready(self, task: Purpose, source: ModelSource | None, options: _Options) -> Ready:
+        return await self._read(partial(Shelf(self._edge.ready_models).get, task, source, options))
+
+    async def _read(self, read: Callable[[], T]) -> T:
+        return await self._edge.perform(in_thread(read))

@@ -1,0 +1,245 @@
+"""The SDK's operations that are more than one flow, each written once for both clients.
+
+They are coroutines that await only the abstract methods. The blocking client's block instead of waiting, so it runs an
+operation in the caller's thread, without an event loop (`methods.to_its_end`).
+"""
+
+import os
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+
+from edgora.client.account.orders import Order
+from edgora.client.account.session import Session
+from edgora.client.files.transfer import in_thread
+from edgora.client.functions.calls import fix_shown, single_call
+from edgora.client.maps.arguments import Mappable, ProofPath, ShowsProgress, kernel_driver, map_driver
+from edgora.client.maps.driver import Driver
+from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
+from edgora.client.maps.progress import MapProgress
+from edgora.client.maps.single import RunDriver
+from edgora.client.models import require_libraries
+from edgora.client.models.results import Box, Found, Label, ModelSource, Photo
+from edgora.client.network.steps import Flow
+from edgora.client.programs.plans import Plan
+from edgora.client.programs.program import Program
+from edgora.client.programs.results import Result
+from edgora.client.tasks import flow
+from edgora.client.tasks.flow import Delivery
+from edgora.client.tasks.journal import MemoryJournal
+from edgora.wire.errors import Refused
+
+if TYPE_CHECKING:
+    from edgora.client.models.calls import Caller
+    from edgora.client.models.operations import Models
+    from edgora.client.models.ready import Ready, Vectors
+
+__all__ = ["Items", "Operations"]
+
+T = TypeVar("T")
+Items = Iterable[Any] | AsyncIterable[Any]
+ItemsT = TypeVar("ItemsT", bound=Items)
+MapT = TypeVar("MapT")
+ModelT = TypeVar("ModelT")
+
+
+@dataclass
+class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
+    """The type variables are what a client's `map` takes and returns, and what its `model` returns."""
+
+    session: Session
+    journal: MemoryJournal
+    ready_models: "dict[str, Ready]"
+
+    @abstractmethod
+    async def perform(self, steps: Flow[T]) -> T: ...
+
+    @abstractmethod
+    def new_map(self, driver: Driver, items: Items) -> MapT: ...
+
+    @abstractmethod
+    async def drain(self, results: MapT, each: Callable[[Any], Awaitable[None]]) -> MapProgress:
+        """Read a map to its end, and close it whatever happens."""
+
+    @abstractmethod
+    def new_model(self, models: "Models[MapT]", caller: "Caller") -> ModelT: ...
+
+    async def compute(self, order: Order, patience_ms: int = 600_000) -> Delivery:
+        """Submit an order and return its verified result. This is `submit` followed by `deliver`.
+
+        patience_ms: The timeout for each wait in `submit`, and again for the result.
+        """
+        ticket = await self.perform(flow.submit(self.session, order, patience_ms=patience_ms))
+        return await self.perform(flow.deliver(self.session, ticket, patience_ms))
+
+    async def run(
+        self,
+        program: Program | str | KernelWork,
+        agreed: Plan | os.PathLike[str] | bytes | KernelInput | None = None,
+        *,
+        patience_ms: int | None = None,
+        detach: bool = False,
+        remark: Mapping[str, str] | None = None,
+        on_result: Callable[[Any], None] | None = None,
+        **options: Any,
+    ) -> Result | KernelResult:
+        """Run your own program to its end, and return what it wrote. A program that fails is a result too: see `check`.
+
+        Limits that you did not set start small. An attempt that meets one is paid, and the next gets more, within the
+        plan's `maximum`. With a `Journal`, later runs start with what the module needed, and an equal call takes up a
+        run whose client was killed. Ctrl-C cancels the task, for the price of what it has used; so does cancelling
+        the call in asyncio.
+
+        `run("sobel", Path("photo.jpg"))` runs a bundled kernel on a file of any size, and returns a `KernelResult`.
+
+        agreed: A plan that the user has accepted. None makes one. After a kernel's name: its file, as a Path or bytes.
+        patience_ms: The timeout for each wait. None waits as long as an attempt may take.
+        detach: Leave the task running when interrupted.
+        remark: Your own fields for the journal.
+        on_result: Stores the result. Until it has returned, an equal call gets this result and pays nothing.
+        options: For a kernel: its own as `options={...}`, and `max_cost`, `max_price`, `verify` and `deadline`.
+        """
+        manner: dict[str, Any] = {"patience_ms": patience_ms, "detach": detach, "remark": remark}
+        result: Result | KernelResult
+        if not isinstance(program, Program):
+            driver = kernel_driver(self.session, self.journal, program, **manner, **options)
+            result = await self._only_result(driver, agreed or b"", on_result)
+        elif options or not isinstance(agreed, Plan | None):
+            raise Refused("a Program has its input and its options already", field="program", fix="give them to it")
+        else:
+            result = await self.run_program(program, agreed, on_result=on_result, **manner)
+        return result
+
+    async def run_program(self, program: Program, agreed: Plan | None = None, **manner: Any) -> Result:
+        result: Result = await self._only_result(RunDriver(self.session, program, agreed, **manner), program)
+        return result
+
+    async def _only_result(self, driver: Driver, item: object, store: Callable[[Any], None] | None = None) -> Any:
+        results = []
+
+        async def keep(result: object) -> None:
+            results.append(result)
+            if store is not None:
+                await self.perform(in_thread(partial(store, result)))
+
+        await self.drain(self.new_map(driver, [item]), keep)
+        return results[0]
+
+    async def call(self, function: Callable[..., T], /, *args: Any, **keywords: Any) -> T:
+        """Call a Python function on an edge server. Return its value or raise its exception, and print what it printed.
+
+        The helpers, constants, classes and pure-Python packages that it uses go along. Raises Refused, before anything is
+        paid, for what cannot run there, and ProgramFailed if the call meets a limit. Ctrl-C cancels it.
+
+        Keywords go to the function, except for these:
+
+        packages: Installed packages to send besides those that the function is seen to use.
+        files: Files and folders that it may read, as for a `Program`.
+        seconds, memory, max_cost, verify: As for a `Program`.
+        """
+        with fix_shown():
+            batch = await self.perform(in_thread(partial(single_call, function, args, keywords)))  # it reads packages
+            (outcome,) = batch.outcomes(await self.run_program(batch.program))
+        value: T = outcome.unwrap()
+        return value
+
+    def map(
+        self,
+        what: Mappable,
+        /,
+        *iterables: ItemsT,
+        ordered: bool = True,
+        return_exceptions: bool = False,
+        max_cost: int | str | None = None,
+        progress: ShowsProgress = None,
+        proof: ProofPath = None,
+        **options: Any,
+    ) -> MapT:
+        """Apply a function, a program or a kernel to each item, on many servers at once. Return an iterator of results.
+
+        Items are read only a little ahead, and small ones share a task. A task that a server loses or delays is run
+        elsewhere. Ctrl-C cancels. With a `Journal`, an equal call goes on where this one was interrupted.
+
+        In `AsyncClient` it is for `async for`, the iterables may be asynchronous, and cancelling the loop cancels it.
+
+        what: A function; a `Program` or its module's path, whose results are `Result`s; or the name of a bundled
+        kernel, whose results are `KernelResult`s.
+        iterables: For a function, one for each argument. For a program: bytes or Paths for its standard input, or
+        words or lists of words as further arguments. For a kernel: bytes or Paths, or dicts of options.
+        ordered: With False, results come as they complete; `indexed()` gives each with its item's index.
+        return_exceptions: Yield an item's exception in place of its result, instead of raising it.
+        max_cost: The most to pay for the whole map, in wei or as "0.001 ether". Repeated work counts.
+        progress: Whether to show a bar on stderr, or a callback for each `MapProgress`. None: on a terminal only.
+        proof: The file for the proof of the whole map, which `edgora verify` checks. It holds the results too.
+        options: For a function `kwargs`, `packages` and `files`; for a kernel `options`; for a path, what `Program`
+        takes. For all: `seconds`, `max_price`, `price` and `verify`, and but for kernels `memory`.
+        """
+        driver, items = map_driver(
+            self.session,
+            self.journal,
+            what,
+            iterables,
+            ordered=ordered,
+            return_exceptions=return_exceptions,
+            max_cost=max_cost,
+            progress=progress,
+            proof=proof,
+            options=options,
+        )
+        return self.new_map(driver, items)
+
+    async def model(
+        self,
+        source: str | os.PathLike[str],
+        *,
+        public: bool | None = None,
+        runtime: Literal["native", "sandbox"] | None = None,
+        progress: bool | None = None,
+        **limits: Any,
+    ) -> ModelT:
+        """Open an ONNX model, to `run` or `map` on the servers. Nothing is sent yet. It needs the extra `models`.
+
+        Raises Refused for a file that is no model, or has operators that the servers' runtime lacks.
+
+        source: A file, a folder, or OWNER/NAME on Hugging Face, which may end in @REVISION and :FILE.
+        public: Whether anybody may read the model, so that all users share one copy. None: only the ready models.
+        runtime: "native" or "sandbox". None takes the native class where enough servers have the model installed.
+        progress: Whether to show a download on stderr. None: on a terminal only.
+        limits: For each task: `seconds`, `memory`, `max_cost`, `max_price`, `price`, `verify` and `deadline`, as for a
+        `Program`.
+        """
+        models, options = self._models(), {"public": public, "runtime": runtime, "progress": progress, **limits}
+        return self.new_model(models, await models.open(source, options))
+
+    async def classify(
+        self, photo: Photo, top: int = 5, *, model: ModelSource | None = None, **options: Any
+    ) -> Found[Label]:
+        """Say what a photo shows: the `top` labels with their scores, best first. The list has `runtime`, `cost` and
+        `save_proof`, like `Outputs`.
+
+        photo: A path, a file's content, a Pillow image, or an array of uint8.
+        model: A folder or a name on Hugging Face. By default it is ResNet-50, which is downloaded at first use.
+        options: Those of `model`.
+        """
+        return await self._models().classify(photo, top, model, options)
+
+    async def detect(
+        self, photo: Photo, threshold: float = 0.8, *, model: ModelSource | None = None, **options: Any
+    ) -> Found[Box]:
+        """Find the objects in a photo whose score is at least `threshold`, best first. See `classify`; the default is DETR."""
+        return await self._models().detect(photo, threshold, model, options)
+
+    async def embed(self, texts: str | Iterable[str], *, model: ModelSource | None = None, **options: Any) -> "Vectors":
+        """Return a vector for a text, or a row for each of many. See `classify`; the default is all-MiniLM-L6-v2.
+
+        Here `max_cost` and `progress` are for all texts together, and `proof` names a file for their proof.
+        """
+        return await self._models().embed(texts, model, options)
+
+    def _models(self) -> "Models[MapT]":
+        require_libraries()
+        from edgora.client.models.operations import Models
+
+        return Models(self)
