@@ -116,7 +116,7 @@ class Budget(MemoryJournal):
         super().note(task, stage, fields)
 
     def _hold(self, task: bytes, offer: Offer, bill: Bill) -> None:
-        genesis = self.client.session.known()[0].genesis
+        genesis = self.client.trust.genesis
         fee = max_settlement_fee(genesis.market, len(genesis.validators), offer.flags)
         most = offer.max_cost + fee
         covered = min(most, bill.promised)

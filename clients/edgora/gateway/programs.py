@@ -56,7 +56,14 @@ def _within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
 def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
     options.refuse(entry.name, "memory", "arg", "env", "output")
     own, file, asked = options.model_extra or {}, only_file(entry.name, parts), budget_of(options.max_cost)
-    kernel = KernelWork(entry.name, own, seconds=options.seconds, verify=options.verify, deadline=options.deadline)
+    kernel = KernelWork(
+        entry.name,
+        own,
+        seconds=options.seconds,
+        max_price=options.max_price,
+        verify=options.verify,
+        deadline=options.deadline,
+    )
     is_picture = result_suffix(entry.name) == ".png"
 
     def read() -> KernelInput:
@@ -109,6 +116,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
                 seconds=options.seconds,
                 memory=options.memory,
                 max_cost=max_cost,
+                max_price=options.max_price,
                 verify=options.verify,
                 deadline=options.deadline,
             )
@@ -128,7 +136,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
 
 
 def _keep_program_result(jobs: Jobs, result: Result, output: Output) -> None:
-    proof = document_of(jobs.client.session.known()[0], result.ticket, result.delivery, with_salt=True)
+    proof = document_of(jobs.client.trust, result.ticket, result.delivery, with_salt=True)
     output.exit_status, output.stderr = result.exit_status, result.stderr.decode(errors="replace")
     output.content = output.folder.write(result.stdout)
     output.files = {name: output.folder.write(content) for name, content in result.files.items()}

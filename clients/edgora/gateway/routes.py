@@ -151,7 +151,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
         """The spending limit, and what is left of it."""
         budget = jobs.budget
         return BudgetBody(
-            address=f"0x{jobs.client.session.wallet.address.hex()}",
+            address=f"0x{jobs.client.wallet.address.hex()}",
             summary=f"{format_money(budget.spent)} of {format_money(budget.limit)} spent",
             limit_wei=str(budget.limit),
             spent_wei=str(budget.spent),

@@ -82,7 +82,7 @@ def gateway(
         wallet = Wallet.generate()
     else:
         with open_client(node, key, genesis_id) as client:  # it checks and keeps the pin, as for any other command
-            wallet, genesis_id = client.session.wallet, f"0x{client.session.known()[0].id.hex()}"
+            wallet, genesis_id = client.wallet, f"0x{client.trust.id.hex()}"
 
     def announce(url: str) -> None:
         document = {"gateway": url, "address": f"0x{wallet.address.hex()}", "limit_wei": str(settings.limit)}

@@ -5,6 +5,7 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import takewhile
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -232,7 +233,7 @@ class Outputs:
         saved = save_result(result, self.out, self.out_dir)
         document = _summarise_delivery(result.ticket, result.delivery) | saved.document(result)
         if self.proof is not None:
-            trust, _ = client.session.known()
+            trust = client.trust
             _write_proof(self.proof, document_of(trust, result.ticket, result.delivery, with_salt=True))
             document["proof"] = str(self.proof)
         document["exit"] = exit_status_of(result) if self.passes_on else int(not result.ok)
@@ -359,12 +360,7 @@ def _run_program(
         remark=outputs.remark(),
         on_result=lambda result: document.update(outputs.write_program(client, result)),
     )
-    run = result.ticket.fields["run"]
-    entries = client.journal.tasks().items()
-    tasks = [
-        task for task, fields in entries if fields.get("run") == run and fields["stage"] not in {"signed", "refused"}
-    ]
-    return document | {"maximum_wei": str(plan.maximum)}, tasks
+    return document | {"maximum_wei": str(plan.maximum)}, result.tasks
 
 
 def _run_kernel(
@@ -395,13 +391,14 @@ def _run_kernel(
 
 @contextmanager
 def _told_if_interrupted(client: Client, options: str, *, is_tiled: bool) -> Iterator[None]:
-    earlier = client.journal.tasks()
+    last = next(reversed(client.journal.entries()), None)
     try:
         yield
     except KeyboardInterrupt:
         end_progress()
+        entries = client.journal.entries()
         new = (
-            task for task, fields in client.journal.tasks().items() if task not in earlier and "submission" in fields
+            task for task in takewhile(lambda task: task != last, reversed(entries)) if "submission" in entries[task]
         )
         if task := next((f"{hex0x(task)[:14]}{options}" for task in new), None):
             goes_on = f"the task goes on: `edgora tasks fetch {task}`, or `edgora tasks cancel {task}`"
@@ -475,7 +472,7 @@ def write_results(
             file.write_bytes(content)
             document["kept" if out is None else "out"] = str(file)
     if proof is not None:
-        trust, _ = client.session.known()
+        trust = client.trust
         proofs = [
             document_of(
                 trust,

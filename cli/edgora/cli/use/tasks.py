@@ -75,7 +75,7 @@ def tasks_list(node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId
     """List your tasks and what each is waiting for."""
     entries: list[dict[str, str]] = []
     with open_client(node, key, genesis_id) as client:
-        trust, _ = client.session.known()
+        trust = client.trust
         for task, fields in client.journal.tasks().items():
             task_genesis = fields.get("genesis_id", hex0x(trust.id))
             try:
@@ -157,7 +157,8 @@ def tasks_fetch(
             raise Refused(f"{task} is not in this key's journal: its result cannot be opened here", field="task")
         if "packed" in fields:
             raise Refused(f"{task} has several items of a map", field="task", fix="run that map again; it goes on")
-        client.resume()  # resends unconfirmed submissions, and notes a refusal in `fields`
+        client.resume()  # resends unconfirmed submissions, and notes a refusal
+        fields = client.journal.task(task_id) or fields
         if fields["stage"] == "refused":
             raise Refused(f"the ledger refused it: {fields['why']}", field="task", fix="submit it again")
         tickets, tiles = _tickets_and_tiles(client, task_id, fields)

@@ -41,7 +41,7 @@ def open_client(
     wallet, path = open_wallet(key)
 
     def open_lock(step: OpenLock) -> None:
-        trust, _ = client.session.known()  # `client` is bound below, before it can call this
+        trust = client.trust  # `client` is bound below, before it can call this
         genesis = trust.genesis
         end_progress()
         with open_contract(lock_rpc, genesis, wallet.signing) as contract:
@@ -72,7 +72,7 @@ def open_client(
             if not node:
                 error.fix = "start a platform with `edgora demo --serve`, or name one with --node URL"
             raise
-        trust, _ = client.session.known()
+        trust = client.trust
         pins.pin(nodes[0], hex0x(trust.id))
         pins.save_genesis(trust.genesis)
         try:

@@ -45,7 +45,7 @@ def _open_client_and_contract(
 ) -> Iterator[tuple[Client, ContractSession]]:
     with open_client(node, key, genesis_id) as client:
         genesis = _genesis_of(client)
-        with open_contract(rpc, genesis, client.session.wallet.signing) as contract:
+        with open_contract(rpc, genesis, client.wallet.signing) as contract:
             yield client, contract
 
 
@@ -61,7 +61,7 @@ def _open_contract_for_exit(
     try:
         with open_client(node, key, genesis_id) as client:
             genesis = _genesis_of(client)
-            wallet = client.session.wallet
+            wallet = client.wallet
     except Unavailable:
         saved_genesis = Pins().genesis_of(nodes_or_local(node)[0])
         if saved_genesis is None or (genesis_id and unhex(genesis_id) != saved_genesis.id):
@@ -80,7 +80,7 @@ def _fetch_genesis(url: str, key: Path | None) -> Genesis:
 
 
 def _genesis_of(client: Client) -> Genesis:
-    trust, _ = client.session.known()
+    trust = client.trust
     return trust.genesis
 
 
@@ -111,7 +111,7 @@ def wallet_deposit(
     """
     wei = parse_wei(amount, "amount")
     with _open_client_and_contract(node, key, genesis_id, rpc) as (client, contract):
-        ue = client.session.wallet.address if to is None else parse_address(to, "for")
+        ue = client.wallet.address if to is None else parse_address(to, "for")
         # `remember`: if this command is interrupted, its next run finds this payment and does not pay again.
         payment = contract.transact(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, remember=True)
         account = contract.run(contract.chain.account(ue))
@@ -140,7 +140,7 @@ def wallet_balance(
 ) -> CommandResult:
     """Show your coins, your deposit, and how much of the deposit is free."""
     with _open_client_and_contract(node, key, genesis_id, rpc) as (client, contract):
-        address = client.session.wallet.address
+        address = client.wallet.address
         coins = contract.run(contract.chain.balance(address))
         account = contract.run(contract.chain.account(address))
         ledger_account = client.account()

@@ -36,7 +36,6 @@ __all__ = [
     "CACHE_TTL_MS",
     "Listing",
     "Session",
-    "Vigil",
     "account",
     "ask",
     "connect",
@@ -76,17 +75,6 @@ class Listing(NamedTuple):
 
 
 @dataclass(slots=True)
-class Vigil:
-    """What the client has seen of the server that a task waits for (`tasks.stranded`). Times are monotonic."""
-
-    probed_ms: int
-    silent_since_ms: int | None = None
-    is_repeat: bool = False
-    """Whether a server has had this work before: this task, or an attempt that it repeats."""
-    is_given_up: bool = False
-
-
-@dataclass(slots=True)
 class Session(Nodes):
     """One client's view of a platform."""
 
@@ -116,9 +104,6 @@ class Session(Nodes):
     """The pairs of task and executor (the server that computes it) for which we uploaded the input directly."""
     last_accepted_ms: int = 0
     """When the ledger last accepted one of our tasks, by this machine's clock, or 0. Quorum and funds existed then."""
-
-    repeatable: dict[str, Vigil] = field(default_factory=dict)
-    """The awaited tasks that the client would rather start again than wait for a dead server, by id."""
     open_runs: Claims = field(default_factory=Claims)
     """The runs that this client or another of its journal is busy with, so that an equal one does not take them for interrupted."""
 

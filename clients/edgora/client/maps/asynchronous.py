@@ -176,6 +176,8 @@ async def _perform(maps: AsyncMaps, driver: Driver, items: Any) -> _Pairs:
             driver.release()
         with fix_shown():
             raise
-    await stop()
-    await maps.run(driver.forget())
-    driver.release()
+    try:
+        await stop()
+        await maps.run(driver.forget())
+    finally:
+        driver.release()

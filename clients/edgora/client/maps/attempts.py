@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from edgora.client.account.budget import require_budget
 from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price, server_url
-from edgora.client.account.sellers import advertisers
+from edgora.client.account.sellers import advertisers, auditors_among
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, retry_unavailable
 from edgora.client.account.session import task as task_state
 from edgora.client.files.transfer import in_thread
@@ -18,16 +18,19 @@ from edgora.client.maps.schedule import Attempt, Ending, Seen
 from edgora.client.maps.work import Draft, TaskFailed, Work
 from edgora.client.network.nodes import demote_node, get, learn_epochs
 from edgora.client.network.steps import Flow, Http, Now, ReadJournal, Reply, Tell, UnixTime, WriteJournal
-from edgora.client.programs import runs
 from edgora.client.programs.ladder import Rung
 from edgora.client.programs.plans import affordable_fuel
-from edgora.client.programs.results import needs_of
-from edgora.client.tasks.delivery import Delivery, NoResult, await_delivery, most_cost
+from edgora.client.programs.results import ProgramFailed, needs_of, result_of
+from edgora.client.tasks.delivery import Delivery, NoResult, await_delivery, longest_wait_ms, most_cost
 from edgora.client.tasks.flow import RETENTION_MS, resend, submit_with_files
-from edgora.client.tasks.stranded import post_cancel
+from edgora.client.tasks.losses import confirm_loss, is_lost
+from edgora.client.tasks.offers import top_up
+from edgora.client.tasks.sources import bring_files
 from edgora.client.tasks.ticket import Ticket, ticket_of
+from edgora.client.tasks.transactions import post_cancel
 from edgora.wire import rest
 from edgora.wire.errors import (
+    BadSignature,
     DepositShort,
     DoesNotFit,
     EdgoraError,
@@ -36,6 +39,7 @@ from edgora.wire.errors import (
     Refused,
     RuleRefused,
     TooLarge,
+    TooMany,
     Unavailable,
 )
 from edgora.wire.market.transactions import ResultCode
@@ -43,7 +47,7 @@ from edgora.wire.market.transactions import ResultCode
 __all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdrawn"]
 
 _PROBE_MS = 5_000
-_LASTING_REASONS = frozenset(("CANCELLED", "BAD_INPUT", "BAD_MODULE", "NOT_REPEATABLE", None))
+_SUBMIT_PATIENCE_MS = 120_000
 _MAP_STAGES = frozenset(("trust", "deposit", "waiting", "disputed", "uploading", "uploaded"))
 """The progress that concerns a whole map. The steps of each of its tasks would bury that."""
 
@@ -93,10 +97,14 @@ class Attempts:
     report: Callable[[Accepted], None]
     tells_all: bool
     """Whether the steps of each task are reported as progress."""
+    is_single: bool
+    """See `Settings`."""
     signed: dict[Attempt, bytes] = field(default_factory=dict)
     """The task that each attempt has signed last, while it may be running."""
     source: int | None = None
     """The server that has the files."""
+    uploaded: int = 0
+    """The bytes of files that had to be sent."""
     is_stopped: bool = False
 
     def perform(self, attempt: Attempt) -> Flow[Ended | ShortOfMoney | None]:
@@ -122,8 +130,8 @@ class Attempts:
         return Checked(attempt, None)
 
     def withdraw(self, attempt: Attempt) -> Flow[Withdrawn]:
-        """Cancel an attempt whose rival has won. Its own flow goes on, and learns what it has cost."""
-        if attempt in self.signed and (yield from self._cancel(self.signed[attempt])):
+        """Cancel an attempt that is stranded, or whose rival has won. Its own flow goes on, and learns what it has cost."""
+        if attempt in self.signed and (yield from self._cancel(self.signed[attempt])) and not attempt.is_wanted:
             self.signed.pop(attempt, None)
         return Withdrawn()
 
@@ -168,36 +176,38 @@ class Attempts:
                     return ShortOfMoney(attempt, error)
                 case TooLarge() | DoesNotFit() | RuleRefused(rule="NOT_AUDITABLE"):  # other units may be taken
                     return Ended(attempt, (yield Now()), Ending(failure=error))
+            if attempt.span.is_raised and not isinstance(error, BadSignature | TooMany):  # a smaller one was taken
+                return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
         self.signed[attempt] = ticket.task
-        self.report(Accepted(attempt, (yield Now()), ticket.offer.max_cost + quote.settling, _rung_of(ticket)))
+        self.report(Accepted(attempt, (yield Now()), ticket.offer.max_cost + quote.settling, Rung.of(ticket.offer)))
         yield Tell("task", hex0x(ticket.task))
         return (yield from self._await(attempt, ticket, quote.settling))
 
     def _submit(self, attempt: Attempt) -> Flow[tuple[Ticket, Quote]]:
-        if attempt.avoid is not None:
-            with suppress(_NowhereElse):
-                return (yield from self._submit_within(attempt, attempt.allowance, attempt.avoid))
         try:
-            return (yield from self._submit_within(attempt, attempt.allowance, None))
+            return (yield from self._submit_elsewhere(attempt, attempt.allowance))
         except DepositShort as error:
             if attempt.least_fuel is None:
                 raise
             free = int((yield from account(self.session)).free)
             try:
-                return (
-                    yield from self._submit_within(
-                        attempt, free if attempt.allowance is None else min(free, attempt.allowance), None
-                    )
-                )
+                allowance = free if attempt.allowance is None else min(free, attempt.allowance)
+                return (yield from self._submit_elsewhere(attempt, allowance))
             except OverBudget:
                 if attempt.allowance is not None and attempt.allowance <= free:
                     raise
                 raise error from None
 
+    def _submit_elsewhere(self, attempt: Attempt, allowance: int | None) -> Flow[tuple[Ticket, Quote]]:
+        if attempt.avoid is not None:
+            with suppress(_NowhereElse):
+                return (yield from self._submit_within(attempt, allowance, attempt.avoid))
+        return (yield from self._submit_within(attempt, allowance, None))
+
     def _submit_within(self, attempt: Attempt, allowance: int | None, avoid: int | None) -> Flow[tuple[Ticket, Quote]]:
         session, rung = self.session, attempt.rung
-        patience_ms = runs.SUBMIT_PATIENCE_MS if self.patience_ms is None else self.patience_ms
+        patience_ms = self._submit_ms
         changes: dict[str, Any] = {"spread": attempt.is_crowded or avoid is not None}
 
         def drafted() -> tuple[Draft, Order]:
@@ -205,6 +215,8 @@ class Attempts:
             return draft, replace(draft.order(None), **changes)
 
         draft, order = yield from in_thread(drafted)
+        if self.is_single and allowance is not None and order.runtime and not order.lock:
+            yield from self._fund_ahead(attempt, allowance, has_files=bool(draft.files))
         if allowance is not None or avoid is not None:
             quote = yield from retry_unavailable(
                 session, lambda: compute_quote(session, order, CACHE_TTL_MS), patience_ms
@@ -216,10 +228,11 @@ class Attempts:
                 if attempt.least_fuel is None or rung.fuel < attempt.least_fuel:
                     self._require(allowance, quote)
                 changes["price"] = quote.price
-            draft, order = yield from in_thread(drafted)
+            if avoid is not None or rung != attempt.rung:
+                draft, order = yield from in_thread(drafted)
         try:
-            state = runs.Run(source=self.source)
-            quote, uploaded = yield from runs.bring_files(session, state, draft.files, order, patience_ms)
+            quote, uploaded = yield from bring_files(session, self.source, draft.files, order, patience_ms)
+            self.uploaded += sum(file.sent for file in uploaded)
             self._require(allowance, quote)  # another source has other fees
             order = replace((yield from in_thread(partial(draft.order, uploaded))), **changes)
             remark = {
@@ -233,22 +246,40 @@ class Attempts:
             if avoid is not None and attempt not in self.signed:
                 raise _NowhereElse from error
             raise
-        if draft.files and avoid is None:
+        if (draft.files or self.is_single) and (avoid is None or self.source is None):
             self.source = ticket.offer.source
         return ticket, quote
+
+    def _fund_ahead(self, attempt: Attempt, wei: int, *, has_files: bool) -> Flow[None]:
+        """Ask a faucet for all attempts at once, because each deposit takes seconds to count. Raises DepositShort."""
+        if has_files or attempt.span.is_raised or not self.session.is_cache_fresh((yield UnixTime())):
+            funds = yield from retry_unavailable(self.session, partial(account, self.session), self._submit_ms)
+            try:
+                yield from top_up(self.session, wei, funds, _SUBMIT_PATIENCE_MS)
+            except DepositShort:
+                if wei == attempt.allowance:  # otherwise it is cut to the deposit already
+                    raise
+            except Refused:  # a faucet that gives less is asked again for each task
+                return
+
+    @property
+    def _submit_ms(self) -> int:
+        return _SUBMIT_PATIENCE_MS if self.patience_ms is None else self.patience_ms
 
     def _other_server(self, order: Order, quote: Quote, avoid: int) -> Flow[int]:
         """Return the least busy server, other than `avoid`, that takes the order at the quote's price."""
         session, price = self.session, exact_price(quote.price, "price")
         platform = yield from get_listing(session)
         offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))
+        sellers = advertisers(platform.servers)
         others = [
             (url in session.demoted, seller.server.tasks, seller.terms.fine_ask, seller.id)
-            for seller in advertisers(platform.servers)
+            for seller in (auditors_among(sellers, session.known()[0].validators) if order.verify else sellers)
             if (url := server_url(session, seller.server)) is not None and seller.id != avoid and seller.server.live
             if seller.terms.fine_ask <= price and seller.objection(offer) is None
         ]
-        if not others or not quote.run_ms:  # only a long offer can name its server
+        # Only a long offer can name its server, and the owner may have chosen who gets the input.
+        if not others or not quote.run_ms or order.source is not None:
             raise _NowhereElse
         return min(others)[-1]
 
@@ -289,18 +320,37 @@ class Attempts:
         session = self.session
         patience_ms = self.patience_ms
         if patience_ms is None:
-            patience_ms = yield from runs.longest_wait_ms(session, ticket)
+            patience_ms = yield from longest_wait_ms(session, ticket)
         deliver = partial(await_delivery, session, ticket, patience_ms, follows=self.tells_all)
         try:
             delivery = yield from retry_unavailable(session, deliver, patience_ms)
         except NoResult as error:
-            is_lost = attempt.recalled is not None or error.reason not in _LASTING_REASONS
-            return Ended(attempt, (yield Now()), Ending(failure=error, is_lost=is_lost, server=error.executor), ticket)
-        envelope = replace(delivery.sealed.envelope, ciphertext="")  # larger than the output, and of no further use
-        delivery = replace(delivery, sealed=replace(delivery.sealed, envelope=envelope))
+            ending = yield from self._without_result(attempt, ticket, error)
+            return Ended(attempt, (yield Now()), ending, ticket)
+        if not self.is_single:
+            envelope = replace(delivery.sealed.envelope, ciphertext="")  # larger than the output, and of no further use
+            delivery = replace(delivery, sealed=replace(delivery.sealed, envelope=envelope))
         if self.results is not None and not self.is_stopped:
             yield from in_thread(partial(self.results.keep, delivery))
         return (yield from self._ended(attempt, ticket, delivery, settling))
+
+    def _without_result(self, attempt: Attempt, ticket: Ticket, error: NoResult) -> Flow[Ending]:
+        session, source = self.session, ticket.offer.source
+        ending = Ending(failure=error, server=error.executor)
+        if attempt.recalled is not None:  # the interruption may have cancelled it, and its owner has asked again
+            return ending._replace(is_lost=True)
+        if not (attempt.is_given_up or is_lost(error.reason)):
+            return ending
+        if not (error.is_certain or (yield from confirm_loss(session, ticket.task))):
+            return ending._replace(most=attempt.reserve)  # it may still be paid
+        # The source may be gone, and servers that could not fetch from it get none of its tasks for a while.
+        if self.is_single or attempt.is_given_up:
+            for server in session.listing.servers if session.listing else ():
+                if server.id == source and (url := server_url(session, server)) is not None:
+                    yield from demote_node(session, url)
+            self.source = None
+            session.clear_cache()
+        return ending._replace(is_lost=True)
 
     def _ended(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, settling: int) -> Flow[Ended]:
         most = most_cost(ticket.offer, delivery) + settling
@@ -316,6 +366,8 @@ class Attempts:
 
         if delivery.code is ResultCode.CANCELLED and attempt.recalled is not None:  # by the interruption
             ending = ending._replace(is_lost=True)
+        elif delivery.code is ResultCode.CANCELLED and attempt.is_given_up:  # its server came back just too late
+            ending = ending._replace(is_lost=True, failure=ProgramFailed(result_of(ticket, delivery)))
         elif attempt.is_wanted:
             ending = yield from in_thread(read)
         return Ended(attempt, (yield Now()), ending, ticket, delivery)
@@ -333,11 +385,13 @@ class Attempts:
         is_silent = url is not None and not isinstance((yield probe), Reply)
         if url is not None and is_silent:
             yield from demote_node(session, url)
-        if state.state == "OPEN":  # it waits for a free server, unless none can fetch its input
-            return Seen(server, is_silent=True) if is_silent else None
+        if state.state == "OPEN":  # it waits for a free server, unless none can fetch its input or may take it
+            is_unwanted = state.reason is not None and state.reason.code == "NOTHING_FITS"
+            return Seen(server, is_silent, is_stranded=True) if is_silent or is_unwanted else None
         progress = yield from get(session, path, rest.TaskProgress)
         if progress.stage == "unknown":
-            return Seen(server, is_silent=True) if is_silent else None
+            may_cancel = state.offer.long is not None and not state.cancelling
+            return Seen(server, is_silent=True, is_stranded=may_cancel) if is_silent else None
         if progress.stage not in {"queued", "compiling", "running"}:
             return None
         running_ms = platform.to_node_time((yield UnixTime())) - (state.assigned_ms or state.opened_ms)
@@ -349,7 +403,3 @@ class _NowhereElse(Unavailable):
 
     def __init__(self) -> None:
         super().__init__("no other server takes it")
-
-
-def _rung_of(ticket: Ticket) -> Rung:
-    return Rung(ticket.offer.fuel_limit, ticket.offer.memory_pages, ticket.offer.output_octets)

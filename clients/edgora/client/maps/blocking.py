@@ -105,7 +105,7 @@ def _perform(
         def run() -> None:
             try:
                 posted.put(maps.run(flow))
-            except Exception as error:
+            except BaseException as error:  # a callback may raise KeyboardInterrupt or SystemExit
                 posted.put(error)
 
         thread = threading.Thread(target=run, name="edgora map", daemon=True)
@@ -157,6 +157,8 @@ def _perform(
             driver.release()
         with fix_shown():
             raise
-    maps.run(driver.stop())
-    maps.run(driver.forget())
-    driver.release()
+    try:
+        maps.run(driver.stop())
+        maps.run(driver.forget())
+    finally:
+        driver.release()

@@ -12,6 +12,7 @@ from edgora.client.network.steps import Flow
 from edgora.client.programs.ladder import Rung
 from edgora.client.programs.results import ProgramFailed, result_of
 from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
 
 __all__ = ["Call", "CallWork", "FunctionWork"]
@@ -28,11 +29,11 @@ class CallWork(ProgramWork):
 
     form: Form = "function"
     reads_files = False
-    may_repeat = True
     name = fingerprint = "calls"
 
     def __init__(self, limits: Mapping[str, Any]) -> None:
         self._limits = limits
+        self.may_repeat = may_repeat(limits.get("deadline"))
 
     def open(self, session: Session, first: Any, /) -> Flow[None]:
         self._program = self._function_of(first).batch([], **self._limits).program

@@ -12,13 +12,15 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 from edgora.client.account.sellers import advertisers
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.account.session import Session, get_listing
+from edgora.client.amounts import format_money
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Accepted, Attempts, Checked, Ended, ShortOfMoney, Withdrawn
 from edgora.client.maps.memory import Interrupted, ResultFolder, interrupted_map, units_field
 from edgora.client.maps.progress import Bar, MapProgress
 from edgora.client.maps.proof import ProofWriter
+from edgora.client.maps.resuming import with_outgrown
 from edgora.client.maps.schedule import Schedule
 from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.work import Work
@@ -103,6 +105,10 @@ class Settings:
     tells_all: bool = False
     value: Callable[[Sequence[Any]], Any] | None = None
     """In place of the work's own."""
+    source: int | None = None
+    """The server to upload to, as long as it answers."""
+    is_single: bool = False
+    """Whether one task does all. It holds up no others, so it gets no copy, and the budget is what it may really need."""
 
 
 class Driver:
@@ -127,6 +133,7 @@ class Driver:
         self._proof: ProofWriter | None = None
         self._schedule: Schedule | None = None
         self._attempts: Attempts | None = None
+        self._claims: list[str] = []
 
     def steps(self, post: Callable[[Any], None]) -> MapFlow[None]:
         """`post` may be called from any flow."""
@@ -146,9 +153,7 @@ class Driver:
             yield Perform(work.open(self._session, self._items[0]))
             first = yield from self._next_unit()
             assert first is not None
-            schedule, attempts = self._schedule, self._attempts = yield Perform(self._begin(first, post))
-            schedule.add(first)
-            yield from self._run(schedule, attempts, began_ms)
+            yield from self._drive(first, post, began_ms)
         if self._last.error is not None:
             raise self._last.error
 
@@ -167,14 +172,12 @@ class Driver:
         if attempts is None or self._settings.detach:
             return
         if tasks := list(attempts.signed.values()):
-            yield Tell("cancelling", "stopping the tasks that are under way")
-            if running := (yield from attempts.abandon(tasks)):
-                yield Tell("interrupted", f"{running} tasks are not cancelled; run the same again for their results")
+            yield from self._abandon(attempts, tasks)
 
     def release(self) -> None:
         """Let an equal map go on from here."""
-        if self._attempts is not None:
-            self._session.open_runs.discard(self._attempts.map_id)
+        while self._claims:
+            self._session.open_runs.discard(self._claims.pop())
 
     def forget(self) -> Flow[None]:
         """Record that the map is over, so that an equal one starts anew."""
@@ -185,19 +188,39 @@ class Driver:
         if self._attempts.results is not None:
             yield from in_thread(self._attempts.results.remove)
 
-    def _begin(self, first: Unit, post: Callable[[Any], None]) -> Flow[tuple[Schedule, Attempts]]:
-        session, work, settings = self._session, self._work, self._settings
-        platform = yield from get_listing(session, CACHE_TTL_MS)
+    def _abandon(self, attempts: Attempts, tasks: Sequence[bytes]) -> Flow[bool]:
+        """Return whether none of the tasks runs on."""
+        yield Tell("cancelling", f"stopping {_named(tasks)}")
+        if running := (yield from attempts.abandon(tasks)):
+            yield Tell("interrupted", f"{_named(tasks[-running:])} could not be cancelled; run the same again to go on")
+        return not running
+
+    def _drive(self, first: Unit, post: Callable[[Any], None], began_ms: int) -> MapFlow[None]:
+        schedule, attempts = self._schedule, self._attempts = yield Perform(self._begin(first, post))
+        schedule.add(first)
+        yield from self._run(schedule, attempts, began_ms)
+
+    def _recall(self, key: str, _first: Unit, /) -> Flow[Interrupted]:
+        """Claim the interrupted map that has this key, or a new one."""
+        session = self._session
         trust, _ = session.known()
-        key = sha256(work.fingerprint.encode() + first.digest).hexdigest()[:32]
         earlier = Interrupted((yield Entropy(8)).hex(), (), {}, 0, 0)
-        if settings.resumes:
+        if self._settings.resumes:
             earlier = interrupted_map((yield ReadJournal()), key, hex0x(trust.id), session.open_runs) or earlier
         session.open_runs.add(earlier.id)
-        if earlier.recalled:
-            yield Tell("resumed", f"going on with {len(earlier.recalled):,} earlier tasks; nothing is paid twice")
+        self._claims.append(earlier.id)
+        return with_outgrown(earlier)
+
+    def _begin(self, first: Unit, post: Callable[[Any], None]) -> Flow[tuple[Schedule, Attempts]]:
+        session, work = self._session, self._work
+        platform = session.listing or (yield from get_listing(session))
+        key = sha256(work.fingerprint.encode() + first.digest).hexdigest()[:32]
+        earlier = yield from self._recall(key, first)
+        settings = self._settings
+        if tasks := [recalled.task for recalled in earlier.recalled]:
+            yield Tell("resumed", f"going on with {_named(tasks)} of an interrupted run; nothing is paid twice")
         if self._proof is not None:
-            self._proof.begin(trust)
+            self._proof.begin(session.known()[0])
         # Twice what the servers compute at once, so that none waits for the client between two tasks.
         sellers = [seller for seller in advertisers(platform.servers) if seller.server.live]
         seats = sum(ceil_div(seller.terms.cores, WHOLE_CORE) or seller.advert.slots for seller in sellers)
@@ -207,6 +230,7 @@ class Driver:
             ordered=settings.ordered,
             budget=settings.budget,
             repeats=work.may_repeat,
+            copies=not settings.is_single,
             recalled=earlier.recalled,
             cost=earlier.cost,
             committed=earlier.most,
@@ -222,6 +246,8 @@ class Driver:
             earlier=earlier.entries,
             report=post,
             tells_all=settings.tells_all,
+            is_single=settings.is_single,
+            source=settings.source,
         )
         return schedule, attempts
 
@@ -239,10 +265,11 @@ class Driver:
                     yield Spawn(attempts.withdraw(attempt))
             wait_ms = schedule.wait_ms(now_ms)
             if schedule.has_result:
-                yield Emit(self._pairs(schedule))
+                yield from self._hand_over(schedule)
                 wait_ms = 0
             elif schedule.error is not None:
-                raise schedule.error
+                yield from self._run_dry(schedule.error)
+                return
             elif schedule.is_done:
                 done_ms = done_ms or now_ms
                 if not self._cancelling and (not schedule.live or now_ms - done_ms >= _LOSERS_MS):
@@ -305,16 +332,22 @@ class Driver:
                 attempts.signed.pop(report.attempt, None)
                 schedule.short_of_money(*report)
             case Checked(attempt, seen):
+                was_given_up = attempt.is_given_up
                 if schedule.seen(attempt, now_ms, seen) and seen is not None:
                     how = "does not answer" if seen.is_silent else "is slow"
-                    yield Perform(_tell("repeated", f"server {seen.server} {how}; its task is started elsewhere too"))
+                    yield Perform(
+                        self._tell("repeated", f"server {seen.server} {how}; its task is started elsewhere too")
+                    )
+                elif attempt.is_given_up and not was_given_up and seen is not None:
+                    why = f"server {seen.server} is gone" if seen.is_silent else "no server may take the task"
+                    yield Perform(self._tell("stranded", f"{why}; the task is cancelled, to be run elsewhere"))
             case Ended():
                 attempts.signed.pop(report.attempt, None)
                 count = schedule.ended(report.attempt, report.now_ms, report.ending)
                 yield Perform(self._record(report, count))
             case Withdrawn():
                 self._cancelling -= 1
-            case Exception():
+            case BaseException():
                 raise report
 
     def _record(self, ended: Ended, count: int) -> Flow[None]:
@@ -324,10 +357,14 @@ class Driver:
         self._done += done
         self._done_before += 0 if attempt.recalled is None else done
         if ending.is_lost and ending.failure is not None and attempt.recalled is None and attempt.is_wanted:
-            yield Tell("lost", f"{ending.failure}; that costs nothing")
+            yield Tell(
+                "lost", f"{ending.failure}; that costs {format_money(ending.cost) if ending.cost else 'nothing'}"
+            )
         if ticket is not None:
             finished = units_field(attempt.start, units if delivery is not None else ())
             fields = {"units": finished, "cost": str(ending.cost), "most": str(ending.most)}
+            if attempt.is_outgrown or "raised" in ticket.fields:
+                fields["raised"] = units_field(attempt.start, attempt.units) if attempt.is_outgrown else ""
             yield WriteJournal(ticket.task, "accepted" if delivery is None else "delivered", fields)
             if delivery is not None and units:
                 self._delivered.append((units[0].place.item, units[-1].place.item, ticket.task))
@@ -336,6 +373,9 @@ class Driver:
                 self._proof.failed.update(unit.place.item for unit in units)
             else:
                 yield from in_thread(partial(self._proof.add, units, ticket, delivery))
+
+    def _tell(self, stage: str, sentence: str) -> Flow[None]:
+        yield Tell(stage, sentence)
 
     def _show(self, elapsed_ms: int) -> None:
         total = self._count if self._last.is_end and not self._items else self._settings.total
@@ -356,6 +396,13 @@ class Driver:
                 show(self.progress)
 
     # ---- results out
+
+    def _hand_over(self, schedule: Schedule) -> MapFlow[None]:
+        yield Emit(self._pairs(schedule))
+
+    def _run_dry(self, error: Exception) -> MapFlow[None]:
+        """End the map, whose next task the budget or the deposit does not cover."""
+        raise error
 
     def _pairs(self, schedule: Schedule) -> Iterator[tuple[int, Any]]:
         while (taken := schedule.take()) is not None:
@@ -383,5 +430,5 @@ def _now() -> Flow[int]:
     return now_ms
 
 
-def _tell(stage: str, sentence: str) -> Flow[None]:
-    yield Tell(stage, sentence)
+def _named(tasks: Sequence[bytes]) -> str:
+    return f"task {hex0x(tasks[0])}" if len(tasks) == 1 else f"{len(tasks):,} tasks"

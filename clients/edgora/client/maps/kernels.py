@@ -1,7 +1,7 @@
 """A bundled kernel on files of any size. A large picture is cut into tiles, and small calls share a task."""
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from hashlib import sha256
@@ -13,7 +13,7 @@ import msgspec
 from edgora.client.account.orders import Order, Price, Quote, exact_price, most_fuel, quote
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
-from edgora.client.amounts import parse_seconds
+from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files.transfer import in_thread
 from edgora.client.kernels import from_kernel_output, order_for_kernel
 from edgora.client.keys.trust import Trust
@@ -24,6 +24,7 @@ from edgora.client.programs.ladder import Rung
 from edgora.client.programs.results import ProgramFailed, Result
 from edgora.client.proofs import ProofDocument, document_of
 from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tiles import TilePosition, TileResults, Tiles
 from edgora.kernels import load
@@ -32,8 +33,8 @@ from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_INPUT, ResultCode
 from edgora.wire.tasks.packs import PackInput
-from edgora.wire.tasks.runtimes import WASI
-from edgora.wire.units import Wei
+from edgora.wire.tasks.runtimes import PAGE, WASI
+from edgora.wire.units import Wei, ceil_div
 
 __all__ = ["KernelCall", "KernelInput", "KernelResult", "KernelWork", "check_file", "largest_file", "quote_kernel"]
 
@@ -169,12 +170,15 @@ class KernelWork:
         fuel_limit: int | None = None,
         lock: bool = False,
         source: int | None = None,
+        memory: int | str | None = None,
     ) -> None:
         self.name, self._options = kernel, parse_options(options or {})
         for name, value in (("price", price), ("max_price", max_price)):
             if value is not None:
                 exact_price(value, name)  # raises Refused
         self._fuel_limit = fuel_limit
+        self._memory = None if memory is None else parse_bytes(memory, "memory")
+        self._given = {"seconds": seconds, "deadline": deadline, "fuel_limit": fuel_limit, "memory": memory}
         self._limits: dict[str, Any] = {
             "run_ms": None if seconds is None else parse_seconds(seconds, "seconds"),
             "patience_ms": None if deadline is None else int(1000 * deadline),
@@ -185,13 +189,18 @@ class KernelWork:
             "source": source,
         }
         self.fingerprint = f"{load(kernel).digest.hex()} {verify} {lock} {fuel_limit} {seconds}"
-        self.may_repeat = deadline is None and not lock
+        self.may_repeat = may_repeat(deadline, lock=lock)
         self._may_pack = fuel_limit is None and seconds is None
         self._most_fuel = self._speed = 0
 
     def keep_to(self, agreed: Quote) -> None:
         """Offer no more than the price that was shown."""
         self._limits["max_price"] = agreed.price
+
+    def within(self, narrow: Callable[[Mapping[str, Any]], Mapping[str, Any]]) -> "KernelWork":
+        """Return the same work with the keywords that `narrow` makes of its present ones."""
+        present = {name: self._limits[name] for name in ("price", "max_price", "verify", "lock", "source")}
+        return KernelWork(self.name, self._options, **narrow({**present, **self._given}))
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
         self._most_fuel = yield from most_fuel(session)
@@ -214,6 +223,12 @@ class KernelWork:
     def orders(self, given: KernelInput) -> Iterator[Order]:
         if given.tiles is not None:
             given.tiles.recut(self._most_fuel)
+        if self._memory is not None:  # before the first tile is paid
+            pages = max(order.memory_pages for order in given.orders)
+            if pages > ceil_div(self._memory, PAGE):
+                needs, has = format_bytes(PAGE * pages), format_bytes(self._memory)
+                detail = f"{self.name} takes {needs} of memory for this input, and {has} are allowed"
+                raise Refused(detail, field="memory", fix="allow more")
         for order in given.orders:
             fuel = order.fuel_limit if self._fuel_limit is None else self._fuel_limit
             yield replace(order, fuel_limit=fuel, **self._limits)

@@ -16,6 +16,7 @@ from edgora.client.programs.ladder import Rung
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result
 from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.packs import START_FUEL, PackInput
@@ -31,7 +32,7 @@ class ModuleWork(ProgramWork):
     def __init__(self, program: Program) -> None:
         self._program = program
         self.name, self.fingerprint = program.name, f"{program.fingerprint()} {program.verify}"
-        self.may_repeat = program.patience_ms is None and not program.lock
+        self.may_repeat = may_repeat(program.patience_ms, lock=program.lock)
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
         yield from self.make_plan(session, self._program)

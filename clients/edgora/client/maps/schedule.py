@@ -17,6 +17,7 @@ from typing import Any, Literal, NamedTuple
 
 from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Unit
 from edgora.client.programs.ladder import Limit, Needs, Rung
+from edgora.client.tasks.losses import REPEATS
 
 __all__ = ["Action", "Attempt", "Ending", "Recalled", "Schedule", "Seen"]
 
@@ -24,8 +25,10 @@ _HELD_BYTES = 64 * 2**20
 """The most input that waits or runs, and again the most results that wait for an earlier one."""
 _HELD_WINDOWS = 4
 """How far a map runs ahead of its oldest missing result, in full windows."""
-_REPEATS = 3
-"""How often a pack is tried again after servers have lost it, and how often it is started beside a straggler."""
+_COPIES = 3
+"""How often a pack is started beside a straggler."""
+_STRANDED_MS = 15_000
+"""How long a task without a copy waits for a server that is gone. A node's restart takes less."""
 _SPLIT = 8
 """A pack that fails as a whole is cut into so many, so that few rounds find the unit at fault."""
 _LATE_MS = 5_000
@@ -55,6 +58,8 @@ class _Span:
     rung: Rung | None = None
     """With limits, the span is one pack. Without, it is cut when its turn comes."""
     least_fuel: int = 0
+    is_raised: bool = False
+    """Whether its one unit has met lower limits."""
     losses: int = 0
     copies: int = 0
     avoid: int | None = None
@@ -85,6 +90,12 @@ class Attempt:
     check_ms: int | None = None
     """When it was last found to be in order. None while it is looked at, and once it has a copy."""
     is_wanted: bool = True
+    stranded_ms: int | None = None
+    """Since when every check has found it stranded."""
+    is_given_up: bool = False
+    """Whether it is cancelled in order to be repeated."""
+    is_outgrown: bool = False
+    """Whether it has met a limit that the next attempt gets more of."""
 
     @property
     def start(self) -> int:
@@ -119,6 +130,8 @@ class Seen(NamedTuple):
     is_silent: bool
     running_ms: int = 0
     fuel: int = 0
+    is_stranded: bool = False
+    """Whether it would wait until its deadline, and can be cancelled."""
 
 
 class Schedule:
@@ -132,17 +145,19 @@ class Schedule:
         ordered: bool = True,
         budget: int | None = None,
         repeats: bool = True,
+        copies: bool = True,
         recalled: Sequence[Recalled] = (),
         cost: int = 0,
         committed: int = 0,
     ) -> None:
-        """`window` is the most packs under way.
+        """`window` is the most packs under way. `repeats` is for lost tasks; with `copies`, also for stragglers.
 
         The spans of `recalled` are equal or disjoint. `cost` and `committed` are for an earlier run's other tasks.
         """
         self._new_sizer, self._sizers = new_sizer, dict[str, Sizer]()
         self._window, self._ordered, self._budget = window, ordered, budget
-        self._repeats = _REPEATS if repeats else 0
+        self._repeats = REPEATS if repeats else 0
+        self._copies = _COPIES if repeats and copies else 0
         self._recalled = deque[_Span]()
         for task in sorted(recalled):
             if not self._recalled or self._recalled[-1].start != task.start:
@@ -245,6 +260,8 @@ class Schedule:
         """The budget or the deposit does not cover the attempt, and nothing was signed."""
         self._forget(attempt)
         span = attempt.span
+        for straggler in span.attempts:  # it gets no copy, so it is watched again
+            span.copies, straggler.check_ms = self._copies, straggler.accepted_ms
         if attempt.is_wanted and not span.attempts and span not in self._waiting:
             self._requeue(span)
             self._awaits_money = bool(self._live)
@@ -255,10 +272,11 @@ class Schedule:
         """Report a check, with None if it showed nothing. Return whether the pack is to be started elsewhere too."""
         if attempt not in self._live or not attempt.is_wanted:
             return False
-        if seen is None or not self._is_straggler(seen):
-            attempt.check_ms = now_ms
-            return False
         span = attempt.span
+        if seen is None or span.copies >= self._copies or not self._is_straggler(seen):
+            attempt.check_ms = now_ms
+            self._give_up_if_stranded(attempt, now_ms, seen)
+            return False
         span.copies, span.avoid = span.copies + 1, seen.server
         if span not in self._waiting:
             self._requeue(span)
@@ -373,7 +391,7 @@ class Schedule:
     def _check_due_ms(self, attempt: Attempt) -> int | None:
         if attempt.accepted_ms is None or attempt.check_ms is None:
             return None
-        if not attempt.is_wanted or attempt.span.copies >= self._repeats:
+        if not attempt.is_wanted or attempt.span.losses >= self._repeats:
             return None
         return max(attempt.accepted_ms + self._late_ms(), attempt.check_ms + _CHECK_MS)
 
@@ -382,6 +400,16 @@ class Schedule:
         usual_ms, usual_fuel = sum(ms for ms, _ in self._times), sum(fuel for _, fuel in self._times)
         is_slow = _LATE_FACTOR * seen.fuel * usual_ms < usual_fuel * seen.running_ms
         return seen.is_silent or (is_slow and seen.running_ms >= self._late_ms())
+
+    def _give_up_if_stranded(self, attempt: Attempt, now_ms: int, seen: Seen | None) -> None:
+        """The ledger moves a task only if another server can fetch its input, and a dead source may come back."""
+        if seen is None or not seen.is_stranded:
+            attempt.stranded_ms = None
+        elif attempt.stranded_ms is None:
+            attempt.stranded_ms = now_ms
+        elif now_ms - attempt.stranded_ms >= _STRANDED_MS and attempt.span.losses < self._repeats:
+            attempt.is_given_up, attempt.span.avoid = True, seen.server
+            self._due.append(Action("cancel", attempt))
 
     # ---- ending
 
@@ -421,7 +449,8 @@ class Schedule:
             return 0
         if above:
             least_fuel = attempt.rung.fuel + 1 if ending.met == "fuel" else span.least_fuel
-            self._requeue(_Span(span.start, span.end, above, least_fuel))
+            self._requeue(_Span(span.start, span.end, above, least_fuel, is_raised=True))
+            attempt.is_outgrown = True
             return 0
         return self._finish(span.start, [ending.failure], 0)
 

@@ -2,14 +2,16 @@
 
 from dataclasses import replace
 
-from edgora.client.amounts import format_bytes, format_money
-from edgora.client.programs.ladder import Limit
+from edgora.client.amounts import format_bytes, format_money, format_ms
+from edgora.client.programs.ladder import Limit, Rung
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
-from edgora.client.programs.results import Result
+from edgora.client.programs.results import Result, limit_met
+from edgora.wire.errors import OverBudget
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["at_limit"]
+__all__ = ["at_limit", "out_of_money", "raised_limit"]
 
 _MORE_SECONDS = "allow more with --seconds (seconds=)"
 
@@ -25,6 +27,28 @@ def at_limit(result: Result, met: Limit, program: Program, agreed: Plan) -> Resu
         fix = f"that is what {format_money(program.max_cost)} cover: allow more with --max-cost (max_cost=)"
         return replace(result, fix=fix, over_budget=True)
     return replace(result, fix=_fuel_fix(program, agreed))
+
+
+def out_of_money(result: Result, refusal: Exception, total: int, program: Program) -> Result:
+    """Return the result with its `fix`, given that the run's total or the deposit does not cover a higher limit."""
+    if not isinstance(refusal, OverBudget):
+        fix = "your deposit does not cover a larger attempt: add to it with `edgora wallet deposit`"
+        return replace(result, fix=fix, over_budget=False)
+    fix = (
+        f"the total of {format_money(total)} does not cover a larger attempt: "
+        "run it again, which starts higher, with a larger --max-cost (max_cost=) if you gave one"
+    )
+    return replace(result, fix=fix, over_budget=total == program.max_cost)
+
+
+def raised_limit(last: Result, rung: Rung, agreed: Plan) -> str:
+    """Name the limit that an attempt has more of than the last one."""
+    if limit_met(last.delivery) == "memory":
+        return f"{format_bytes(PAGE * rung.memory_pages)} of memory"
+    if last.code is ResultCode.OUTPUT:
+        return f"{format_bytes(rung.output_bytes)} of output"
+    run_ms = min(1000 * rung.fuel // agreed.ladder.speed, round(1000 * (agreed.seconds or 0)))
+    return f"fuel for about {format_ms(run_ms)}"
 
 
 def _size_fix(met: Limit, program: Program, agreed: Plan) -> str:

@@ -1,28 +1,24 @@
-"""What the journal knows about earlier runs of programs: what they needed, and which were interrupted.
+"""What the journal knows about earlier runs of programs: what they needed.
 
-A run is one call of `run`, and each of its attempts is a task. An attempt's entry has these fields beside a ticket's:
+A run is one call of `run`, and each of its attempts is a task. An attempt's entry has these fields beside a map's:
 
     module, job    `Program.lineage`, which for WASM is the module's digest, and `Program.fingerprint`
-    request        the job with its limits; only an equal request takes up an interrupted run
-    run, attempt   the run's id, and the attempt's number from 1
-    total, spent   the wei that the run may cost, and that the attempts before this one may have cost
+    run, total     the run's id, and the wei that it may cost
     needs, ended   once it is delivered: the first four of its `Needs`, and whether the program came to its own end
     certified      the other two. Released clients that share the journal take no more than four in `needs`
-    closed         set on the last attempt once its result is safe with the caller
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from itertools import islice
 from typing import Any, NamedTuple
 
 from edgora.client.programs.ladder import Needs
+from edgora.client.tasks.records import Entries, Record, newest_with
 
-__all__ = ["Entries", "Known", "known_needs", "needs_fields", "newest_attempt"]
+__all__ = ["Entries", "Known", "known_needs", "needs_fields"]
 
-Entries = dict[bytes, Mapping[str, Any]]
-
-_RECALLED_TASKS = 10_000
-"""How far back the journal is searched, so that a run does not get slower as the journal grows."""
+_RECALLED_TASKS = 64
+"""How many attempts of a job or module are looked at, so that a run does not get slower as the journal grows."""
 
 
 class Known(NamedTuple):
@@ -38,20 +34,12 @@ def needs_fields(needs: Needs, *, ended: bool) -> Mapping[str, Any]:
 
 def known_needs(entries: Entries, module: str, job: str) -> Known | None:
     """Return what the same job needed last time, or else what the module needed with another input."""
-    newest = None
-    for _, fields in _newest_first(entries):
-        if fields.get("module") == module and "needs" in fields:
-            known = Known(Needs(*fields["needs"], *fields.get("certified", ())), fields["ended"], fields["job"] == job)
-            if known.same_input and known.ended:
-                return known
-            newest = newest or known
-    return newest
+    for _, fields in islice(newest_with(entries, "job", job), _RECALLED_TASKS):
+        if fields.get("module") == module and fields.get("ended"):
+            return _known(fields, job)
+    attempts = islice(newest_with(entries, "module", module), _RECALLED_TASKS)
+    return next((_known(fields, job) for _, fields in attempts if "needs" in fields), None)
 
 
-def newest_attempt(entries: Entries, field: str, value: str) -> tuple[bytes, Mapping[str, Any]] | None:
-    """Return the task and the entry of the newest attempt that has this value."""
-    return next(((task, fields) for task, fields in _newest_first(entries) if fields.get(field) == value), None)
-
-
-def _newest_first(entries: Entries) -> Iterator[tuple[bytes, Mapping[str, Any]]]:
-    return islice(reversed(entries.items()), _RECALLED_TASKS)
+def _known(fields: Record, job: str) -> Known:
+    return Known(Needs(*fields["needs"], *fields.get("certified", ())), fields["ended"], fields["job"] == job)

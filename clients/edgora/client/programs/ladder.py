@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from edgora.wire.market.times import spent_fuel
+from edgora.wire.market.transactions import Offer
 from edgora.wire.tasks.runtimes import PAGE
 
 __all__ = ["LONG_OUTPUT", "Ladder", "Limit", "Needs", "Rung"]
@@ -38,6 +39,10 @@ class Rung(NamedTuple):
     fuel: int
     memory_pages: int
     output_bytes: int
+
+    @classmethod
+    def of(cls, offer: Offer) -> "Rung":
+        return cls(offer.fuel_limit, offer.memory_pages, offer.output_octets)
 
 
 class Needs(NamedTuple):

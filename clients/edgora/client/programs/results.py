@@ -2,21 +2,24 @@
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from edgora.client.account.session import Session
 from edgora.client.amounts import format_bytes, format_ms
 from edgora.client.files import save_files
+from edgora.client.network.nodes import connect
+from edgora.client.network.steps import Flow, ReadJournal
 from edgora.client.programs.ladder import Limit, Needs
-from edgora.client.tasks.delivery import Delivery
-from edgora.client.tasks.ticket import Ticket
+from edgora.client.tasks.delivery import Delivery, deliver, longest_wait_ms
+from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Offer, ResultCode
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import OfferId, Wei
 
-__all__ = ["ProgramFailed", "Result", "limit_met", "needs_of", "program_output", "result_of"]
+__all__ = ["ProgramFailed", "Result", "fetch_result", "limit_met", "needs_of", "program_output", "result_of"]
 
 _LIMIT_OF: Mapping[ResultCode, Limit] = {
     ResultCode.OUT_OF_FUEL: "fuel",
@@ -58,6 +61,8 @@ class Result:
     delivery: Delivery = field(repr=False)
     over_budget: bool = False
     """Whether it met a limit that a larger `max_cost` would have raised."""
+    tasks: Sequence[bytes] = field(default=(), repr=False)
+    """The ids of all attempts' tasks."""
 
     @property
     def ok(self) -> bool:
@@ -91,6 +96,23 @@ class ProgramFailed(EdgoraError):
         self.result = result
 
 
+def fetch_result(session: Session, task: bytes, patience_ms: int | None = None) -> Flow[Result]:
+    """Wait for one attempt of `run`, given its task's id, and return its result. No further attempt is started.
+
+    Raises Refused if the journal does not have the task.
+    """
+    fields = (yield ReadJournal()).get(task, {})
+    ticket = ticket_of(task, fields)
+    if session.trust is None:
+        yield from connect(session)
+    if patience_ms is None:
+        patience_ms = yield from longest_wait_ms(session, ticket)
+    fetched = result_of(ticket, (yield from deliver(session, ticket, patience_ms)))
+    if limit_met(fetched.delivery) is not None and not fields.get("closed"):
+        return replace(fetched, fix="run the same again, and it goes on with higher limits")
+    return fetched
+
+
 def program_output(ticket: Ticket, delivery: Delivery) -> ProgramOutput | None:
     """Return what an attempt of `run` wrote. None if it left nothing, or if the task's output is plain bytes."""
     is_packed = ticket.offer.runtime != CLASSIC and "run" in ticket.fields
@@ -112,6 +134,7 @@ def result_of(ticket: Ticket, delivery: Delivery) -> Result:
         fuel_used=delivery.fuel_used,
         cost=delivery.cost,
         servers=(delivery.executor, *delivery.confirmed_by),
+        tasks=(ticket.task,),
         ticket=ticket,
         delivery=delivery,
     )

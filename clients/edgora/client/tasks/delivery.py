@@ -20,13 +20,13 @@ from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask_several, decode_re
 from edgora.client.network.refusals import NoRoute
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
 from edgora.client.tasks.inputs import upload_to_executor
-from edgora.client.tasks.stranded import cancel_if_stranded
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import (
     NO_RESULT_STATES,
     PAST_ASSIGNED,
     EndReports,
+    has_ended_empty,
     has_result,
     retry_not_found,
     timeout_error,
@@ -37,12 +37,12 @@ from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.times import charged_fuel, is_slow
+from edgora.wire.market.times import audit_max_ms, charged_fuel, is_slow
 from edgora.wire.market.transactions import STOPPED_CODES, Dispute, Offer, OfferFlag, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.units import OfferId, Wei
 
-__all__ = ["Delivery", "NoResult", "await_delivery", "deliver", "most_cost"]
+__all__ = ["Delivery", "NoResult", "await_delivery", "deliver", "longest_wait_ms", "most_cost"]
 
 _DISPUTE_LANE = 2
 """The lane (numbered sequence of transactions) for disputes. By default, tasks use lane 0 and cancellations lane 1."""
@@ -50,6 +50,8 @@ _FIRST_POLL_MS = 600
 """The duration of the first long poll. It is halved for a node that has not answered recently."""
 _HELD_ALONE_MS = 10_000
 """The longest duration of a long poll. A client with only one node always uses it."""
+_AFTER_DEADLINE_MS = 120_000
+"""How long after an attempt's deadline its end is still awaited."""
 _PROGRAM_LOG_MS = 10_000
 """A program's log has its stderr and says which limit to raise, so a busy executor is worth waiting for."""
 
@@ -81,11 +83,13 @@ class Delivery:
 class NoResult(Refused):
     """A task has ended without a result, and costs nothing. `reason` is the ledger's code for why."""
 
-    def __init__(self, state: rest.Task) -> None:
+    def __init__(self, state: rest.Task, *, is_certain: bool = False) -> None:
         fix = "nothing was charged; submit it again"
         super().__init__(f"the task ended without a result: {state.why}", field="task", fix=fix)
         self.reason = None if state.reason is None else state.reason.code
         self.executor = state.executor
+        self.is_certain = is_certain
+        """Whether more nodes have said so than may lie."""
 
 
 class _ExecutorLied(Untrusted):
@@ -106,6 +110,14 @@ def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flo
     and Unknown if there is no result after `patience_ms`.
     """
     return (yield from await_delivery(session, ticket, patience_ms, follows=True))
+
+
+def longest_wait_ms(session: Session, ticket: Ticket) -> Flow[int]:
+    """Return for how long a task may yet end with a result."""
+    trust, _ = session.known()
+    audit_ms = audit_max_ms(trust.genesis.market, ticket.offer.run_ms, ticket.offer.file_bytes)
+    now_ms: int = yield UnixTime()
+    return max(0, ticket.offer.deadline_ms - now_ms) + 2 * audit_ms + _AFTER_DEADLINE_MS
 
 
 def await_delivery(session: Session, ticket: Ticket, patience_ms: int, *, follows: bool) -> Flow[Delivery]:
@@ -175,15 +187,14 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 forged_results += 1
                 if forged_results == len(session.nodes):
                     raise
-        elif state.state in NO_RESULT_STATES or (state.state in PAST_ASSIGNED and not has_result(state)):
+        elif has_ended_empty(state):
             believed = end_reports.record_report()  # one node's word is not enough
             if believed:
-                raise NoResult(state)
+                raise NoResult(state, is_certain=end_reports.is_certain)
         else:
             end_reports.record_denial()
             if (yield Now()) - start_ms > patience_ms:
                 raise timeout_error(state, patience_ms)
-            yield from cancel_if_stranded(session, state)
             yield from upload_to_executor(session, state)  # only if an executor could not fetch the input
             if state.state in PAST_ASSIGNED:
                 yield Pause(100)  # this node cannot reach the servers that hold the result

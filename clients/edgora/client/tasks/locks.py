@@ -4,10 +4,10 @@ A lock belongs to one offer. So the offer goes into the journal, at the stage "l
 client is killed then, the same order finds that offer again and signs it, instead of locking money for a second one.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from hashlib import sha256
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
@@ -17,6 +17,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import hex0x, offer_body, offer_of, unhex
 from edgora.client.network.nodes import connect
 from edgora.client.network.steps import Flow, OpenLock, ReadJournal, Tell, UnixTime, WriteJournal
+from edgora.client.tasks.records import all_with
 from edgora.wire import rest
 from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.market.times import payable_by_ms
@@ -71,9 +72,8 @@ def lock_funds(session: Session, order: Order, unsigned: Unsigned) -> Flow[int]:
 
 def interrupted_lock(session: Session, order: Order, agreed: Quote | None) -> Flow[Unsigned | None]:
     """Return the offer for which an interrupted submission of this order began to lock money, if it can still run."""
-    entries: Mapping[bytes, Mapping[str, Any]] = yield ReadJournal()
-    for task, fields in entries.items():
-        if fields["stage"] != "locking" or fields["order"] != _fingerprint(order):
+    for task, fields in all_with((yield ReadJournal()), "stage", "locking"):
+        if fields["order"] != _fingerprint(order):
             continue
         if session.trust is None:
             yield from connect(session)
@@ -88,7 +88,7 @@ def interrupted_lock(session: Session, order: Order, agreed: Quote | None) -> Fl
             why = "it may cost more than is allowed now"
         else:
             yield Tell("resumed", "going on with the lock of an interrupted run; nothing is locked twice")
-            stored, salt, secret = (unhex(fields[key]) for key in ("stored", "salt", "secret"))
+            stored, salt, secret = map(unhex, (fields["stored"], fields["salt"], fields["secret"]))
             return Unsigned(offer, fields["source_url"], stored, salt, secret)
         yield WriteJournal(task, "refused", {"why": f"it was never signed, and {why}"})
         yield Tell("lost", f"the offer of an interrupted run is dropped, for {why}; its lock is refunded when it ends")

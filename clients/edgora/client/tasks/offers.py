@@ -41,7 +41,7 @@ from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.runtimes import INSTALLED
 from edgora.wire.units import whole_price
 
-__all__ = ["PreparedOffer", "SourceFailed", "ensure_funds", "prepare_offer", "upload_module"]
+__all__ = ["PreparedOffer", "SourceFailed", "ensure_funds", "prepare_offer", "top_up", "upload_module"]
 
 _RETRY_UPLOAD_TIMEOUT_MS = 60_000
 """The upload timeout after a first source has failed."""
@@ -179,11 +179,15 @@ def ensure_funds(
     session: Session, order: Order, bid: Quote, funds: rest.Account, patience_ms: int
 ) -> Flow[rest.Account]:
     """Return the account. If it cannot cover the order's maximum cost, first top it up from the faucet."""
-    if order.lock or int(funds.free) >= bid.maximum:
+    return funds if order.lock else (yield from top_up(session, bid.maximum, funds, patience_ms))
+
+
+def top_up(session: Session, wei: int, funds: rest.Account, patience_ms: int) -> Flow[rest.Account]:
+    """Return the account once it has `wei` free. Raises DepositShort if that needs a faucet, and there is none."""
+    if int(funds.free) >= wei:
         return funds
-    shortfall = bid.maximum - int(funds.free)
-    top_up = max(shortfall, min(_TOP_UP_TASKS * bid.maximum, _MAX_TOP_UP_WEI))
-    return (yield from deposit(session, top_up, lambda latest: int(latest.free) >= bid.maximum, patience_ms))
+    asked = max(wei - int(funds.free), min(_TOP_UP_TASKS * wei, _MAX_TOP_UP_WEI))
+    return (yield from deposit(session, asked, lambda latest: int(latest.free) >= wei, patience_ms))
 
 
 def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer, Envelope, ContentKey]]:

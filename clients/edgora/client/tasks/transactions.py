@@ -8,20 +8,21 @@ import msgspec
 from edgora.client.account.session import Session, account
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask, decode_reply
-from edgora.client.network.steps import Flow, Pause
+from edgora.client.network.steps import AcquireMutex, Flow, Pause, ReleaseMutex
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Conflict, EdgoraError, RuleRefused
 from edgora.wire.ledger.blocks import Kind, Tx
 from edgora.wire.market.transactions import Cancel, Dispute
 
-__all__ = ["is_seq_conflict", "next_seq", "next_tx", "post_task_action"]
+__all__ = ["is_seq_conflict", "next_seq", "next_tx", "post_cancel", "post_task_action"]
 
 _VALID_BLOCKS = 2_000
 """A transaction expires after this many blocks. The ledger allows up to 5,000."""
 _MAX_ATTEMPTS = 10
 """The most attempts at a transaction whose sequence number other processes keep taking."""
 _RETRY_PAUSE_MS = 250
+_CANCEL_LANE = 1
 
 
 def next_seq(funds: rest.Account, lane: int) -> int:
@@ -37,6 +38,17 @@ def is_seq_conflict(error: EdgoraError) -> bool:
     """Return whether the error means a wrong sequence number, as when another process with our key used it first."""
     rule = error.rule if isinstance(error, RuleRefused) else ""
     return rule in {"DUPLICATE", "SEQ_GAP"} or isinstance(error, Conflict)
+
+
+def post_cancel(session: Session, task: bytes) -> Flow[None]:
+    """Cancel a task, without waiting for its executor to stop."""
+    yield AcquireMutex()
+    try:
+        yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), _CANCEL_LANE)
+    except EdgoraError:
+        yield ReleaseMutex()
+        raise
+    yield ReleaseMutex()
 
 
 def post_task_action(session: Session, verb: str, kind: Kind, payload: Cancel | Dispute, lane: int) -> Flow[rest.Task]:

@@ -9,13 +9,11 @@ from typing import TypeVar
 
 from edgora.client.account.session import Session
 from edgora.client.keys.trust import hex0x
-from edgora.client.network.nodes import PROBE_TIMEOUT_MS, decode_reply, get
+from edgora.client.network.nodes import PROBE_TIMEOUT_MS, decode_reply, get, weak_quorum_size
 from edgora.client.network.steps import Flow, Http, NextEvent, Now, Pause, Reply, Tell, Unreachable, WriteJournal
 from edgora.client.tasks.inputs import upload_to_executor
-from edgora.client.tasks.stranded import cancel_if_stranded
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unavailable, Unknown
-from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import TaskState
 
 __all__ = [
@@ -23,6 +21,7 @@ __all__ = [
     "PAST_ASSIGNED",
     "EndReports",
     "finish",
+    "has_ended_empty",
     "has_result",
     "retry_not_found",
     "timeout_error",
@@ -60,12 +59,15 @@ class EndReports:
 
     def record_report(self) -> bool:
         """Record the report of the node that answered last, and return whether the reports now suffice."""
-        trust, _ = self._session.known()
         node = self._session.preferred
         unanimous = self._uncontested and node in self._reporters  # nodes are asked in turn, so all have been asked
         self._reporters.add(node)
         self._uncontested = True
-        return unanimous or len(self._reporters) > max_faulty(len(trust.validators))
+        return unanimous or self.is_certain
+
+    @property
+    def is_certain(self) -> bool:
+        return len(self._reporters) >= weak_quorum_size(self._session)
 
 
 def retry_not_found(make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
@@ -85,6 +87,10 @@ def retry_not_found(make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[
 
 def has_result(state: rest.Task) -> bool:
     return state.result is not None and state.result.cipher_digest is not None
+
+
+def has_ended_empty(state: rest.Task) -> bool:
+    return state.state in NO_RESULT_STATES or (state.state in PAST_ASSIGNED and not has_result(state))
 
 
 def timeout_error(state: rest.Task, patience_ms: int) -> Unknown:
@@ -138,7 +144,6 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         end_reports.record_denial()
         if (yield Now()) - start_ms > patience_ms:
             raise timeout_error(state, patience_ms)
-        yield from cancel_if_stranded(session, state)
         yield from upload_to_executor(session, state)  # acts only if an earlier executor could not get the input
         event = yield NextEvent(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
         if event is None or isinstance(event, Unreachable):

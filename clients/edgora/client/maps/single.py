@@ -1,0 +1,188 @@
+"""`run` as a map of one item.
+
+The map raises limits, keeps the budget, repeats and resumes. This file makes one `Result` of its attempts, and notes
+for the next plan what the program has needed.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from edgora.client.account.session import Session
+from edgora.client.account.session import task as task_state
+from edgora.client.amounts import format_money
+from edgora.client.files.transfer import in_thread
+from edgora.client.maps.attempts import Accepted, Attempts, Ended
+from edgora.client.maps.driver import Driver, Emit, MapFlow, Perform, Settings
+from edgora.client.maps.memory import Interrupted
+from edgora.client.maps.planned import PlannedWork
+from edgora.client.maps.resuming import adopt_released_run
+from edgora.client.maps.schedule import Schedule
+from edgora.client.maps.sizing import Unit
+from edgora.client.network.steps import Flow, ReadJournal, Tell, WriteJournal
+from edgora.client.programs.fixes import out_of_money, raised_limit
+from edgora.client.programs.history import needs_fields
+from edgora.client.programs.plans import Plan
+from edgora.client.programs.program import Program
+from edgora.client.programs.results import ProgramFailed, Result
+from edgora.client.tasks.watch import PAST_ASSIGNED, watch
+from edgora.wire.errors import EdgoraError, Refused, Unknown
+from edgora.wire.market.transactions import PAID_CODES, ResultCode
+from edgora.wire.units import Wei
+
+__all__ = ["RunDriver"]
+
+_MEASURED_CODES = PAID_CODES | {ResultCode.SLOW}
+"""The endings that say something about what a module needs."""
+_STOP_WAIT_MS = 15_000
+"""How long an interrupted run waits to learn its cost. An executor that is there needs well under a second."""
+
+
+class _NothingLeft(Exception):
+    """An interrupted run has no task to go on from."""
+
+
+class RunDriver(Driver):
+    """Give it the program as its one item, and read it to its end. See `Client.run`."""
+
+    _work: PlannedWork
+
+    def __init__(
+        self,
+        session: Session,
+        program: Program,
+        agreed: Plan | None,
+        *,
+        patience_ms: int | None = None,
+        detach: bool = False,
+        remark: Mapping[str, str] | None = None,
+        on_result: Callable[[Result], None] | None = None,
+    ) -> None:
+        settings = Settings(
+            total=1, patience_ms=patience_ms, detach=detach, remark=remark or {}, tells_all=True, is_single=True
+        )
+        super().__init__(session, PlannedWork(program, agreed), settings, None)
+        self._on_result = on_result
+        self._tasks: list[bytes] = []
+        self._outgrown: Result | None = None
+        """That of the latest attempt which has asked for a larger one. It stands if there can be none."""
+        self._refusal: Refused | None = None
+        self._too_little_bytes = 0
+
+    def _drive(self, first: Unit, post: Callable[[Any], None], began_ms: int) -> MapFlow[None]:
+        while True:
+            try:
+                return (yield from super()._drive(first, post, began_ms))
+            except _NothingLeft:  # a plan's total has no room for what that run may have cost, so this is another
+                yield Perform(self.forget())
+            except Exception:  # such as a lost network: the task goes on, and an equal call gets its result
+                self._settings = replace(self._settings, detach=True)
+                raise
+
+    def _recall(self, key: str, first: Unit) -> Flow[Interrupted]:
+        agreed = self._work.plan
+        yield from adopt_released_run(self._session, self._work.fingerprint, key, first, agreed.quote.settling)
+        while (earlier := (yield from super()._recall(key, first))).entries and not earlier.recalled:
+            yield from _close(list(earlier.entries)[-1])
+        # Neither the total that was shown then is exceeded, nor by new attempts the one that is shown now.
+        total = earlier.most + sum(task.reserve for task in earlier.recalled) + agreed.maximum
+        total = min([total, *(int(fields["total"]) for fields in earlier.entries.values())])
+        remark = {**self._settings.remark, "total": str(total)}
+        self._settings = replace(self._settings, budget=total, remark=remark, source=agreed.quote.source)
+        self._tasks = [task for task, fields in earlier.entries.items() if fields["stage"] not in {"signed", "refused"}]
+        self._too_little_bytes = agreed.too_little_bytes
+        return earlier
+
+    def _note(self, schedule: Schedule, attempts: Attempts, report: Any, now_ms: int) -> MapFlow[None]:
+        yield from super()._note(schedule, attempts, report, now_ms)
+        match report:
+            case Accepted(attempt) if self._outgrown is not None and not attempt.is_repeat:
+                more = raised_limit(self._outgrown, attempt.rung, self._work.plan)
+                yield Perform(self._tell("raised", f"{self._outgrown.reason}; starting again with {more}"))
+            case Ended(attempt, _, ending) if ending.is_lost and attempt.recalled and attempt.is_wanted:
+                if not schedule.live:
+                    raise _NothingLeft
+
+    def _record(self, ended: Ended, count: int) -> Flow[None]:
+        yield from super()._record(ended, count)
+        attempt, _, ending, ticket, delivery = ended
+        if ticket is None:
+            self._refusal = ending.failure if isinstance(ending.failure, Refused) else None
+            return
+        if ticket.task not in self._tasks:
+            self._tasks.append(ticket.task)
+        if attempt.is_outgrown and isinstance(ending.failure, ProgramFailed):
+            self._outgrown = ending.failure.result
+        if delivery is not None and ending.needs is not None and delivery.code in _MEASURED_CODES:
+            self._too_little_bytes = max(self._too_little_bytes, ending.needs.too_little_bytes)
+            needs = ending.needs._replace(too_little_bytes=self._too_little_bytes)
+            has_ended = delivery.code in {ResultCode.OK, ResultCode.TRAP}
+            yield WriteJournal(ticket.task, "delivered", needs_fields(needs, ended=has_ended))
+
+    def _hand_over(self, schedule: Schedule) -> MapFlow[None]:
+        if self._refusal is not None and self._outgrown is not None:
+            schedule.take()
+            fix = f"a larger attempt is refused: {self._refusal.detail}"
+            result = replace(self._outgrown, fix=fix, over_budget=False)
+        else:
+            try:
+                ((_, result),) = self._pairs(schedule)
+            except EdgoraError:
+                yield Perform(self.forget())
+                raise
+        yield from self._finish(result)
+
+    def _run_dry(self, error: Exception) -> MapFlow[None]:
+        if self._outgrown is None:
+            raise error
+        yield from self._finish(out_of_money(self._outgrown, error, self._settings.budget or 0, self._work.program))
+
+    def _finish(self, last: Result) -> MapFlow[None]:
+        assert self._attempts is not None
+        result = replace(
+            last,
+            cost=Wei(self.progress.cost),
+            attempts=len(self._tasks),
+            tasks=tuple(self._tasks),
+            seconds=self.progress.seconds,
+            uploaded=self._attempts.uploaded,
+        )
+        if self._on_result is not None:
+            yield Perform(in_thread(partial(self._on_result, result)))
+        yield Emit(iter([(0, result)]))
+
+    def _abandon(self, attempts: Attempts, tasks: Sequence[bytes]) -> Flow[bool]:
+        """Also say what it costs. A result that has come meanwhile stays for an equal call."""
+        if not (yield from super()._abandon(attempts, tasks)):
+            return False
+        if (yield ReadJournal()).get(tasks[-1], {}).get("stage") == "accepted":
+            with suppress(EdgoraError):  # an equal call finds out what has become of it
+                yield from self._tell_cost(tasks[-1])
+        return True
+
+    def _tell_cost(self, task: bytes) -> Flow[None]:
+        state = yield from task_state(self._session, task)
+        if state.cancelling:
+            with suppress(Unknown):  # the executor is silent
+                state = yield from watch(self._session, task, PAST_ASSIGNED, _STOP_WAIT_MS)
+        if state.result is None:
+            is_cancelled = state.cancelling or state.state in PAST_ASSIGNED
+        else:
+            is_cancelled = state.result.code == ResultCode.CANCELLED.name
+        if not is_cancelled:
+            yield Tell("interrupted", "it is too late to cancel the task; run the same again for its result")
+            return
+        yield from _close(task)
+        cost = format_money(int(state.cost or state.amount)) if state.state in PAST_ASSIGNED else "what it has used"
+        yield Tell("interrupted", f"the task is cancelled, and costs {cost}")
+
+    def forget(self) -> Flow[None]:
+        if self._tasks:
+            yield from _close(self._tasks[-1])
+
+
+def _close(task: bytes) -> Flow[None]:
+    """Record that a run has ended with this attempt, so that an equal one starts anew."""
+    yield WriteJournal(task, (yield ReadJournal())[task]["stage"], {"closed": True})
