@@ -271,14 +271,13 @@ export class Ticket {
   }
 
   /**
-   * Return the result of one task. If the task ended unpaid and without a result, and was not cancelled, resubmit it
-   * once.
+   * Return the result of one task. One that ends without a result is sent again by the rule of tasks/losses.js.
    * @param {number} number
    * @param {Promise<TaskRecord>} task
    * @param {OrderList | null} orders
    */
   async #taskResult(number, task, orders) {
-    for (let retriesLeft = orders ? 1 : 0; ; retriesLeft -= 1) {
+    for (let losses = 1; ; losses += 1) {
       const record = await task;
       if (this.entry.cancelled) await this.cancel().catch(() => {}); // it may have been on its way then
       await this.#retry(() => this.#allowTimeFor(record));
@@ -291,7 +290,9 @@ export class Ticket {
         await this.journal.saveRecord(this.id, number, { ...record, stage: "delivered" });
         return { ...delivery, salt: record.salt };
       }
-      if (!retriesLeft || !delivery.mayRetry || this.entry.cancelled) {
+      const { confirmLoss, isRepeated } = await import("./tasks/losses.js");
+      const isWanted = orders && !this.entry.cancelled && isRepeated(delivery.reason, losses, this.entry.wishes);
+      if (!isWanted || !(delivery.isCertain || (await confirmLoss(this.session, record.task)))) {
         throw refused(`the task ended without a result: ${delivery.why}`, { field: "task", fix: "nothing was charged; submit it again" });
       }
       this.#report("again", `nothing was charged, and it is sent again: ${delivery.why}`);

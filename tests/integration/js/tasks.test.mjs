@@ -79,25 +79,25 @@ test("a forged result is refused, and an honest node's is taken instead", async 
   }
 });
 
-// Return a change for `lyingNode` that reports the first task that it is asked for as lost.
-const loseFirstTask = () => {
-  let first = null;
+// Return a change for `lyingNode` that reports the first `count` tasks that it is asked for as lost.
+const loseTasks = (count) => {
+  const lost = new Set();
   return (delivery) => {
     const { task } = delivery;
-    first ??= task.id;
-    if (task.id !== first) return delivery;
-    return { ...delivery, task: { ...task, state: "FAILED", result: null, why: "lost" }, result: null };
+    if (lost.size < count) lost.add(task.id);
+    if (!lost.has(task.id)) return delivery;
+    return { ...delivery, task: { ...task, state: "FAILED", result: null, why: "lost", reason: { code: "NOTHING_FILED" } }, result: null };
   };
 };
 
-test("a task that servers lost is sent again, if more nodes say so than may lie", async () => {
-  const lost = loseFirstTask();
-  const lying = await Promise.all([lost, lost, loseFirstTask()].map((answer) => lyingNode(/\/delivery/, answer)));
+test("a task that servers lost is sent again three times, if more nodes say so than may lie", async () => {
+  const lost = loseTasks(3);
+  const lying = await Promise.all([lost, lost, loseTasks(1)].map((answer) => lyingNode(/\/delivery/, answer)));
   const [one, another, alone] = lying.map(({ url }) => url);
   try {
     const ticket = (await connect([one, another], { key })).submit("sobel", pixels);
     const { tasks, code } = await ticket.result();
-    assert.deepEqual([code, tasks.length, ticket.tasks], ["OK", 1, [ticket.tasks[0], ...tasks]]);
+    assert.deepEqual([code, tasks.length, ticket.tasks], ["OK", 1, [...ticket.tasks.slice(0, 3), ...tasks]]);
     const ue = await connect(alone, { key });
     await assert.rejects(ue.compute("sobel", pixels), { field: "task", fix: "nothing was charged; submit it again" });
   } finally {

@@ -49,7 +49,8 @@ def confirm_loss(session: Session, task: bytes) -> Flow[bool]:
         with suppress(EdgoraError):
             listed = (yield from get_listing(session, CACHE_TTL_MS)).servers
             urls = [url for s in listed if s.signer in signers and (url := server_url(session, s))]
-            urls = [url for url in urls if url not in agreeing]
+            if not (urls := [url for url in urls if url not in agreeing]):
+                break
             states = yield from ask_several(session, request, accept, enough=len(urls), among=urls, single_pass=True)
             agreeing.update(url for url, state in states if has_ended_empty(state))
         if len(agreeing) >= weak_quorum_size(session):

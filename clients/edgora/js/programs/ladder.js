@@ -37,7 +37,8 @@ const fuelOf = ({ speed }, ms) => Math.ceil((ms * speed) / 1000);
 /** An attempt with at least these limits, as far as the top allows. @param {Ladder} ladder @param {number} wanted fuel @returns {Rung} */
 function rung(ladder, wanted, memory = 0, output = 0, isExact = false) {
   const { top, fixed, startPages } = ladder;
-  const fuel = Math.min(fixed.fuel ?? Math.ceil(wanted), top.fuel);
+  const isNearTop = !isExact && LEAST_STEP * wanted > top.fuel; // a step that small would only waste time
+  const fuel = Math.min(fixed.fuel ?? (isNearTop ? top.fuel : Math.ceil(wanted)), top.fuel);
   const least = fuel > LEAST_STEP * fuelOf(ladder, SHORT.ms) && !isExact ? LONG : SHORT;
   const pages = Math.ceil(Math.max(memory, startPages * PAGE_BYTES + SHORT.memory, least.memory) / PAGE_BYTES);
   return {

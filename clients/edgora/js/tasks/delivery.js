@@ -13,7 +13,7 @@ import { CACHE_TTL_MS } from "../account/session.js";
 import { dispute } from "./transactions.js";
 import { monotonicMs, pause } from "../network/transport.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
-import { retryNotFound, PAST_ASSIGNED, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
+import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
 import { unpack } from "../wire/msgpack.js";
 import { RunFigures, RunLog, VERIFY } from "../wire/structures.js";
 import { isSlow } from "../wire/times.js";
@@ -44,8 +44,8 @@ class Unconfirmed extends EdgoraError {}
 /**
  * Wait for the result, verify it against the quorum's certificate, and decrypt it. Dispute it if decryption fails.
  *
- * If the task ended without a result, return `why` (the reason) and `mayRetry` (whether to submit a new task).
- * A retry needs more nodes to report the end than may be Byzantine: after a false report, the UE could pay twice.
+ * If the task ended without a result, return `why` in words, the ledger's `reason`, and `isCertain`: whether more nodes
+ * have said so than may lie.
  * @param {Session} session
  * @param {TaskRecord} record
  * @param {boolean} isOwnModule whether the module is the user's own; if so, the run's log is fetched too
@@ -102,8 +102,8 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
         failures += 1;
         if (!isRefusal(error) || failures === session.nodes.length) throw error;
       }
-    } else if (NO_RESULT_STATES.includes(state.state) || (PAST_ASSIGNED.includes(state.state) && !hasResult(state))) {
-      if (endReports.recordReport()) return { why: lastWhy, mayRetry: endReports.isCertain && state.reason?.code !== "CANCELLED" };
+    } else if (hasEndedEmpty(state)) {
+      if (endReports.recordReport()) return { why: lastWhy, reason: state.reason?.code ?? null, isCertain: endReports.isCertain };
     } else {
       endReports.recordDenial();
       if (monotonicMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);

@@ -17,6 +17,9 @@ const FINISH_QUIET_MS = 5_000; // how long `finish` waits for an event before it
 /** @param {any} state the task, as the REST API reports it */
 export const hasResult = (state) => Boolean(state.result?.cipher_digest);
 
+/** @param {any} state */
+export const hasEndedEmpty = (state) => NO_RESULT_STATES.includes(state.state) || (PAST_ASSIGNED.includes(state.state) && !hasResult(state));
+
 /**
  * Counts the nodes that report that a task ended without a result. There is no proof for such a report.
  *

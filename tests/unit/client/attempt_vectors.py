@@ -1,0 +1,54 @@
+"""What the engine of maps decides after an attempt, for the JavaScript client to decide alike."""
+
+from collections.abc import Iterator
+from itertools import product
+from typing import Any
+
+from edgora.client.maps.schedule import Ending, Schedule
+from edgora.client.maps.sizing import Declared, Place, Unit
+from edgora.client.programs.ladder import Ladder, Needs, Rung
+from edgora.client.tasks.losses import is_lost, may_repeat
+from edgora.wire.reasons import SENTENCES
+
+SPEED, MIB = 10**9, 2**20
+LIMITS = {"fuel": "fuel", "memory": "memoryPages", "output": "outputBytes"}
+NEEDS = (
+    Needs(4_000, MIB, 100, 0, 0),
+    Needs(2 * SPEED, 400 * MIB, 40 * MIB, 2_000, SPEED // 2, 256 * MIB),
+    Needs(SPEED, 4_096 * MIB, 1_024 * MIB, 80_000, 20 * SPEED),
+)
+
+
+def tasks_sent(reason: str | None, deadline_ms: int | None) -> int:
+    """For work whose every task ends without a result."""
+    schedule = Schedule(lambda: Declared(SPEED), window=1, repeats=may_repeat(deadline_ms))
+    schedule.add(Unit(Place(0), None, 0, b""))
+    while not schedule.has_result:
+        ((_, attempt),) = schedule.actions(0)
+        schedule.accepted(attempt, 0, 0, attempt.rung)
+        schedule.ended(attempt, 0, Ending(failure=TimeoutError(), is_lost=is_lost(reason)))
+    return schedule.tasks
+
+
+def losses() -> Iterator[dict[str, Any]]:
+    for reason, deadline_ms in product((*SENTENCES, None), (None, 60_000)):
+        yield {"reason": reason, "deadlineMs": deadline_ms, "tasks": tasks_sent(reason, deadline_ms)}
+
+
+def ladders() -> Iterator[dict[str, Any]]:
+    for seconds, fixed, needs in product((1, 30, 2_400), ((), *zip(LIMITS)), NEEDS):
+        top = Rung(seconds * SPEED, 32_768, 256 * MIB)
+        ladder = Ladder(top=top, speed=SPEED, start_pages=17, input_bytes=10_000, fixed=frozenset(fixed))
+        first, names = ladder.first(), ("fuel", "memoryBytes", "outputBytes", "runMs", "spent", "tooLittleBytes")
+        given = {LIMITS[limit]: _rung(top)[LIMITS[limit]] for limit in fixed}
+        yield {
+            "ladder": {"top": _rung(top), "fixed": given, "speed": SPEED, "startPages": 17, "inputBytes": 10_000},
+            "needs": dict(zip(names, needs, strict=True)),
+            "first": [_rung(rung) for rung in (first, ladder.first(needs), ladder.first(needs, same_input=True))],
+            "above": {name: _rung(ladder.above(first, met, needs)) for met, name in LIMITS.items()},
+            "steps": ladder.fuel_steps(first),
+        }
+
+
+def _rung(rung: Rung | None) -> Any:
+    return rung and dict(zip(LIMITS.values(), rung, strict=True))

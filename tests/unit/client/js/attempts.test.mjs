@@ -1,0 +1,40 @@
+// The JavaScript client repeats tasks and raises limits as the Python client does (attempt_vectors.py).
+// test_js_client.py runs this file and sets VECTORS.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+
+import { firstRung, fuelSteps, rungAbove } from "../../../../clients/edgora/js/programs/ladder.js";
+import { confirmLoss, isRepeated } from "../../../../clients/edgora/js/tasks/losses.js";
+
+const { losses, ladders } = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
+
+test("work whose tasks end without a result is sent equally often", () => {
+  for (const { reason, deadlineMs, tasks } of losses) {
+    let sent = 1;
+    while (isRepeated(reason, sent, { deadlineMs })) sent += 1;
+    assert.equal(sent, tasks, `${reason} ${deadlineMs}`);
+  }
+});
+
+test("attempts get the same limits", () => {
+  for (const { ladder, needs, first, above, steps } of ladders) {
+    assert.deepEqual([firstRung(ladder), firstRung(ladder, needs), firstRung(ladder, needs, true)], first);
+    for (const [met, rung] of Object.entries(above)) assert.deepEqual(rungAbove(ladder, first[0], met, needs), rung);
+    assert.deepEqual(fuelSteps(ladder, first[0]), steps);
+  }
+});
+
+test("a loss is confirmed by two validators of four, and not by one with a stranger", async () => {
+  const sessionWith = (reporters) => ({
+    trust: { validators: [0, 1, 2, 3].map((id) => Uint8Array.of(id)) },
+    weakQuorumSize: 2,
+    getListing: async () => ({ servers: [0, 1, 2, 3, 4].map((id) => ({ signer: `0x0${id}` })) }),
+    serverUrl: ({ signer }) => signer,
+    askSeveral: async (method, path, accept, { among }) =>
+      among.map((url) => [url, accept(JSON.stringify({ state: reporters.includes(url) ? "LATE" : "ASSIGNED" }))]),
+  });
+  assert.equal(await confirmLoss(sessionWith(["0x00", "0x03"]), "0x"), true);
+  assert.equal(await confirmLoss(sessionWith(["0x00", "0x04"]), "0x"), false);
+});
