@@ -2,6 +2,9 @@
 
 import re
 import shlex
+import signal
+import subprocess
+import sys
 from pathlib import Path
 from unittest import mock
 
@@ -58,6 +61,23 @@ def test_a_photo_from_a_program(
     assert ended.startswith("OK ")
     assert paid == "SETTLED"
     assert (folder / "edges.png").read_bytes()[:4] == b"\x89PNG"
+
+
+def test_the_program_pays_once_if_it_is_killed_after_its_result_has_come(
+    platform: Embedded, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program, _ = blocks("docs/first_task.md", "python")
+    monkeypatch.setenv("EDGORA_NODE", platform.urls[0])
+    journal = Journal(folder / "home/ue.journal")
+    killed = program.replace("result.save(", "import os; os.kill(os.getpid(), 9); result.save(")
+    assert subprocess.run([sys.executable, "-c", killed], check=False).returncode == -signal.SIGKILL
+    paid = set(journal.tasks())
+    without_close = program.replace("with Client() as edge:", "for edge in [Client()]:")
+    subprocess.run([sys.executable, "-c", without_close], check=True)
+    assert (folder / "edges.png").read_bytes()[:4] == b"\x89PNG"
+    assert set(journal.tasks()) == paid
+    exec(program, {})  # Python's exit has closed that client
+    assert set(journal.tasks()) > paid
 
 
 @pytest.mark.usefixtures("folder")

@@ -7,7 +7,6 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
@@ -16,7 +15,6 @@ import msgspec
 
 from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.session import Session
-from edgora.client.maps import kernels
 from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
 from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
@@ -40,7 +38,6 @@ from edgora.client.network.steps import (
     Work,
 )
 from edgora.client.operations import Items, Operations
-from edgora.client.programs import plans
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result, fetch_result
@@ -116,16 +113,12 @@ def _client_method(
     return copy_signature(perform, steps)
 
 
-class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
+class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], AsyncMaps]):
     __doc__ = Shell.__doc__
     _new_http = staticmethod(async_http_client)
     _mutex_class = asyncio.Lock
 
     connect = _client_method(session.connect)
-    quote = _client_method(orders.quote)
-    quote_kernel = _client_method(kernels.quote_kernel)
-    plan = _client_method(plans.plan)
-    submit = _client_method(flow.submit)
     deliver = _client_method(flow.deliver)
     fetch_result = _client_method(fetch_result)
     finish = _client_method(flow.finish)
@@ -141,6 +134,10 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     task = _client_method(session.task)
     why = _client_method(session.why)
     get = _client_method(session.get)
+    quote = _operation(_Asynchronous.quote)
+    quote_kernel = _operation(_Asynchronous.quote_kernel)
+    plan = _operation(_Asynchronous.plan)
+    submit = _operation(_Asynchronous.submit)
     compute = _operation(_Asynchronous.compute)
     call = _operation(_Asynchronous.call)
     model = _operation(_Asynchronous.model)
@@ -175,10 +172,9 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
 
     @property
     def _operations(self) -> _Asynchronous:
-        return _Asynchronous(self.session, self.journal, self._ready_models, self._maps)
+        return _Asynchronous(self.session, self.journal, self._limits, self._ready_models, self._maps)
 
-    @cached_property
-    def _maps(self) -> AsyncMaps:
+    def _new_maps(self) -> AsyncMaps:
         return AsyncMaps(self._run)
 
     async def aclose(self) -> None:

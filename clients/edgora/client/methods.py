@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, TypeVar
 
-__all__ = ["described_as", "to_its_end"]
+__all__ = ["described_as", "documented_by", "to_its_end"]
 
 T = TypeVar("T")
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -24,6 +24,16 @@ def to_its_end(operation: Coroutine[Any, Any, T]) -> T:
     else:
         raised = AssertionError("an operation of the blocking client has waited for an event loop")
     raise raised
+
+
+def documented_by(flow: Callable[..., Any]) -> Callable[[Method], Method]:
+    """For an operation that only puts the client's limits around a flow."""
+
+    def document(operation: Method) -> Method:
+        operation.__doc__ = flow.__doc__
+        return operation
+
+    return document
 
 
 def described_as(method: Method, operation: Callable[..., Any], types: Mapping[str, object]) -> Method:

@@ -1,4 +1,4 @@
-"""The SDK's operations that are more than one flow, each written once for both clients.
+"""The SDK's operations that take limits or are more than one flow, each written once for both clients.
 
 They are coroutines that await only the abstract methods. The blocking client's block instead of waiting, so it runs an
 operation in the caller's thread, without an event loop (`methods.to_its_end`).
@@ -7,27 +7,32 @@ operation in the caller's thread, without an event loop (`methods.to_its_end`).
 import os
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
-from edgora.client.account.orders import Order
+from edgora.client.account import orders
+from edgora.client.account.orders import Order, Quote
 from edgora.client.account.session import Session
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import fix_shown, single_call
-from edgora.client.maps.arguments import Mappable, ProofPath, ShowsProgress, kernel_driver, map_driver
+from edgora.client.limits import Limits
+from edgora.client.maps import kernels
+from edgora.client.maps.arguments import Mappable, ProofPath, ShowsProgress, kernel_driver, kernel_within, map_driver
 from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
 from edgora.client.maps.progress import MapProgress
 from edgora.client.maps.single import RunDriver
+from edgora.client.methods import documented_by
 from edgora.client.models import require_libraries
 from edgora.client.models.results import Box, Found, Label, ModelSource, Photo
 from edgora.client.network.steps import Flow
+from edgora.client.programs import plans
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
 from edgora.client.tasks import flow
-from edgora.client.tasks.flow import Delivery
+from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import MemoryJournal
 from edgora.wire.errors import Refused
 
@@ -51,6 +56,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
 
     session: Session
     journal: MemoryJournal
+    limits: Limits
     ready_models: "dict[str, Ready]"
 
     @abstractmethod
@@ -66,12 +72,40 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
     @abstractmethod
     def new_model(self, models: "Models[MapT]", caller: "Caller") -> ModelT: ...
 
+    @documented_by(orders.quote)
+    async def quote(self, order: Order, patience_ms: int = 30_000) -> Quote:
+        quote = await self.perform(orders.quote(self.session, self.limits.order(order), patience_ms))
+        self.limits.require_cost(quote.maximum)
+        return quote
+
+    @documented_by(kernels.quote_kernel)
+    async def quote_kernel(self, work: KernelWork, given: KernelInput) -> Quote:
+        return await self.perform(kernels.quote_kernel(self.session, kernel_within(work, self.limits), given))
+
+    @documented_by(plans.plan)
+    async def plan(self, program: Program, patience_ms: int = 30_000) -> Plan:
+        return await self.perform(plans.plan(self.session, self.limits.program(program), patience_ms))
+
+    @documented_by(flow.submit)
+    async def submit(
+        self,
+        order: Order,
+        agreed: Quote | None = None,
+        remark: Mapping[str, str] | None = None,
+        patience_ms: int = 120_000,
+    ) -> Ticket:
+        if agreed is not None and self.limits != Limits():  # a client with other limits may have made the quote
+            agreed = await self.quote(replace(order, price=agreed.price), patience_ms)
+        elif self.limits.max_cost is not None:
+            agreed = await self.quote(order, patience_ms)
+        return await self.perform(flow.submit(self.session, self.limits.order(order), agreed, remark, patience_ms))
+
     async def compute(self, order: Order, patience_ms: int = 600_000) -> Delivery:
         """Submit an order and return its verified result. This is `submit` followed by `deliver`.
 
         patience_ms: The timeout for each wait in `submit`, and again for the result.
         """
-        ticket = await self.perform(flow.submit(self.session, order, patience_ms=patience_ms))
+        ticket = await self.submit(order, patience_ms=patience_ms)
         return await self.perform(flow.deliver(self.session, ticket, patience_ms))
 
     async def run(
@@ -99,20 +133,23 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
         detach: Leave the task running when interrupted.
         remark: Your own fields for the journal.
         on_result: Stores the result. Until it has returned, an equal call gets this result and pays nothing.
-        options: For a kernel: its own as `options={...}`, and `max_cost`, `max_price`, `verify` and `deadline`.
+        options: For a kernel: its own as `options={...}`, and the limits of `limited`.
         """
         manner: dict[str, Any] = {"patience_ms": patience_ms, "detach": detach, "remark": remark}
         result: Result | KernelResult
         if not isinstance(program, Program):
-            driver = kernel_driver(self.session, self.journal, program, **manner, **options)
+            driver = kernel_driver(self.session, self.journal, program, self.limits, options, **manner)
             result = await self._only_result(driver, agreed or b"", on_result)
         elif options or not isinstance(agreed, Plan | None):
             raise Refused("a Program has its input and its options already", field="program", fix="give them to it")
         else:
-            result = await self.run_program(program, agreed, on_result=on_result, **manner)
+            if agreed is not None:
+                self.limits.require_plan(agreed)
+            result = await self.run_program(self.limits.program(program), agreed, on_result=on_result, **manner)
         return result
 
     async def run_program(self, program: Program, agreed: Plan | None = None, **manner: Any) -> Result:
+        """The program is within the limits already."""
         result: Result = await self._only_result(RunDriver(self.session, program, agreed, **manner), program)
         return result
 
@@ -133,15 +170,15 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
         The helpers, constants, classes and pure-Python packages that it uses go along. Raises Refused, before anything is
         paid, for what cannot run there, and ProgramFailed if the call meets a limit. Ctrl-C cancels it.
 
-        Keywords go to the function, except for these:
+        Keywords go to the function, except for the limits `seconds`, `memory`, `max_cost` and `verify`, and the two
+        below. For the other limits, write `edge.limited(deadline=5).call(f, x)`.
 
         packages: Installed packages to send besides those that the function is seen to use.
         files: Files and folders that it may read, as for a `Program`.
-        seconds, memory, max_cost, verify: As for a `Program`.
         """
         with fix_shown():
             batch = await self.perform(in_thread(partial(single_call, function, args, keywords)))  # it reads packages
-            (outcome,) = batch.outcomes(await self.run_program(batch.program))
+            (outcome,) = batch.outcomes(await self.run_program(self.limits.program(batch.program)))
         value: T = outcome.unwrap()
         return value
 
@@ -174,13 +211,14 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
         progress: Whether to show a bar on stderr, or a callback for each `MapProgress`. None: on a terminal only.
         proof: The file for the proof of the whole map, which `edgora verify` checks. It holds the results too.
         options: For a function `kwargs`, `packages` and `files`; for a kernel `options`; for a path, what `Program`
-        takes. For all: `seconds`, `max_price`, `price` and `verify`, and but for kernels `memory`.
+        takes. For all but a `Program`, which has its own: the limits of `limited`.
         """
         driver, items = map_driver(
             self.session,
             self.journal,
             what,
             iterables,
+            self.limits,
             ordered=ordered,
             return_exceptions=return_exceptions,
             max_cost=max_cost,
@@ -207,8 +245,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
         public: Whether anybody may read the model, so that all users share one copy. None: only the ready models.
         runtime: "native" or "sandbox". None takes the native class where enough servers have the model installed.
         progress: Whether to show a download on stderr. None: on a terminal only.
-        limits: For each task: `seconds`, `memory`, `max_cost`, `max_price`, `price`, `verify` and `deadline`, as for a
-        `Program`.
+        limits: Those of `limited`, for each of its runs and maps.
         """
         models, options = self._models(), {"public": public, "runtime": runtime, "progress": progress, **limits}
         return self.new_model(models, await models.open(source, options))

@@ -11,8 +11,9 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
+from copy import copy
 from pathlib import Path
-from typing import Any, Generic, TypeVar, get_args
+from typing import Any, Generic, Self, TypeVar, get_args
 
 import httpx2
 
@@ -22,6 +23,7 @@ from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.home import Pins, journal_path, open_key
 from edgora.client.keys.trust import Trust, hex0x, unhex
 from edgora.client.keys.wallet import Wallet
+from edgora.client.limits import Limits
 from edgora.client.network.exchange import Logins
 from edgora.client.network.steps import (
     Done,
@@ -46,6 +48,7 @@ __all__ = ["Shell", "copy_signature", "loop_ms", "node_urls", "now_ms", "request
 HttpClient = TypeVar("HttpClient", httpx2.Client, httpx2.AsyncClient)
 Mutex = TypeVar("Mutex", threading.Lock, asyncio.Lock)
 LockResult = TypeVar("LockResult")  # what `open_lock` returns: None, or an awaitable in the asynchronous client
+OpenMaps = TypeVar("OpenMaps")
 Method = TypeVar("Method", bound=Callable[..., Any])
 
 MAX_CONNECTIONS = 100
@@ -59,7 +62,7 @@ _MAX_EVENT_BYTES = 256 * 1024
 """The limit of one event from a node. Those of a task have a few hundred bytes."""
 
 
-class Shell(Generic[HttpClient, Mutex, LockResult]):
+class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     """A client of an Edgora platform. It submits tasks, pays for them, and verifies their results.
 
     nodes: One base URL or several, for failover. List the nearest node first, because inputs are uploaded to it. With
@@ -119,6 +122,8 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
         )
         self.journal = journal or MemoryJournal()
         self._handover = journal.handover() if isinstance(journal, Journal) else None
+        self._limits = Limits()
+        self._maps = self._new_maps()
         self._ready_models: dict[str, Any] = {}
         self._on_progress = on_progress
         self._on_done = on_done
@@ -127,6 +132,27 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
         self._http: HttpClient = http or self._new_http(limits=_LIMITS, max_reply_bytes=None)
         self._owns_http = http is None
         self._signing_mutex: Mutex = self._mutex_class()  # see `steps.AcquireMutex`
+
+    def limited(self, **limits: Any) -> Self:
+        """Return this client with limits that hold for each of its operations, from `call` and `map` to `submit`.
+
+        Where an operation has a limit of its own, the tighter one holds. This client keeps its limits. The two share
+        all else, so closing either closes both. Raises Refused for a wrong limit.
+
+        seconds: The most processor time of a task.
+        memory: The most memory of a task, in bytes or as "1GB".
+        max_cost: The most to pay for one operation, in wei or as "0.001 ether". A map or an executor is one.
+        max_price: The highest price to offer, in gwei per Mfuel.
+        price: The price to offer, unless an operation names its own.
+        verify: Whether to deliver a result only after f + 1 servers computed the same. Each of them is paid.
+        deadline: Stop a task after this many seconds, and do not repeat it.
+        """
+        other = copy(self)
+        other._limits = self._limits.tightened(limits)  # noqa: SLF001 - of the same class
+        return other
+
+    def _new_maps(self) -> OpenMaps:
+        raise NotImplementedError
 
     @property
     def wallet(self) -> Wallet:

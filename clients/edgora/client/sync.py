@@ -10,7 +10,7 @@ import time
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
-from functools import cached_property, partial
+from functools import partial
 from itertools import takewhile
 from queue import Empty, SimpleQueue
 from types import TracebackType
@@ -21,7 +21,7 @@ import msgspec
 
 from edgora.client.account import exits, funding, orders, session
 from edgora.client.account.session import Session
-from edgora.client.maps import kernels
+from edgora.client.limits import refuse_unknown
 from edgora.client.maps.arguments import budget_of
 from edgora.client.maps.blocking import Map, Maps, pull_from
 from edgora.client.maps.driver import Driver
@@ -46,7 +46,6 @@ from edgora.client.network.steps import (
     Work,
 )
 from edgora.client.operations import Items, Operations
-from edgora.client.programs import plans
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Files, Program
 from edgora.client.programs.results import Result, fetch_result
@@ -124,16 +123,12 @@ def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callabl
 
 
 # `Shell` holds what this client shares with the asyncio one. None is the result type of the `open_lock` callback.
-class Client(Shell[httpx2.Client, threading.Lock, None]):
+class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     __doc__ = Shell.__doc__
     _new_http = staticmethod(http_client)
     _mutex_class = threading.Lock
 
     connect = _client_method(session.connect)
-    quote = _client_method(orders.quote)
-    quote_kernel = _client_method(kernels.quote_kernel)
-    plan = _client_method(plans.plan)
-    submit = _client_method(flow.submit)
     deliver = _client_method(flow.deliver)
     fetch_result = _client_method(fetch_result)
     finish = _client_method(flow.finish)
@@ -149,6 +144,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
     task = _client_method(session.task)
     why = _client_method(session.why)
     get = _client_method(session.get)
+    quote = _operation(_Blocking.quote)
+    quote_kernel = _operation(_Blocking.quote_kernel)
+    plan = _operation(_Blocking.plan)
+    submit = _operation(_Blocking.submit)
     compute = _operation(_Blocking.compute)
     call = _operation(_Blocking.call)
     model = _operation(_Blocking.model)
@@ -189,16 +188,17 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
         packages: Packages to send with every function, besides those that it is seen to use.
         files: Files and folders that every function may read.
         max_cost: The most to pay for all its calls, in wei or as "0.001 ether".
-        limits: `seconds`, `memory`, `max_price` and `verify`, as for a `Program`.
+        limits: The others of `limited`.
         """
-        return Executor(self.session, self._maps, packages, files, budget_of(max_cost), limits)
+        refuse_unknown(limits, "an executor", ("fuel_limit", "output_bytes", "lock", "source", "public_files"))
+        limits = self._limits.keywords({**limits, "max_cost": max_cost})
+        return Executor(self.session, self._maps, packages, files, budget_of(limits.pop("max_cost")), limits)
 
     @property
     def _operations(self) -> _Blocking:
-        return _Blocking(self.session, self.journal, self._ready_models, self._maps)
+        return _Blocking(self.session, self.journal, self._limits, self._ready_models, self._maps)
 
-    @cached_property
-    def _maps(self) -> Maps:
+    def _new_maps(self) -> Maps:
         return Maps(self._run)
 
     def close(self) -> None:

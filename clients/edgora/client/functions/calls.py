@@ -18,6 +18,7 @@ from edgora.client.functions.capture import PROTOCOL, Capture
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.functions.values import decode, malformed
+from edgora.client.limits import LIMITS
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
 from edgora.wire.errors import EdgoraError, Refused
@@ -36,6 +37,7 @@ _SCALARS = frozenset((int, float, str, bytes, bool, type(None)))
 _FUEL_PER_NS = 4
 """The pace of a task's clock (sandbox.md)."""
 _OPTIONS = ("packages", "files", "seconds", "memory", "max_cost", "verify")
+"""The keywords that `call` takes for itself. One more would no longer reach the functions that get it today."""
 
 
 class RemoteTraceback(Exception):
@@ -257,4 +259,9 @@ def _check_arguments(
         if name not in signature.bind_partial(*args).arguments:
             detail = f"{name}= is an option of call, and also a parameter of the function"
             raise Refused(detail, field=name, fix=f"give the function's by position, or by partial(f, {name}=...)")
-    signature.bind(*args, **kwargs)
+    try:
+        signature.bind(*args, **kwargs)
+    except TypeError as error:
+        for name in sorted(set(kwargs).intersection(LIMITS).difference(signature.parameters)):
+            error.add_note(f"fix: for a limit, write edge.limited({name}=...).call(...)")
+        raise

@@ -2,11 +2,13 @@
 
 import os
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping, Sequence, Sized
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import Function, fix_shown
+from edgora.client.limits import Limits, refuse_unknown
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.driver import Driver, Settings
 from edgora.client.maps.kernels import KernelWork
@@ -16,11 +18,19 @@ from edgora.client.maps.work import ProgramWork, Work
 from edgora.client.programs.program import Program
 from edgora.client.tasks.journal import Journal, MemoryJournal
 from edgora.kernels import names
-from edgora.kernels.bundled import Options
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
 
-__all__ = ["Mappable", "NamedProof", "ProofPath", "ShowsProgress", "budget_of", "kernel_driver", "map_driver"]
+__all__ = [
+    "Mappable",
+    "NamedProof",
+    "ProofPath",
+    "ShowsProgress",
+    "budget_of",
+    "kernel_driver",
+    "kernel_within",
+    "map_driver",
+]
 
 Mappable = Callable[..., Any] | Program | str | os.PathLike[str] | KernelWork | ProgramWork
 ShowsProgress = bool | Callable[[MapProgress], None] | None
@@ -45,6 +55,7 @@ def map_driver(
     journal: MemoryJournal,
     what: Mappable,
     iterables: Sequence[Iterable[Any] | AsyncIterable[Any]],
+    limits: Limits,
     *,
     ordered: bool,
     return_exceptions: bool,
@@ -55,7 +66,8 @@ def map_driver(
 ) -> tuple[Driver, Iterable[Any] | AsyncIterable[Any]]:
     """Return the driver, and its items. See `Client.map`."""
     with fix_shown():
-        work = _work_of(what, dict(options))
+        work = _work_of(what, dict(options), limits)
+        budget = _budget(what.max_cost if max_cost is None and isinstance(what, Program) else max_cost, limits)
     if not iterables or (len(iterables) > 1 and work.form != "function"):
         detail = f"{work.name} is given {len(iterables)} iterables"
         raise Refused(detail, field="items", fix="give one; only a function takes several, one for each argument")
@@ -66,7 +78,7 @@ def map_driver(
     settings = Settings(
         ordered=ordered,
         return_exceptions=return_exceptions,
-        budget=what.max_cost if max_cost is None and isinstance(what, Program) else budget_of(max_cost),
+        budget=budget,
         total=min(sizes) if len(sizes) == len(iterables) else None,
         shows_bar=has_screen() if progress is None else progress is True,
         on_progress=progress if callable(progress) else None,
@@ -84,18 +96,19 @@ def kernel_driver(
     session: Session,
     journal: MemoryJournal,
     kernel: str | KernelWork,
+    limits: Limits,
+    keywords: Mapping[str, Any],
     *,
     patience_ms: int | None,
     detach: bool,
     remark: Mapping[str, str] | None,
-    options: Options | None = None,
-    max_cost: int | str | None = None,
-    **limits: Any,
 ) -> Driver:
     """Return the driver of a map over one file. See `Client.run`."""
-    work = _kernel_work(kernel, options, limits) if isinstance(kernel, str) else kernel
+    options = dict(keywords)
+    budget = _budget(options.pop("max_cost", None), limits)
+    work = _kernel_work(kernel, options, limits) if isinstance(kernel, str) else kernel_within(kernel, limits)
     settings = Settings(
-        budget=budget_of(max_cost),
+        budget=budget,
         total=1,
         patience_ms=patience_ms,
         detach=detach,
@@ -106,37 +119,48 @@ def kernel_driver(
     return Driver(session, work, settings, _file_of(journal))
 
 
-def _work_of(what: object, options: dict[str, Any]) -> Work:
+def kernel_within(work: KernelWork, limits: Limits) -> KernelWork:
+    return work if _of_a_task(limits) == Limits() else work.within(_of_a_task(limits).keywords)
+
+
+def _budget(max_cost: int | str | None, limits: Limits) -> int | None:
+    return budget_of(limits.keywords({"max_cost": max_cost})["max_cost"])
+
+
+def _of_a_task(limits: Limits) -> Limits:
+    """The driver keeps to `max_cost`, over all tasks."""
+    return replace(limits, max_cost=None)
+
+
+def _work_of(what: object, options: dict[str, Any], limits: Limits) -> Work:
     if callable(what):
         function = Function(what, options.pop("packages", ()), options.pop("files", ()))
         kwargs = options.pop("kwargs", None)
-        _allow(options, "a function", "seconds memory max_price price verify", "its own keywords go into kwargs={...}")
-        return FunctionWork(function, kwargs, options)
+        refuse_unknown(options, "a function", fix="its own keywords go into kwargs={...}")
+        return FunctionWork(function, kwargs, _of_a_task(limits).keywords(options))
     if isinstance(what, ProgramWork):
         return cast("Work", what)
     if isinstance(what, Program | KernelWork):
-        _allow(options, "a Program", "", "give it to the Program")
-        return ModuleWork(what) if isinstance(what, Program) else what
+        for name in sorted(options):
+            raise Refused(f"{name}= is not an option for a Program", field=name, fix="give it to the Program")
+        if isinstance(what, KernelWork):
+            return kernel_within(what, limits)
+        return ModuleWork(_of_a_task(limits).program(what))
     if isinstance(what, str) and not Path(what).suffix and not Path(what).is_file():
-        return _kernel_work(what, options.pop("options", None), options)
+        return _kernel_work(what, options, limits)
     if not isinstance(what, str | os.PathLike):
         fix = "give a function, a Program, the path of a module, or the name of a kernel"
         raise Refused(f"a {type(what).__name__} cannot be mapped", field="function", fix=fix)
-    return ModuleWork(Program(what, **options))
+    return ModuleWork(Program(what, **_of_a_task(limits).keywords(options)))
 
 
-def _kernel_work(kernel: str, options: Options | None, limits: Mapping[str, Any]) -> KernelWork:
+def _kernel_work(kernel: str, keywords: Mapping[str, Any], limits: Limits) -> KernelWork:
     if kernel not in names():
         fix = f"name one of {', '.join(names())}; for a module of your own, give Program(path)"
         raise Refused(f"there is no kernel {kernel!r}", field="kernel", fix=fix)
-    allowed = "seconds max_price price verify deadline fuel_limit lock source"
-    _allow(limits, "a kernel", allowed, "its own options go into options={...}")
-    return KernelWork(kernel, options, **limits)
-
-
-def _allow(options: Mapping[str, Any], what: str, allowed: str, fix: str) -> None:
-    for name in sorted(options.keys() - allowed.split()):
-        raise Refused(f"{name}= is not an option for {what}", field=name, fix=fix)
+    others = ("options", "fuel_limit", "lock", "source")
+    refuse_unknown(keywords, "a kernel", others, "its own options go into options={...}")
+    return KernelWork(kernel, **_of_a_task(limits).keywords(keywords))
 
 
 def _file_of(journal: MemoryJournal) -> Path | None:

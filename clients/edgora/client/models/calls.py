@@ -6,12 +6,13 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Any
 
+from edgora.client.account.budget import require_budget
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
-from edgora.client.amounts import format_money
 from edgora.client.files import LocalFile
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import Trust, hex0x
+from edgora.client.limits import refuse_unknown
 from edgora.client.models.arrays import Arrays, checked, pack, unpack
 from edgora.client.models.graphs import ModelFile
 from edgora.client.models.limits import FirstOffer, first_offer
@@ -23,7 +24,7 @@ from edgora.client.programs.ladder import Needs
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import AnyPath, Program
 from edgora.client.programs.results import Result
-from edgora.wire.errors import Refused, TooLarge, Unavailable
+from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused, TooLarge
 from edgora.wire.market.transactions import MAX_INPUT
 from edgora.wire.tasks.classes import ModelClass, classes_of, is_class
 from edgora.wire.tasks.models import ModelCall
@@ -31,7 +32,6 @@ from edgora.wire.tasks.runtimes import ONNX, PAGE
 
 __all__ = ["Caller", "ModelProgram"]
 
-_LIMITS = ("seconds", "memory", "max_cost", "max_price", "price", "verify", "deadline")
 _INLINE_BYTES = MAX_INPUT // 2
 """Tensors serve one task, so they travel with it. As a file they would take more requests."""
 _FRAME_BYTES = 4096
@@ -112,6 +112,7 @@ class Caller:
             raise Refused(
                 f"there is no runtime {runtime!r} for models", field="runtime", fix='name "native" or "sandbox"'
             )
+        refuse_unknown(limits, "a model")
         path, self.name, is_published = locate(source, progress)
         self.file = ModelFile(path)
         for fault in self.file.faults():
@@ -124,10 +125,6 @@ class Caller:
 
     def _program(self, model_class: ModelClass | None) -> ModelProgram:
         if model_class not in self._programs:
-            for name in sorted(self._limits.keys() - _LIMITS):
-                raise Refused(
-                    f"{name}= is not an option for a model", field=name, fix=f"there are {', '.join(_LIMITS)}"
-                )
             self._programs[model_class] = ModelProgram(self.file, model_class, public=self._public, limits=self._limits)
         return self._programs[model_class]
 
@@ -184,17 +181,15 @@ class Caller:
             program = (yield from self.choose(session, arrays)).on(arrays, outputs)
             try:
                 agreed = yield from plan(session, program)
-            except (Refused, Unavailable) as error:
-                if is_last or error.field != "runtime":
+            except (NoRuntime, NoLiveRuntime):
+                if is_last:
                     raise
                 session.clear_cache()  # the class may have lost its servers since they were listed
             else:
                 break
         needs = program.tariff({name: array.shape for name, array in arrays.items()})
         if needs is not None and needs.fuel > agreed.ladder.top.fuel:
-            if program.max_cost is not None and (cost := agreed.reserve(needs.fuel)) > program.max_cost:
-                detail = f"{format_money(program.max_cost)} are allowed, and the run can cost {format_money(cost)}"
-                raise Refused(detail, field="max_cost", fix="allow more")
+            require_budget(program.max_cost, agreed.reserve(needs.fuel), "the run")
             detail = f"these inputs take {needs.fuel:,} fuel, and a task gets {agreed.ladder.top.fuel:,}"
             raise TooLarge(detail, field="inputs", fix="use `map`, with smaller batches")
         if needs is not None and needs.memory_bytes > agreed.memory:

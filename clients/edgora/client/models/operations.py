@@ -7,6 +7,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from edgora.client.account.session import Session
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import fix_shown
+from edgora.client.limits import Limits
 from edgora.client.maps.progress import MapProgress
 from edgora.client.models.calls import Caller
 from edgora.client.models.cards import Purpose
@@ -28,6 +29,7 @@ _Options = Mapping[str, Any]
 
 class _Operations(Protocol[MapT]):
     session: Session
+    limits: Limits
     ready_models: dict[str, Ready]
 
     async def perform(self, steps: Flow[T]) -> T: ...
@@ -47,7 +49,7 @@ class Models(Generic[MapT]):
 
     async def open(self, source: ModelSource, options: _Options) -> Caller:
         with fix_shown():
-            return await self._read(partial(Caller, source, **options))
+            return await self._read(partial(Caller, source, **self._edge.limits.keywords(options)))
 
     async def run(self, caller: Caller, inputs: Mapping[str, Any], outputs: Sequence[str] = ()) -> Outputs:
         edge = self._edge
@@ -100,6 +102,7 @@ class Models(Generic[MapT]):
         return batches.vectors(parts, ready.caller.used if parts else None, ended.cost)
 
     async def _ready(self, task: Purpose, source: ModelSource | None, options: _Options) -> Ready:
+        options = self._edge.limits.keywords(options)
         return await self._read(partial(Shelf(self._edge.ready_models).get, task, source, options))
 
     async def _read(self, read: Callable[[], T]) -> T:

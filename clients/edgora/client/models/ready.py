@@ -147,8 +147,8 @@ class Batches:
 class Shelf:
     """A client's ready models, so that each is read once."""
 
-    def __init__(self, kept: dict[str, Ready] | None = None) -> None:
-        self._kept = {} if kept is None else kept
+    def __init__(self, kept: dict[str, Ready]) -> None:
+        self._kept = kept
 
     def get(self, task: Purpose, source: ModelSource | None, options: Mapping[str, Any]) -> Ready:
         key = repr((task, source, sorted(pair for pair in options.items() if pair[0] != "progress")))

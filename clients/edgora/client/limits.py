@@ -1,0 +1,140 @@
+"""The limits that every kind of work takes, and how those of a client join those of one operation."""
+
+from collections.abc import Callable, Iterable, Mapping
+from copy import copy
+from dataclasses import dataclass, fields, replace
+from decimal import Decimal
+from functools import partial
+from numbers import Integral, Real
+from typing import Any
+
+from edgora.client.account.budget import require_budget
+from edgora.client.account.orders import Order, Price, exact_price
+from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
+from edgora.client.programs.plans import Plan
+from edgora.client.programs.program import Program
+from edgora.wire.chain.coins import parse_wei
+from edgora.wire.errors import Refused
+from edgora.wire.tasks.runtimes import PAGE
+from edgora.wire.units import ceil_div
+
+__all__ = ["LIMITS", "Limits", "refuse_unknown"]
+
+
+_MEASURES: Mapping[str, Callable[[Any, str], int]] = {
+    "seconds": parse_seconds,
+    "deadline": parse_seconds,
+    "memory": lambda size, name: ceil_div(parse_bytes(size, name), PAGE),
+    "max_cost": lambda cost, name: parse_wei(cost, name) if isinstance(cost, str) else int(cost),
+    "max_price": exact_price,
+    "price": exact_price,
+}
+"""In the units of an offer: milliseconds, pages, wei, and wei per fuel."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Limits:
+    """Those of a client. An operation can tighten each, and loosen none. See `Client.limited`."""
+
+    seconds: float | None = None
+    memory: int | str | None = None
+    max_cost: int | str | None = None
+    max_price: Price | None = None
+    price: Price | None = None
+    verify: bool = False
+    deadline: float | None = None
+
+    def tightened(self, given: Mapping[str, Any]) -> "Limits":
+        """Raises Refused for what is no limit."""
+        refuse_unknown(given, "a limited client")
+        for name, value in given.items():
+            if name == "verify" and not isinstance(value, bool | None):
+                raise Refused(f"verify is {value!r}", field=name, fix="give True or False")
+            if name != "verify" and value is not None:
+                _measure(name, value)
+        tighter = Limits(**self.keywords(given))
+        tighter.keywords({})  # its own two prices must agree
+        return tighter
+
+    def keywords(self, given: Mapping[str, Any]) -> dict[str, Any]:
+        """Return an operation's keywords within these limits. Raises Refused for a price above the highest."""
+        joined = dict(given)
+        for name in _MEASURES:
+            ours, own = getattr(self, name), given.get(name)
+            if ours is not None and own is None:
+                joined[name] = ours
+            elif ours is not None and name != "price":  # a price is a choice, which `max_price` bounds
+                joined[name] = min(own, ours, key=partial(_measure, name))
+        if self.verify:
+            joined["verify"] = True
+        price, highest = joined.get("price"), joined.get("max_price")
+        # Between an operation's own two keywords, `price` wins.
+        is_bound = (self.price, self.max_price) != (None, None) and None not in (price, highest)
+        if is_bound and _measure("price", price) > _measure("max_price", highest):
+            detail = f"the price of {price} gwei/Mfuel is above the highest, {highest}"
+            raise Refused(detail, field="price", fix="leave the price out, or raise max_price")
+        return joined
+
+    def program(self, program: Program) -> Program:
+        """Return a copy within these limits. Raises Refused."""
+        self._require_memory(program.info.memory_pages)
+        within = copy(program)
+        vars(within).update(self._terms(program))
+        within.memory_pages = self._least("memory", program.memory_pages)
+        within.max_cost = self._least("max_cost", program.max_cost)
+        return within
+
+    def order(self, order: Order) -> Order:
+        """Return a copy within these limits, but for `max_cost`, which takes a quote. Raises Refused."""
+        self._require_memory(order.memory_pages)
+        return replace(order, **self._terms(order))
+
+    def require_cost(self, most: int) -> None:
+        """Raises OverBudget."""
+        require_budget(self._least("max_cost", None), most)
+
+    def require_plan(self, agreed: Plan) -> None:
+        """Raise Refused for a plan that another client has made, and that goes beyond these limits."""
+        planned = {"seconds": agreed.seconds, "memory": agreed.memory, "max_cost": agreed.maximum}
+        for name, value in {**planned, "max_price": agreed.price}.items():
+            limit = self._least(name, None)
+            if value and limit is not None and _measure(name, value) > limit:
+                fix = "make the plan with this client"
+                raise Refused(f"the agreed plan goes beyond this client's {name}", field=name, fix=fix)
+
+    def _terms(self, work: Program | Order) -> dict[str, Any]:
+        own = {"price": work.price, "max_price": work.max_price, "verify": work.verify}
+        joined = self.keywords(own)
+        return {name: joined[name] for name in own} | {
+            "run_ms": self._least("seconds", work.run_ms),
+            "patience_ms": self._least("deadline", work.patience_ms),
+        }
+
+    def _least(self, name: str, own: int | None) -> int | None:
+        if (ours := getattr(self, name)) is None:
+            return own
+        return _measure(name, ours) if own is None else min(own, _measure(name, ours))
+
+    def _require_memory(self, pages: int) -> None:
+        if (most := self._least("memory", None)) is not None and pages > most:
+            detail = f"it needs {format_bytes(pages * PAGE)} of memory, and {format_bytes(most * PAGE)} are allowed"
+            raise Refused(detail, field="memory", fix="allow more, or leave the limit out")
+
+
+LIMITS = tuple(field.name for field in fields(Limits))
+
+
+def refuse_unknown(options: Iterable[str], what: str, others: Iterable[str] = (), fix: str | None = None) -> None:
+    """Raise Refused for an option that is neither a limit nor among `others`."""
+    for name in sorted(set(options).difference(LIMITS, others)):
+        raise Refused(f"{name}= is not an option for {what}", field=name, fix=fix or f"there are {', '.join(LIMITS)}")
+
+
+def _measure(name: str, value: object) -> int:
+    is_time = name in {"seconds", "deadline"}
+    is_number = isinstance(value, Integral if name == "max_cost" else Real | Decimal) and not isinstance(value, bool)
+    if (is_number or (isinstance(value, str) and not is_time)) and (measured := _MEASURES[name](value, name)) >= 0:
+        return measured
+    fixes = {"max_cost": 'give whole wei, or text such as "0.001 ether"', "memory": 'give bytes, or text such as "1GB"'}
+    fix = "give a number of seconds" if is_time else fixes.get(name, "give gwei per Mfuel")
+    raise Refused(f"{name} cannot be {value!r:.60}", field=name, fix=fix)

@@ -1,0 +1,95 @@
+"""What a client takes up from its journal, and what a long journal costs it."""
+
+import json
+import shutil
+import sqlite3
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+
+from edgora import AsyncClient, Journal, Program
+from edgora.deploy.simulated import SimulatedPlatform, sandbox_runner
+from embedded import binary
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+PROGRAM = Program(binary('(module (memory (export "memory") 1) (func (export "_start")))'))
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def platform() -> AsyncIterator[SimulatedPlatform]:
+    async with SimulatedPlatform(runner=sandbox_runner) as running:
+        yield running
+
+
+async def program(edge: AsyncClient) -> bytes:
+    return (await edge.run(PROGRAM)).task
+
+
+async def kernel(edge: AsyncClient) -> bytes:
+    return (await edge.run("spin", options={"rounds": 1_000})).tasks[0]
+
+
+async def mapped(edge: AsyncClient) -> bytes:
+    (result,) = [result async for result in edge.map(PROGRAM, [b"item"])]
+    return result.task
+
+
+def restarted(platform: SimulatedPlatform, edge: AsyncClient) -> AsyncClient:
+    """A copy of the folder is what a kill would leave now: the files without their locks."""
+    folder = edge.journal.path.parent
+    copied = shutil.copytree(folder, f"{folder}+")
+    return platform.user(wallet=edge.wallet, journal=Journal(Path(copied, "journal")))
+
+
+@pytest.mark.parametrize("work", [program, kernel, mapped])
+async def test_results_are_taken_up_only_if_their_client_was_never_closed(platform, tmp_path: Path, work) -> None:
+    edge = platform.user(journal=Journal(tmp_path / "home/journal"))
+    got = [await work(edge), await work(edge.limited())]
+    async with platform.user(wallet=edge.wallet, journal=Journal(edge.journal.path)) as beside:
+        others = [await work(beside)]
+    for _ in range(2):
+        edge = restarted(platform, edge)
+        assert [await work(edge) for _ in got] == got
+        got.append(await work(edge))
+    await edge.aclose()
+    assert not list(edge.journal.path.parent.glob("journal.*/*"))
+    edge = restarted(platform, edge)
+    others.append(await work(edge))
+    assert sorted(edge.journal.tasks()) == sorted(got + others)
+
+
+async def test_a_client_that_lives_long_keeps_only_its_latest_results_on_disk(platform, tmp_path: Path) -> None:
+    edge = platform.user(journal=Journal(tmp_path / "home/journal"))
+    got = [await kernel(edge) for _ in range(66)]
+    assert len(list(tmp_path.glob("home/journal.maps/*"))) == 64
+    assert await kernel(restarted(platform, edge)) == got[0]  # from the servers
+
+
+@pytest.mark.parametrize("work", [program, kernel, mapped])
+async def test_ended_tasks_add_nothing_to_a_start_and_a_call(platform, tmp_path: Path, monkeypatch, work) -> None:
+    """It counts SQLite's instructions, which do not depend on the machine."""
+    path, steps, connect = tmp_path / "journal", [], sqlite3.connect
+
+    def counted(*args, **options) -> sqlite3.Connection:
+        database = connect(*args, **options)
+        database.set_progress_handler(lambda: steps.append(None), 1)
+        return database
+
+    async def start_and_call() -> int:
+        steps.clear()
+        with monkeypatch.context() as patch:
+            patch.setattr(sqlite3, "connect", counted)
+            async with platform.user(journal=Journal(path)) as edge:
+                assert await edge.resume() == []
+                await edge.finish(await work(edge))
+        return len(steps)
+
+    *_, few = [await start_and_call() for _ in range(3)]
+    _, record = Journal(path).tasks().popitem()
+    ended = ({**record, "task": f"0x{n:064x}", "map": str(n), "run": str(n)} for n in range(2_000))
+    path.write_text("".join(json.dumps(fields) + "\n" for fields in ended))
+    assert len(Journal(path).tasks()) == 2_003
+    assert await start_and_call() <= 1.2 * few
