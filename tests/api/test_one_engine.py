@@ -16,7 +16,7 @@ from edgora.deploy.simulated import SimulatedPlatform
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED, WASM, EchoRunner
 from edgora.deploy.simulated.platform import ADVERT
 from edgora.ports.runner import Job
-from edgora.wire.market.events import TaskAssigned, TaskOpened
+from edgora.wire.market.events import TaskAssigned, TaskEnded, TaskOpened
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
 from edgora.wire.units import Fuel
 
@@ -30,8 +30,12 @@ LONG = 3 * SPIN_SPEED
 class Runner(EchoRunner):
     """A program's argument is the fuel that it needs. It waits for `released`, unless it is stopped."""
 
+    failures = 0
+
     async def run(self, job: Job) -> RunResult:
         self.jobs.append(job)
+        if len(self.jobs) <= self.failures:
+            return RunResult(ResultCode.WALL)
         job.progress.stage = "running"
         job.stop.listen(self.released.set)
         await self.released.wait()
@@ -156,6 +160,20 @@ async def test_work_leaves_a_dead_source_though_the_budget_has_no_room_for_a_cop
     first, _ = platform.events(TaskOpened)
     assert (result.stdout, await charged(user, result)) == (b"done", result.cost)
     assert result.ticket.offer.deadline_ms - first.offer.deadline_ms < 120_000
+
+
+@both_ways
+async def test_a_failed_server_gets_the_repeat_if_no_other_takes_the_price(platform, way: Way) -> None:
+    platform.runners[0].failures = 1
+    result = await way(platform.user(), needing(price="0.001"))
+    assert (result.ok, [event.reason.code for event in platform.events(TaskEnded)]) == (True, ["WALL"])
+
+
+@both_ways
+async def test_a_task_that_no_server_may_take_does_not_wait_to_expire(platform, way: Way) -> None:
+    """The price is server 0's ask, and leaves nothing for forwarding the input from server 1."""
+    result = await way(platform.user(nearest=1), needing(price="0.001"))
+    assert (result.ok, [event.reason.code for event in platform.events(TaskEnded)]) == (True, ["CANCELLED"])
 
 
 async def test_a_repeat_keeps_the_source_that_the_user_named(platform) -> None:

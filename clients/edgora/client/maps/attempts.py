@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from edgora.client.account.budget import require_budget
 from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price, server_url
 from edgora.client.account.sellers import advertisers, auditors_among
-from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, retry_unavailable
+from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, retry_unavailable, why
 from edgora.client.account.session import task as task_state
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x, newest_epoch
@@ -344,7 +344,7 @@ class Attempts:
         if not (error.is_certain or (yield from confirm_loss(session, ticket.task))):
             return ending._replace(most=attempt.reserve)  # it may still be paid
         # The source may be gone, and servers that could not fetch from it get none of its tasks for a while.
-        if self.is_single or attempt.is_given_up:
+        if attempt.is_given_up or error.reason in {"EXPIRED", "UNAVAILABLE"}:
             for server in session.listing.servers if session.listing else ():
                 if server.id == source and (url := server_url(session, server)) is not None:
                     yield from demote_node(session, url)
@@ -386,7 +386,7 @@ class Attempts:
         if url is not None and is_silent:
             yield from demote_node(session, url)
         if state.state == "OPEN":  # it waits for a free server, unless none can fetch its input or may take it
-            is_unwanted = state.reason is not None and state.reason.code == "NOTHING_FITS"
+            is_unwanted = any(reason.code == "NOTHING_FITS" for reason in (yield from why(session, task)).reasons)
             return Seen(server, is_silent, is_stranded=True) if is_silent or is_unwanted else None
         progress = yield from get(session, path, rest.TaskProgress)
         if progress.stage == "unknown":
