@@ -1,6 +1,7 @@
 """What the Python client makes of given things, as JSON: the client in JavaScript must make the same of them."""
 
 import base64
+import dataclasses
 import io
 import random
 import struct
@@ -270,8 +271,10 @@ def modules() -> Iterator[Json]:
 def quotes() -> Iterator[Json]:
     """What servers would take for an order."""
     cheap, dear = server(0, ask=100), server(1, ask=140)
+    strangers = [dataclasses.replace(server(n, ask=1), signer=hex0x(bytes([n]) * 20), audits=False) for n in (4, 5, 6)]
     for servers, wishes in (
         ([cheap, dear], {}),
+        ([cheap, dear, *strangers], {}),
         ([cheap, dear], {"max_price": 120}),
         ([cheap, dear], {"max_price": 90}),
         ([cheap, server(2, keys=False)], {"fuel_limit": 10**10}),

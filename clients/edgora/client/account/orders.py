@@ -235,7 +235,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         live = live_sellers(auditors_among(sellers, trust.validators))
     run_ms = (order.run_ms or _default_run_ms(order, live)) if is_long else 0
     unpriced = draft_offer(order, 0, run_ms, validators)
-    price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, max_faulty(validators))
+    price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, trust.validators)
     offer = draft_offer(order, price, run_ms, validators)
     takers, refusals = _find_takers(offer, live, price)
     settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long, gas_cost=info.gas_cost)
@@ -330,12 +330,14 @@ def _generous_ms(taker: Seller, offer: Offer, source: Seller) -> int:
 
 
 def _choose_price(
-    order: Order, offer: Offer, live: Sequence[Seller], source: Seller, slack_ms: int, max_faulty: int
+    order: Order, offer: Offer, live: Sequence[Seller], source: Seller, slack_ms: int, validators: Sequence[bytes]
 ) -> tuple[int, int]:
     """Return the fine price to offer, and the highest allowed.
 
-    Unless the order sets a price, the offer is the lowest price that `max_faulty + 1` servers accept, among the prices
+    Unless the order sets a price, the offer is the lowest price that f + 1 servers accept, among the prices
     allowed. At the very lowest ask, one dishonest server could win every task and compute none.
+
+    Anybody can register servers, so strangers have a say only in an order that no other server can take.
     """
     if order.price is not None:
         return (exact_price(order.price, "price"),) * 2
@@ -346,20 +348,23 @@ def _choose_price(
         fee = forward * ceil_div(offer.input_octets + offer.file_bytes, 1024)
         return step * ceil_div(fine_ask + ceil_div(fee, offer.fuel_limit), step)
 
+    costs = {
+        s.id: total_price(s.terms.fine_ask, 0 if s.id == source.id else int(source.advert.forward))
+        for s in live
+        if s.objection(offer) is None
+        and (order.patience_ms is None or s.expected_ms(offer, source) + slack_ms <= order.patience_ms)
+    }
+    counted = auditors_among(live, validators)
+    voters = counted if any(s.id in costs for s in counted) else live
     if order.max_price is None:
-        asks, forwards = [s.terms.fine_ask for s in live], [int(s.advert.forward) for s in live]
+        asks, forwards = [s.terms.fine_ask for s in voters], [int(s.advert.forward) for s in voters]
         ceiling = _MAX_PRICE_FACTOR * total_price(median_low(asks), median_low(forwards))
     else:
         ceiling = exact_price(order.max_price, "max_price")
         ceiling = ceiling // step * step or ceiling  # below one step, the refusal quotes it as it was given
-    costs = sorted(
-        total_price(s.terms.fine_ask, 0 if s.id == source.id else int(source.advert.forward))
-        for s in live
-        if s.objection(offer) is None
-        and (order.patience_ms is None or s.expected_ms(offer, source) + slack_ms <= order.patience_ms)
-    )
-    allowed = [price for price in (costs if order.spread else costs[: max_faulty + 1]) if price <= ceiling]
-    return (allowed[-1] if allowed else ceiling), ceiling
+    wanted = sorted(costs[s.id] for s in voters if s.id in costs)[: max_faulty(len(validators)) + 1]
+    wanted += [cost for server, cost in costs.items() if order.spread or (order.at_source and server == source.id)]
+    return max((price for price in wanted if price <= ceiling), default=ceiling), ceiling
 
 
 def _find_takers(offer: Offer, live: Sequence[Seller], price: int) -> tuple[Sequence[Seller], Sequence[str]]:

@@ -113,7 +113,10 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
   const order = { ...wanted, runMs: haveTerms(listed) ? (wanted.runMs ?? defaultRunMs(wanted, live)) : 0 };
   const { fuelLimit, runMs, module, runtime = "", files = [] } = order;
   const inTime = live.filter((seller) => seller.expectedMs(order, source) + info.params.slack_ms <= (preferences.deadlineMs ?? Infinity));
-  const { fine, maxFine } = choosePrice(order, preferences, live, inTime, source, runs);
+  // Anybody can register servers, so strangers have a say in the price only if no other server can take the order.
+  const counted = live.filter(({ server }) => mayVerify(server));
+  const voters = counted.some((seller) => inTime.includes(seller) && !seller.objection(order)) ? counted : live;
+  const { fine, maxFine } = choosePrice(order, preferences, voters, inTime.filter((seller) => voters.includes(seller)), source, runs);
   const isLong = runMs > 0 && fine <= MAX_FINE_PRICE;
   if (!isLong && (runtime || preferences.verify)) throw refused(`the price is above ${MAX_FINE_PRICE / FINE_PER_WHOLE} gwei/Mfuel`, { field: "price" });
   const terms = {
@@ -187,8 +190,8 @@ function checkDeadline(ms, quickestMs, latestMs) {
  * client offered only the lowest ask, one dishonest server could win every task and compute none.
  * @param {Order} order
  * @param {Preferences} preferences
- * @param {Seller[]} live
- * @param {Seller[]} inTime the live servers that would meet the deadline
+ * @param {Seller[]} live the live servers that have a say
+ * @param {Seller[]} inTime those of them that would meet the deadline
  * @param {Seller} source
  * @param {number} minTakers one more than may be dishonest
  */
