@@ -152,3 +152,9 @@ def test_a_script_runs_with_its_modules_packages_and_arguments() -> None:
     refused = edgora("submit", "serve.py", "--json")
     assert refused.exit_code == 2
     assert "serve.py uses socket" in refused.stdout
+
+
+@pytest.mark.asyncio
+async def test_a_blocking_call_works_inside_an_event_loop_and_can_raise_stop_iteration(edge) -> None:
+    with pytest.raises(StopIteration):
+        edge.call(lambda: next(iter(())))

@@ -230,6 +230,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
 
     async def model(
         self,
+        /,
         source: str | os.PathLike[str],
         *,
         public: bool | None = None,
@@ -251,7 +252,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
         return self.new_model(models, await models.open(source, options))
 
     async def classify(
-        self, photo: Photo, top: int = 5, *, model: ModelSource | None = None, **options: Any
+        self, /, photo: Photo, top: int = 5, *, model: ModelSource | None = None, **options: Any
     ) -> Found[Label]:
         """Say what a photo shows: the `top` labels with their scores, best first. The list has `runtime`, `cost` and
         `save_proof`, like `Outputs`.
@@ -263,12 +264,14 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
         return await self._models().classify(photo, top, model, options)
 
     async def detect(
-        self, photo: Photo, threshold: float = 0.8, *, model: ModelSource | None = None, **options: Any
+        self, /, photo: Photo, threshold: float = 0.8, *, model: ModelSource | None = None, **options: Any
     ) -> Found[Box]:
         """Find the objects in a photo whose score is at least `threshold`, best first. See `classify`; the default is DETR."""
         return await self._models().detect(photo, threshold, model, options)
 
-    async def embed(self, texts: str | Iterable[str], *, model: ModelSource | None = None, **options: Any) -> "Vectors":
+    async def embed(
+        self, /, texts: str | Iterable[str], *, model: ModelSource | None = None, **options: Any
+    ) -> "Vectors":
         """Return a vector for a text, or a row for each of many. See `classify`; the default is all-MiniLM-L6-v2.
 
         Here `max_cost` and `progress` are for all texts together, and `proof` names a file for their proof.

@@ -398,6 +398,21 @@ def bench_retention(
     return CommandResult(result, *tables)
 
 
+@bench_app.command("journal")
+@cli_command(needs_extra="lab")
+def bench_journal(
+    tasks: Annotated[int, typer.Option(min=1, help="Ended tasks in the long journal.")] = 100_000,
+    rounds: Annotated[int, typer.Option(min=1, help="Starts with each journal; the medians are reported.")] = 30,
+) -> CommandResult:
+    """Measure a client's start and a call with a long journal and with an empty one. It needs the runtime `python`."""
+    from edgora.deploy.benchmarks.work.journal import bench_journal as measure
+
+    result = measure(tasks, rounds, progress)
+    head = "ended tasks | start | first call | next call"
+    table = build_table("the client's processor time, ms", head, map(astuple, result.costs))
+    return CommandResult(result, table, f"migrated in {result.migration_s} s to {result.disk_mib} MiB")
+
+
 @bench_app.command("ledger")
 @cli_command(needs_extra="lab")
 def bench_ledger(

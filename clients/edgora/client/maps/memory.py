@@ -5,6 +5,7 @@ The journal entry of an attempt has these fields beside a ticket's:
     map, map_key   the id of the map, and a digest of its work and its first unit
     units          "START:COUNT:DIGEST" of the attempt's units; once it has ended, of those that it finished
     cost, most     once it has ended: its cost, and the most that this can come to
+    raised         like `units`, for an attempt that has met a limit (`resuming`)
     closed         on one attempt, once the map has run to its end
 
 Servers keep a result for an hour, and a map may take days. So results are kept in a folder beside the journal's file.
@@ -92,7 +93,7 @@ def _recall(map_id: str, own: Mapping[bytes, Record]) -> Interrupted:
         is_free = (at == 0 or spans[at - 1][1] <= start) and (at == len(spans) or spans[at][0] >= start + count)
         if count and (is_free or is_copy):
             spans.insert(at, span)
-            rung = Rung(offer.fuel_limit, offer.memory_pages, offer.output_octets)
+            rung = Rung.of(offer)
             recalled.append(Recalled(start, start + count, rung, reserve, task))
         else:
             cost, most = cost + int(fields.get("cost", 0)), most + reserve

@@ -20,6 +20,7 @@ from edgora.client.network.steps import Flow
 from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
 from edgora.client.programs.results import ProgramFailed
 from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.models import model_pages
@@ -52,7 +53,7 @@ class ModelWork(ProgramWork):
         self._trust, _ = session.known()
         program = self._program
         self.fingerprint = f"{program.fingerprint()} {self._outputs} {self._joins} {program.verify}"
-        self.may_repeat = program.patience_ms is None
+        self.may_repeat = may_repeat(program.patience_ms)
         self._packs &= program.runtime == ONNX
         yield from self.make_plan(session, program)
 

@@ -113,8 +113,9 @@ class _Stored(Indexed):
         return table.newest_first(self._database, f"[{field}] = ?", (value,))
 
     def unfinished(self, now_ms: int) -> list[tuple[bytes, Record]]:
-        # Without the plus, SQLite reads the whole table to save the sorting.
-        return table.select(self._database, "WHERE unfinished_until_ms > ? ORDER BY +number", (now_ms,))
+        # Left to itself, SQLite may read the whole table to save the sorting.
+        clause = "INDEXED BY tasks_by_unfinished_until_ms WHERE unfinished_until_ms > ? ORDER BY number"
+        return table.select(self._database, clause, (now_ms,))
 
     def orphans(self, key: str) -> Iterator[str]:
         return orphans(self._database, key, _unix_ms())

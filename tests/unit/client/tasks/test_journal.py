@@ -135,6 +135,14 @@ def test_a_database_that_is_damaged_or_of_a_later_release_is_refused_and_left_al
         assert (fix in refused.value.fix, file.read_bytes()) == (True, content)
 
 
+def test_other_columns_are_another_format(path: Path) -> None:
+    """Journals that users have would lack a new field's column: raise the format, and add it in `table.prepare`."""
+    Journal(path).close()
+    with closing(sqlite3.connect(f"{path}.sqlite")) as database:
+        query = "SELECT user_version, count(*) FROM pragma_user_version, pragma_table_info('tasks')"
+        assert database.execute(query).fetchone() == (1, 46)
+
+
 # ---- released clients
 
 

@@ -37,7 +37,7 @@ def is_held(journal: Path, map_id: str) -> bool:
 
 def orphans(database: Database, key: str, now_ms: int) -> Iterator[str]:
     """See `Indexed.orphans`."""
-    killed, after = _killed_clients(database.journal, now_ms), 0
+    killed, after = _killed_clients(database, now_ms), 0
     query = (
         "SELECT number, map FROM handed WHERE client = ? AND map_key = ? AND number > ? AND until_ms > ? "
         "ORDER BY number LIMIT 1"
@@ -47,15 +47,17 @@ def orphans(database: Database, key: str, now_ms: int) -> Iterator[str]:
         yield map_id
 
 
-def _killed_clients(journal: Path, now_ms: int) -> list[str]:
+def _killed_clients(database: Database, now_ms: int) -> list[str]:
+    """Return those that have left results, and forget the others."""
     killed = []
-    for marker in _markers(journal).glob("*"):
-        if marker.name not in claims_of(journal):
-            with suppress(FileNotFoundError):  # it has closed just now
-                if now_ms - 1000 * marker.stat().st_mtime > RESULTS_KEPT_MS:
+    for marker in list(_markers(database.journal).glob("*")):
+        # In this order: a client that closes removes its file before its claim.
+        if marker.name not in claims_of(database.journal) and marker.exists():
+            if database.run("SELECT 1 FROM handed WHERE client = ? AND until_ms > ? LIMIT 1", (marker.name, now_ms)):
+                killed.append(marker.name)
+            else:
+                with suppress(OSError):
                     marker.unlink()
-                else:
-                    killed.append(marker.name)
     return killed
 
 

@@ -23,8 +23,9 @@ _SCHEMA = (
     )""",
     *(
         f"CREATE INDEX tasks_by_{name} ON tasks ({name}) WHERE {name} IS NOT NULL"
-        for name in (*get_args(Key), "touched_ms", "unfinished_until_ms")
+        for name in (*get_args(Key), "unfinished_until_ms")
     ),
+    "CREATE INDEX tasks_by_touched_ms ON tasks (touched_ms)",
     "CREATE TABLE lines_read (bytes INTEGER NOT NULL, lines INTEGER NOT NULL, digest BLOB NOT NULL)",
     "INSERT INTO lines_read VALUES (0, 0, x'')",
     """CREATE TABLE handed (

@@ -3,6 +3,7 @@
 programs    C programs natively, in the sandbox and from end to end; small tasks beside heavy ones
 calls       Python functions and maps, beside Dask
 models      neural networks in both runtimes, beside onnxruntime
+journal     a start and a call with a long journal, beside an empty one
 
 The parts of `programs`:
 
