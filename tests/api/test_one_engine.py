@@ -40,7 +40,7 @@ class Runner(EchoRunner):
         job.stop.listen(self.released.set)
         await self.released.wait()
         if job.stop.asked:
-            return RunResult(ResultCode.CANCELLED)
+            return RunResult(ResultCode.CANCELLED, b"", Fuel(SPIN_SPEED), trace=b"stopped")
         fuel = int(ProgramInput.unpack(job.plaintext).argv[1])
         if fuel > job.limits.fuel:
             return RunResult(ResultCode.OUT_OF_FUEL, b"", Fuel(job.limits.fuel))
@@ -174,6 +174,27 @@ async def test_a_task_that_no_server_may_take_does_not_wait_to_expire(platform, 
     """The price is server 0's ask, and leaves nothing for forwarding the input from server 1."""
     result = await way(platform.user(nearest=1), needing(price="0.001"))
     assert (result.ok, [event.reason.code for event in platform.events(TaskEnded)]) == (True, ["CANCELLED"])
+
+
+class HidesProgress(Edited):
+    """Server 0 seems to be gone, and computes on."""
+
+    def __init__(self) -> None:
+        super().__init__("/progress", lambda progress: progress.update(stage="unknown"))
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        if request.url.host == "node0.test" and request.url.path.endswith("/progress"):
+            raise httpx2.ConnectError("refused", request=request)
+        return await super().handle_async_request(request)
+
+
+async def test_a_server_that_comes_back_too_late_is_paid_within_the_total(platform) -> None:
+    user, program = platform.user(wrap=HidesProgress()), needing(fuel_limit=200 * SPIN_SPEED)
+    platform.runners[0].released.clear()
+    plan = await user.plan(program)
+    result = await user.run(program, plan)
+    assert (result.ok, result.attempts) == (True, 2)
+    assert 0 < result.cost - result.delivery.cost <= plan.maximum - result.ticket.offer.max_cost
 
 
 async def test_a_repeat_keeps_the_source_that_the_user_named(platform) -> None:

@@ -225,7 +225,9 @@ class Attempts:
                 changes |= {"source": (yield from self._other_server(order, quote, avoid)), "at_source": True}
             if allowance is not None and quote.maximum > allowance:
                 rung = rung._replace(fuel=affordable_fuel(quote, allowance))
-                if attempt.least_fuel is None or rung.fuel < attempt.least_fuel:
+                # A plan's total has no room for a loss that was paid, so the repeat makes do with the rest.
+                takes_rest = self.is_single and attempt.is_repeat and not attempt.span.is_raised
+                if attempt.least_fuel is None or rung.fuel < (1 if takes_rest else attempt.least_fuel):
                     self._require(allowance, quote)
                 changes["price"] = quote.price
             if avoid is not None or rung != attempt.rung:
