@@ -2,6 +2,9 @@
 
 import re
 import shlex
+import signal
+import subprocess
+import sys
 from pathlib import Path
 from unittest import mock
 
@@ -9,7 +12,7 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.client import Client
+from edgora.client import Client, Journal
 from edgora.kernels.images import photo
 from embedded import Embedded
 
@@ -60,6 +63,23 @@ def test_a_photo_from_a_program(
     assert (folder / "edges.png").read_bytes()[:4] == b"\x89PNG"
 
 
+def test_the_program_pays_once_if_it_is_killed_after_its_result_has_come(
+    platform: Embedded, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program, _ = blocks("docs/first_task.md", "python")
+    monkeypatch.setenv("EDGORA_NODE", platform.urls[0])
+    journal = Journal(folder / "home/ue.journal")
+    killed = program.replace("result.save(", "import os; os.kill(os.getpid(), 9); result.save(")
+    assert subprocess.run([sys.executable, "-c", killed], check=False).returncode == -signal.SIGKILL
+    paid = set(journal.tasks())
+    without_close = program.replace("with Client() as edge:", "for edge in [Client()]:")
+    subprocess.run([sys.executable, "-c", without_close], check=True)
+    assert (folder / "edges.png").read_bytes()[:4] == b"\x89PNG"
+    assert set(journal.tasks()) == paid
+    exec(program, {})  # Python's exit has closed that client
+    assert set(journal.tasks()) > paid
+
+
 @pytest.mark.usefixtures("folder")
 def test_a_program_that_is_interrupted_goes_on(
     platform: Embedded, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
@@ -71,7 +91,7 @@ def test_a_program_that_is_interrupted_goes_on(
             exec(program, {})
     exec(program, {})
     assert capsys.readouterr().out == "OK SETTLED\n"
-    assert Path("ue.journal").read_bytes().count(b'"submission"') == 1
+    assert len(Journal(Path("ue.journal")).tasks()) == 1
 
 
 @pytest.mark.usefixtures("folder")

@@ -11,8 +11,9 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
+from copy import copy
 from pathlib import Path
-from typing import Any, Generic, TypeVar, get_args
+from typing import Any, Generic, Self, TypeVar, get_args
 
 import httpx2
 
@@ -20,8 +21,9 @@ from edgora.client.account.session import Session
 from edgora.client.keys.claims import Claims, claims_of
 from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.home import Pins, journal_path, open_key
-from edgora.client.keys.trust import hex0x, unhex
+from edgora.client.keys.trust import Trust, hex0x, unhex
 from edgora.client.keys.wallet import Wallet
+from edgora.client.limits import Limits
 from edgora.client.network.exchange import Logins
 from edgora.client.network.steps import (
     Done,
@@ -46,6 +48,7 @@ __all__ = ["Shell", "copy_signature", "loop_ms", "node_urls", "now_ms", "request
 HttpClient = TypeVar("HttpClient", httpx2.Client, httpx2.AsyncClient)
 Mutex = TypeVar("Mutex", threading.Lock, asyncio.Lock)
 LockResult = TypeVar("LockResult")  # what `open_lock` returns: None, or an awaitable in the asynchronous client
+OpenMaps = TypeVar("OpenMaps")
 Method = TypeVar("Method", bound=Callable[..., Any])
 
 MAX_CONNECTIONS = 100
@@ -59,7 +62,7 @@ _MAX_EVENT_BYTES = 256 * 1024
 """The limit of one event from a node. Those of a task have a few hundred bytes."""
 
 
-class Shell(Generic[HttpClient, Mutex, LockResult]):
+class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     """A client of an Edgora platform. It submits tasks, pays for them, and verifies their results.
 
     nodes: One base URL or several, for failover. List the nearest node first, because inputs are uploaded to it. With
@@ -95,13 +98,15 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
     ) -> None:
         self._pins: Pins | None = None
         """Where the consortium is still to be pinned."""
+        self._own_journal: Journal | None = None
         if nodes is None:
             nodes = node_urls(os.environ.get("EDGORA_NODE", "").split() or LOCAL_NODES)
             self._pins, self._pinned_node = Pins(), nodes[0]
             genesis_id = genesis_id or self._pins.binding(nodes[0])
             if wallet is None:
                 wallet, key = open_key(None, lambda sentence: sys.stderr.write(f"edgora: {sentence}\n"))
-                journal = journal or Journal(journal_path(key))
+                if journal is None:
+                    journal = self._own_journal = Journal(journal_path(key))
         pinned = None if genesis_id is None else unhex(genesis_id)
         urls = node_urls(nodes)
         self._logins = Logins(urls)
@@ -116,6 +121,10 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
             open_runs=claims_of(journal.path.resolve()) if isinstance(journal, Journal) else Claims(),
         )
         self.journal = journal or MemoryJournal()
+        self._handover = journal.handover() if isinstance(journal, Journal) else None
+        self._limits = Limits()
+        self._maps = self._new_maps()
+        self._ready_models: dict[str, Any] = {}
         self._on_progress = on_progress
         self._on_done = on_done
         self._lock_opener = open_lock
@@ -123,6 +132,44 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
         self._http: HttpClient = http or self._new_http(limits=_LIMITS, max_reply_bytes=None)
         self._owns_http = http is None
         self._signing_mutex: Mutex = self._mutex_class()  # see `steps.AcquireMutex`
+
+    def limited(self, **limits: Any) -> Self:
+        """Return this client with limits that hold for each of its operations, from `call` and `map` to `submit`.
+
+        Where an operation has a limit of its own, the tighter one holds. This client keeps its limits. The two share
+        all else, so closing either closes both. Raises Refused for a wrong limit.
+
+        seconds: The most processor time of a task.
+        memory: The most memory of a task, in bytes or as "1GB".
+        max_cost: The most to pay for one operation, in wei or as "0.001 ether". A map or an executor is one.
+        max_price: The highest price to offer, in gwei per Mfuel.
+        price: The price to offer, unless an operation names its own.
+        verify: Whether to deliver a result only after f + 1 servers computed the same. Each of them is paid.
+        deadline: Stop a task after this many seconds, and do not repeat it.
+        """
+        other = copy(self)
+        other._limits = self._limits.tightened(limits)  # noqa: SLF001 - of the same class
+        return other
+
+    def _new_maps(self) -> OpenMaps:
+        raise NotImplementedError
+
+    @property
+    def wallet(self) -> Wallet:
+        """Your keys."""
+        return self.session.wallet
+
+    @property
+    def trust(self) -> Trust:
+        """What the client has verified of the consortium. It is there once the client has connected."""
+        return self.session.known()[0]
+
+    def _close_journal(self) -> None:
+        """From now on, an equal call does not take up the results that this client has got."""
+        if self._handover is not None:
+            self._handover.close()
+        if self._own_journal is not None:
+            self._own_journal.close()
 
     def _open_lock(self, step: OpenLock) -> LockResult:
         if self._lock_opener is None:
@@ -148,9 +195,11 @@ class Shell(Generic[HttpClient, Mutex, LockResult]):
             case Entropy(octets):
                 return os.urandom(octets)
             case WriteJournal(task, stage, fields):
+                if self._handover is not None and fields.get("closed") is True:
+                    self._handover.add(task)
                 self.journal.note(task, stage, fields)
             case ReadJournal():
-                return self.journal.tasks()
+                return self.journal.entries()
             case Tell() if self._on_progress is not None:
                 self._on_progress(step)
             case Done() if self._on_done is not None:

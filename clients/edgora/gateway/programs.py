@@ -10,7 +10,6 @@ from typing import Any
 import msgspec
 
 from edgora.client import KernelResult, Program, Result
-from edgora.client.amounts import format_money
 from edgora.client.functions.scripts import script_program
 from edgora.client.maps.arguments import budget_of
 from edgora.client.maps.kernels import KernelInput, KernelWork, check_file
@@ -21,7 +20,7 @@ from edgora.gateway.options import RunOptions
 from edgora.gateway.spool import Part
 from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import count_samples
-from edgora.wire.errors import NotFound, Refused
+from edgora.wire.errors import NotFound, OverBudget, Refused
 
 __all__ = ["MEMORY_PER_JSON_BYTE", "kernel_work", "only_file", "picture_memory", "program_work"]
 
@@ -48,8 +47,8 @@ def _within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
     most = jobs.max_cost(asked)
     try:
         yield most
-    except Refused as error:
-        if error.field == "max_cost" and most != asked:
+    except OverBudget:
+        if most != asked:
             raise jobs.budget.over_limit() from None
         raise
 
@@ -57,7 +56,14 @@ def _within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
 def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
     options.refuse(entry.name, "memory", "arg", "env", "output")
     own, file, asked = options.model_extra or {}, only_file(entry.name, parts), budget_of(options.max_cost)
-    kernel = KernelWork(entry.name, own, seconds=options.seconds, verify=options.verify, deadline=options.deadline)
+    kernel = KernelWork(
+        entry.name,
+        own,
+        seconds=options.seconds,
+        max_price=options.max_price,
+        verify=options.verify,
+        deadline=options.deadline,
+    )
     is_picture = result_suffix(entry.name) == ".png"
 
     def read() -> KernelInput:
@@ -66,10 +72,7 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wor
 
     async def run(jobs: Jobs, output: Output) -> None:
         given = await asyncio.to_thread(read)
-        quote = await jobs.client.quote_kernel(kernel, given)
-        if asked is not None and quote.maximum > asked:
-            detail = f"{format_money(asked)} are allowed, and it can cost {format_money(quote.maximum)}"
-            raise Refused(detail, field="max_cost", fix="allow more")
+        quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
         kernel.keep_to(quote)
         jobs.budget.promise(quote.maximum)
         result = await jobs.client.run(kernel, given, max_cost=asked)
@@ -113,12 +116,13 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
                 seconds=options.seconds,
                 memory=options.memory,
                 max_cost=max_cost,
+                max_price=options.max_price,
                 verify=options.verify,
                 deadline=options.deadline,
             )
             result = await jobs.client.run(program)
         await asyncio.to_thread(_keep_program_result, jobs, result, output)
-        if max_cost != asked and "max_cost" in result.fix:  # it ran as far as the rest of the limit could pay
+        if max_cost != asked and result.over_budget:  # it ran as far as the rest of the limit could pay
             raise jobs.budget.over_limit()
         result.check()
         if options.output is not None:
@@ -132,7 +136,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
 
 
 def _keep_program_result(jobs: Jobs, result: Result, output: Output) -> None:
-    proof = document_of(jobs.client.session.known()[0], result.ticket, result.delivery, with_salt=True)
+    proof = document_of(jobs.client.trust, result.ticket, result.delivery, with_salt=True)
     output.exit_status, output.stderr = result.exit_status, result.stderr.decode(errors="replace")
     output.content = output.folder.write(result.stdout)
     output.files = {name: output.folder.write(content) for name, content in result.files.items()}

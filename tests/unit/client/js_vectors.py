@@ -1,6 +1,7 @@
 """What the Python client makes of given things, as JSON: the client in JavaScript must make the same of them."""
 
 import base64
+import dataclasses
 import io
 import random
 import struct
@@ -34,6 +35,7 @@ from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.units import Address
 from embedded import ECHO, binary
 from unit.client.account.test_quote import INFO, WALLET, asked_for, server
+from unit.client.attempt_vectors import ladders, losses
 from unit.client.certified import WORLD, certificate, handover, listed
 
 Json = dict[str, Any]
@@ -269,8 +271,10 @@ def modules() -> Iterator[Json]:
 def quotes() -> Iterator[Json]:
     """What servers would take for an order."""
     cheap, dear = server(0, ask=100), server(1, ask=140)
+    strangers = [dataclasses.replace(server(n, ask=1), signer=hex0x(bytes([n]) * 20), audits=False) for n in (4, 5, 6)]
     for servers, wishes in (
         ([cheap, dear], {}),
+        ([cheap, dear, *strangers], {}),
         ([cheap, dear], {"max_price": 120}),
         ([cheap, dear], {"max_price": 90}),
         ([cheap, server(2, keys=False)], {"fuel_limit": 10**10}),
@@ -366,6 +370,8 @@ def vectors(key_file: str) -> bytes:
             "calls": list(calls()),
             "modules": list(modules()),
             "info": INFO,
+            "losses": list(losses()),
+            "ladders": list(ladders()),
             "quotes": list(quotes()),
             "results": list(results()),
             "program": program(genesis.market_domain()),

@@ -16,7 +16,7 @@ from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import OpenLock
 from edgora.client.shell import node_urls
 from edgora.telemetry.tracing import client_span, from_environment, open_tracing
-from edgora.wire.errors import Unavailable
+from edgora.wire.errors import NoAnswer
 
 __all__ = ["end_progress", "open_client", "open_wallet"]
 
@@ -41,7 +41,7 @@ def open_client(
     wallet, path = open_wallet(key)
 
     def open_lock(step: OpenLock) -> None:
-        trust, _ = client.session.known()  # `client` is bound below, before it can call this
+        trust = client.trust  # `client` is bound below, before it can call this
         genesis = trust.genesis
         end_progress()
         with open_contract(lock_rpc, genesis, wallet.signing) as contract:
@@ -68,11 +68,11 @@ def open_client(
             if genesis_id is None:
                 error.fix = f"if it was set up anew, run `edgora pins forget {nodes[0]}`"
             raise
-        except Unavailable as error:
-            if not node and error.field == "node":
+        except NoAnswer as error:
+            if not node:
                 error.fix = "start a platform with `edgora demo --serve`, or name one with --node URL"
             raise
-        trust, _ = client.session.known()
+        trust = client.trust
         pins.pin(nodes[0], hex0x(trust.id))
         pins.save_genesis(trust.genesis)
         try:

@@ -11,6 +11,7 @@ from decimal import Decimal
 from functools import lru_cache
 from statistics import median_low
 
+from edgora.client.account.budget import require_budget
 from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
 from edgora.client.amounts import format_bytes, format_money, format_ms
@@ -20,7 +21,7 @@ from edgora.client.network.steps import Flow, Http, UnixTime
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge, Unavailable
+from edgora.wire.errors import DoesNotFit, EdgoraError, NoServers, Refused, RuleRefused, TooLarge, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market import times
 from edgora.wire.market.gas import MODEL_COST, gas_flags, max_settlement_fee, min_task_pay
@@ -152,6 +153,11 @@ class Quote:
         """
         return self.maximum if self.run_ms else Wei(0)
 
+    def within(self, max_cost: int | None) -> "Quote":
+        """Return this quote if `max_cost` wei cover its `maximum`, or if that is None. Raises OverBudget otherwise."""
+        require_budget(max_cost, self.maximum)
+        return self
+
 
 def exact_price(price: Price, field: str) -> int:
     """Return a price in wei per fuel. Raises Refused, naming `field`, if it has more than three decimals."""
@@ -229,7 +235,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         live = live_sellers(auditors_among(sellers, trust.validators))
     run_ms = (order.run_ms or _default_run_ms(order, live)) if is_long else 0
     unpriced = draft_offer(order, 0, run_ms, validators)
-    price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, max_faulty(validators))
+    price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, trust.validators)
     offer = draft_offer(order, price, run_ms, validators)
     takers, refusals = _find_takers(offer, live, price)
     settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long, gas_cost=info.gas_cost)
@@ -324,12 +330,14 @@ def _generous_ms(taker: Seller, offer: Offer, source: Seller) -> int:
 
 
 def _choose_price(
-    order: Order, offer: Offer, live: Sequence[Seller], source: Seller, slack_ms: int, max_faulty: int
+    order: Order, offer: Offer, live: Sequence[Seller], source: Seller, slack_ms: int, validators: Sequence[bytes]
 ) -> tuple[int, int]:
     """Return the fine price to offer, and the highest allowed.
 
-    Unless the order sets a price, the offer is the lowest price that `max_faulty + 1` servers accept, among the prices
+    Unless the order sets a price, the offer is the lowest price that f + 1 servers accept, among the prices
     allowed. At the very lowest ask, one dishonest server could win every task and compute none.
+
+    Anybody can register servers, so strangers have a say only in an order that no other server can take.
     """
     if order.price is not None:
         return (exact_price(order.price, "price"),) * 2
@@ -340,20 +348,23 @@ def _choose_price(
         fee = forward * ceil_div(offer.input_octets + offer.file_bytes, 1024)
         return step * ceil_div(fine_ask + ceil_div(fee, offer.fuel_limit), step)
 
+    costs = {
+        s.id: total_price(s.terms.fine_ask, 0 if s.id == source.id else int(source.advert.forward))
+        for s in live
+        if s.objection(offer) is None
+        and (order.patience_ms is None or s.expected_ms(offer, source) + slack_ms <= order.patience_ms)
+    }
+    counted = auditors_among(live, validators)
+    voters = counted if any(s.id in costs for s in counted) else live
     if order.max_price is None:
-        asks, forwards = [s.terms.fine_ask for s in live], [int(s.advert.forward) for s in live]
+        asks, forwards = [s.terms.fine_ask for s in voters], [int(s.advert.forward) for s in voters]
         ceiling = _MAX_PRICE_FACTOR * total_price(median_low(asks), median_low(forwards))
     else:
         ceiling = exact_price(order.max_price, "max_price")
         ceiling = ceiling // step * step or ceiling  # below one step, the refusal quotes it as it was given
-    costs = sorted(
-        total_price(s.terms.fine_ask, 0 if s.id == source.id else int(source.advert.forward))
-        for s in live
-        if s.objection(offer) is None
-        and (order.patience_ms is None or s.expected_ms(offer, source) + slack_ms <= order.patience_ms)
-    )
-    allowed = [price for price in (costs if order.spread else costs[: max_faulty + 1]) if price <= ceiling]
-    return (allowed[-1] if allowed else ceiling), ceiling
+    wanted = sorted(costs[s.id] for s in voters if s.id in costs)[: max_faulty(len(validators)) + 1]
+    wanted += [cost for server, cost in costs.items() if order.spread or (order.at_source and server == source.id)]
+    return max((price for price in wanted if price <= ceiling), default=ceiling), ceiling
 
 
 def _find_takers(offer: Offer, live: Sequence[Seller], price: int) -> tuple[Sequence[Seller], Sequence[str]]:
@@ -422,7 +433,7 @@ def _check_limits(order: Order, limits: rest.Limits) -> None:
         ("memory_pages", order.memory_pages, 0),
     ):
         if value < minimum:
-            raise Refused(f"{field} is {value}; {minimum} or more are allowed", field=field)
+            raise DoesNotFit(f"{field} is {value}; {minimum} or more are allowed", field=field)
     if order.run_ms is not None and not 0 < order.run_ms <= MAX_RUN_MS:
         detail = (
             f"{format_ms(order.run_ms)} of processor time are asked for; at most {MAX_RUN_MS // 1000} s are allowed"
@@ -452,15 +463,15 @@ def _no_taker_error(offer: Offer, live: Sequence[Seller], refusals: Sequence[str
     largest = max(live, key=lambda seller: (seller.terms.engine(offer.runtime) is not None, seller.room))
     objection = largest.objection(offer)
     assert objection is not None
-    most = f"at most {largest.room} fuel" if objection.field == "fuel_limit" else "less"
-    return Refused(detail, field=objection.field, fix=f"no price helps: ask for {most}, or split the work")
+    fix = f"no price helps: {objection.fix or 'ask for less'}, or split the work"
+    return type(objection)(detail, field=objection.field, fix=fix)
 
 
 def _auditors_needed(sellers: Sequence[Seller], info: rest.Info) -> int:
     """Raises Unavailable if `sellers` are too few for an audit."""
     needed = max_faulty(len(info.validators)) + 1
     if len(sellers) < needed:
-        raise Unavailable(f"{len(sellers)} servers have an advert, {needed} are needed for audits", field="servers")
+        raise NoServers(f"{len(sellers)} servers have an advert, {needed} are needed for audits", field="servers")
     return needed
 
 

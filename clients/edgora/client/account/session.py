@@ -36,7 +36,6 @@ __all__ = [
     "CACHE_TTL_MS",
     "Listing",
     "Session",
-    "Vigil",
     "account",
     "ask",
     "connect",
@@ -76,17 +75,6 @@ class Listing(NamedTuple):
 
 
 @dataclass(slots=True)
-class Vigil:
-    """What the client has seen of the server that a task waits for (`tasks.stranded`). Times are monotonic."""
-
-    probed_ms: int
-    silent_since_ms: int | None = None
-    is_repeat: bool = False
-    """Whether a server has had this work before: this task, or an attempt that it repeats."""
-    is_given_up: bool = False
-
-
-@dataclass(slots=True)
 class Session(Nodes):
     """One client's view of a platform."""
 
@@ -116,9 +104,6 @@ class Session(Nodes):
     """The pairs of task and executor (the server that computes it) for which we uploaded the input directly."""
     last_accepted_ms: int = 0
     """When the ledger last accepted one of our tasks, by this machine's clock, or 0. Quorum and funds existed then."""
-
-    repeatable: dict[str, Vigil] = field(default_factory=dict)
-    """The awaited tasks that the client would rather start again than wait for a dead server, by id."""
     open_runs: Claims = field(default_factory=Claims)
     """The runs that this client or another of its journal is busy with, so that an equal one does not take them for interrupted."""
 
@@ -202,20 +187,20 @@ def fetch_state_proof(session: Session, key: bytes) -> Flow[StateProof]:
 
 
 def require_quorum(session: Session) -> Flow[None]:
-    """Raise Unavailable if every node that answers reports no quorum. The message is the last node's explanation."""
+    """Raise NoQuorum if every node that answers reports no quorum. The message is the last node's explanation."""
     for _ in session.nodes:
         status = yield from get(session, "/v1/status", rest.Status)
         if status.waiting != "NO_QUORUM":
             return
         session.prefer_next()  # perhaps only this node is cut off
-    raise errors.Unavailable(
+    raise errors.NoQuorum(
         status.sentence, field="consensus", fix="start the silent nodes again; `edgora status` shows each of them"
     )
 
 
 def _wait_message(cause: errors.Unavailable) -> str:
     """Return the progress message that explains a wait. It is cut before "; since N ms", which changes every time."""
-    return SILENCE_MESSAGE if cause.field == "node" else cause.detail.partition("; since ")[0]
+    return SILENCE_MESSAGE if isinstance(cause, errors.NoAnswer) else cause.detail.partition("; since ")[0]
 
 
 def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
@@ -233,13 +218,13 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
             cause = error
         if session.trust is None:  # `connect` has never succeeded
             raise cause
-        if cause.field == "servers":  # the cached listing would say the same again
+        if isinstance(cause, errors.NoServers):  # the cached listing would say the same again
             session.listing = None
         session.prefer_next()
         try:
             yield from require_quorum(session)
         except errors.Unavailable as quorum_error:
-            if quorum_error.field == "consensus":
+            if isinstance(quorum_error, errors.NoQuorum):
                 cause = quorum_error
         if (yield Now()) >= deadline_ms:
             raise cause
