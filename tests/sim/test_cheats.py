@@ -106,6 +106,8 @@ def test_what_breaks_a_property(scene: str, case: str, changes: dict, broken: li
         ("--cheats --case honest/run:made-up,run:longer", "named twice"),
         ("--cheats --rules 2", "name one from 3"),
         ("--cheats --full --case honest/", "leave out --full"),
+        ("--cheats --scene nobody", "name one of validator"),
+        ("--cheats --scene honest --case honest/", "leave out"),
         ("--full", "add --cheats"),
     ],
 )

@@ -1,7 +1,8 @@
 """`edgora sim --cheats`: search for ways of cheating that pay, and print what was found (docs/faults.md)."""
 
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from edgora.cli.output import CommandResult, build_table, progress
@@ -15,10 +16,11 @@ _PROGRESS_S = 5.0
 """The minimum time between two progress lines."""
 
 
-def search_cheats(seeds: Iterable[int], version: int, jobs: int, *, full: bool) -> CommandResult:
+def search_cheats(seeds: Iterable[int], version: int, jobs: int, scenes: Sequence[str], *, full: bool) -> CommandResult:
     from edgora.deploy.cheats import search
 
-    plans = [plan for seed in seeds for plan in (search.full_plans if full else search.quick_plans)(seed, version)]
+    plans_of = partial(search.scene_plans, scenes or ["all"], full=full) if scenes or full else search.quick_plans
+    plans = [plan for seed in seeds for plan in plans_of(seed, version)]
     planned = sum(len(plan.cases) for plan in plans)
     began = last_printed = time.monotonic()
     printed_findings = 0

@@ -78,8 +78,15 @@ def sim(
         ),
     ] = False,
     full: Annotated[
-        bool, typer.Option("--full", help="With --cheats: try every two deviations in every scene, and longer cases.")
+        bool,
+        typer.Option(
+            "--full", help="With --cheats: try every two deviations, and longer cases. All scenes take hours."
+        ),
     ] = False,
+    scene: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="With --cheats: try every deviation in this scene, or in `all`. Repeatable."),
+    ] = None,
     case: Annotated[
         str,
         typer.Option(metavar="SCENE/STEP:WAY,...", help="With --cheats: try only this case, and tell what happens."),
@@ -108,9 +115,11 @@ def sim(
 ) -> CommandResult:
     """Simulate the PBFT core under seeded faults, and check its guarantees."""
     if cheats:
-        return _search_cheats(parse_range(seeds or "0..0", "seeds"), rules, jobs, case, full=full)
-    if full or case or rules is not None:
-        raise Refused("--full, --case and --rules belong to the search for cheats", field="cheats", fix="add --cheats")
+        return _search_cheats(parse_range(seeds or "0..0", "seeds"), rules, jobs, case, scene or [], full=full)
+    if full or scene or case or rules is not None:
+        raise Refused(
+            "--full, --scene, --case and --rules belong to the search for cheats", field="cheats", fix="add --cheats"
+        )
     if strategies:
         return _compare_strategies(parse_range(seeds or "1..1", "seeds"))
     if reputation:
@@ -138,16 +147,20 @@ def sim(
     return _summarise_outcomes(outcomes, seconds)
 
 
-def _search_cheats(seeds: Sequence[int], rules: int | None, jobs: int, case: str, *, full: bool) -> CommandResult:
+def _search_cheats(
+    seeds: Sequence[int], rules: int | None, jobs: int, case: str, scenes: Sequence[str], *, full: bool
+) -> CommandResult:
     version = NEWEST_VERSION if rules is None else rules
     if not _FIRST_SEARCHED_VERSION <= version <= NEWEST_VERSION:
         fix = f"name one from {_FIRST_SEARCHED_VERSION} to {NEWEST_VERSION}"
         raise Refused(f"version {version} of the rules cannot be searched", field="rules", fix=fix)
-    if case and (full or len(seeds) > 1):
-        raise Refused("--case tries one case with one seed", field="case", fix="leave out --full, and give one seed")
+    if case and (full or scenes or len(seeds) > 1):
+        raise Refused(
+            "--case tries one case with one seed", field="case", fix="leave out --full and --scene, and give one seed"
+        )
     if case:
         return replay_cheat(case, seeds[0], version)
-    return search_cheats(seeds, version, jobs or os.cpu_count() or 1, full=full)
+    return search_cheats(seeds, version, jobs or os.cpu_count() or 1, scenes, full=full)
 
 
 def _compare_strategies(seeds: Iterable[int]) -> CommandResult:

@@ -36,25 +36,30 @@ class Margin(NamedTuple):
     share: Fraction
     """Its bound, as a share of the price of the task's fuel limit."""
     needs: tuple[str, ...]
-    """It applies to a case that has a step or a deviation from each of these lists."""
+    """It applies to a case that has a step or a deviation from each of these lists. A scene may have "verify"."""
 
 
 MARGINS = (
     Margin("a stop or a draw comes a moment later", Fraction(3, 100), ("cancel deadline dispute",)),
+    Margin(
+        "a server declines a slow run, and is paid as its auditor",
+        Fraction(1, 10),
+        ("program", "run:bad-input run:unavailable result:never"),
+    ),
     Margin("half a second after a cancel is paid", Fraction(1, 8), ("cancel", "run")),
     Margin("an auditor is told a right run by its friend", Fraction(2, 5), ("audit:copied", "dispute program run")),
     Margin(
-        "an executor stalls until its friend gets a paid audit",
+        "the faulty stall until one of them gets a paid audit",
         Fraction(1, 2),
-        ("dispute program", "audit-input audit-files audit-module"),
+        ("dispute program verify", "audit-input audit-files audit-module"),
     ),
 )
 UNPAID_WORK = "a server leaves out a run that would not have paid"
 """The margin whose bound is computed for each case: what honest work would have lost on such runs."""
 
 
-def margins_of(case: Case) -> list[Margin]:
-    names = {*map(str, case), *dict(case)}
+def margins_of(scene: Scene, case: Case) -> list[Margin]:
+    names = {*map(str, case), *dict(case), "verify" if scene.verify else ""}
     return [margin for margin in MARGINS if all(names.intersection(needed.split()) for needed in margin.needs)]
 
 

@@ -16,10 +16,10 @@ from edgora.deploy.cheats.trial import trials_of
 from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["DEVIATIONS", "Finding", "Plan", "Report", "full_plans", "parse_case", "quick_plans", "replay", "search"]
+__all__ = ["DEVIATIONS", "Finding", "Plan", "Report", "parse_case", "quick_plans", "replay", "scene_plans", "search"]
 
 DEVIATIONS = tuple(Deviation(step.name, way) for step in STEPS.values() for way in step.ways)
-_LONGER_CASES = 25
+_LONGER_CASES = 15
 _LONGER_SIZES = (3, 4, 5, 6)
 
 
@@ -65,9 +65,17 @@ def _cases(size: int) -> Iterator[Case]:
     return (case for case in combinations(DEVIATIONS, size) if len(dict(case)) == size)
 
 
-def full_plans(seed: int, version: int) -> list[Plan]:
-    """Every deviation, every two of them and some longer cases, in every scene."""
-    return [Plan(scene, [(), *_cases(1), *_cases(2)], _LONGER_CASES, seed, version) for scene in SCENES]
+def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool) -> list[Plan]:
+    """Every deviation in these scenes; if `full`, also every two of them and some longer cases. Raises Refused."""
+    cases = [(), *_cases(1), *(_cases(2) if full else ())]
+    chosen = SCENES if "all" in scenes else dict.fromkeys(scenes)
+    return [Plan(_known_scene(scene, "scene"), cases, _LONGER_CASES if full else 0, seed, version) for scene in chosen]
+
+
+def _known_scene(scene: str, field: str) -> str:
+    if scene not in SCENES:
+        raise Refused(f"there is no scene {scene!r}", field=field, fix=f"name one of {', '.join(SCENES)}")
+    return scene
 
 
 def quick_plans(seed: int, version: int) -> list[Plan]:
@@ -78,7 +86,13 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
     return [
         Plan("validator", [(), (lie,), *lies], 0, seed, version),
         Plan("honest", [(), *against_honest], 1, seed, version),
-        Plan("stranger-forwards", [(away, other) for other in DEVIATIONS if other.way == "slow"], 0, seed, version),
+        Plan(
+            "stranger-forwards",
+            [(Deviation("module", "never"),), *((away, other) for other in DEVIATIONS if other.way == "slow")],
+            0,
+            seed,
+            version,
+        ),
         Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed, version),
     ]
 
@@ -86,8 +100,6 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
 def parse_case(text: str) -> tuple[str, Case]:
     """Read SCENE/STEP:WAY,STEP:WAY. Raises Refused."""
     scene, _, listed = text.partition("/")
-    if scene not in SCENES:
-        raise Refused(f"there is no scene {scene!r}", field="case", fix=f"name one of {', '.join(SCENES)}")
     names = set(filter(None, listed.split(",")))
     for name in sorted(names - set(map(str, DEVIATIONS))):
         step = STEPS.get(name.partition(":")[0])
@@ -96,7 +108,7 @@ def parse_case(text: str) -> tuple[str, Case]:
     case = tuple(deviation for deviation in DEVIATIONS if str(deviation) in names)
     if len(dict(case)) < len(case):
         raise Refused("a step is named twice", field="case", fix="give one way for each step")
-    return scene, case
+    return _known_scene(scene, "case"), case
 
 
 def search(plans: Sequence[Plan], jobs: int = 1, on_progress: Callable[[Report], None] = lambda _: None) -> Report:
@@ -168,7 +180,7 @@ def _judge(plan: Plan, case: Case, cases: Cases) -> Report:
         for _, outcome in reversed(cases.outcomes(case))
         for name, detail in violations(SCENES[plan.scene], case, outcome)
     }
-    gain, margins = gain_of(case, cases.outcomes, beyond_unpaid_work=True), margins_of(case)
+    gain, margins = gain_of(case, cases.outcomes, beyond_unpaid_work=True), margins_of(SCENES[plan.scene], case)
     report.margins[UNPAID_WORK] = float(max(0, gain_of(case, cases.outcomes) - max(0, gain)))
     if gain > sum(margin.share for margin in margins):
         details["gain"] = f"the faulty gain {float(gain):.1%} of the task's worth beyond honest work"
