@@ -23,6 +23,7 @@ from edgora.node.data.peers import decode_answer, decode_request
 from edgora.node.runs.drain import FINISH_S
 from edgora.wire.chain.settlement import decode_payload
 from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Admit, Dispute, ResultCode
@@ -288,8 +289,13 @@ async def test_both_clients_count_a_strangers_confirmation_only_if_it_is_admitte
 
 
 async def test_validators_verify_a_result_under_the_earlier_rules_too():
-    async with SimulatedPlatform(version=3) as platform:
-        assert len((await platform.user().compute(replace(ORDER, verify=True))).confirmed_by) == 1
+    async with SimulatedPlatform(version=3, strangers=1, adverts=[ADVERT] * 4 + [CHEAP]) as platform:
+        user, order = platform.user(nearest=4), replace(ORDER, fuel_limit=10**9, verify=True)
+        with pytest.raises(Refused, match="must go to a live validator, and server 4 is none"):
+            await user.compute(replace(order, source=4))
+        delivery = await user.compute(order)
+        assert len({delivery.executor, *delivery.confirmed_by} - {4}) == 2
+        assert len(platform.events(events.TaskOpened)) == 1
 
 
 # ---- a node that is stopped ------------------------------------------------------------------------------------------

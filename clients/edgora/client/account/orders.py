@@ -6,13 +6,20 @@ here they are computed as fine prices, whole thousandths of that.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from decimal import Decimal
 from functools import lru_cache
 from statistics import median_low
 
 from edgora.client.account.budget import require_budget
-from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers, upgrade_needed
+from edgora.client.account.sellers import (
+    Seller,
+    advertisers,
+    auditors_among,
+    live_sellers,
+    upgrade_needed,
+    validators_among,
+)
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
 from edgora.client.amounts import format_bytes, format_money, format_ms
 from edgora.client.keys.trust import hex0x
@@ -29,6 +36,7 @@ from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, FileRef, LongOffer, Offer, OfferFlag
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, fine_price, shown_price, whole_price
+from edgora.wire.versions import rules_of
 
 __all__ = [
     "LEDGER_MS",
@@ -41,6 +49,7 @@ __all__ = [
     "module_digest",
     "module_name",
     "most_fuel",
+    "needs_validator_source",
     "quote",
     "server_url",
     "settlement_fee",
@@ -230,9 +239,12 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     _check_limits(order, info.limits)
     sellers = advertisers(platform.servers)
     live = live_sellers(sellers)
-    source = yield from _choose_source(session, live, order)
-    if order.verify:
-        live = live_sellers(auditors_among(sellers, trust.validators))
+    if needs_validator_source(order, platform, trust.validators):
+        source = yield from _choose_validator(session, live, order)
+        live, order = validators_among(live, trust.validators), replace(order, at_source=True)
+    else:
+        source = yield from _choose_source(session, live, order)
+        live = live_sellers(auditors_among(sellers, trust.validators)) if order.verify else live
     run_ms = (order.run_ms or _default_run_ms(order, live)) if is_long else 0
     unpriced = draft_offer(order, 0, run_ms, validators)
     price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, trust.validators)
@@ -274,6 +286,22 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         run_ms=run_ms,
         runs=offer.runs,
     )
+
+
+def needs_validator_source(order: Order, platform: Listing, validators: Sequence[bytes]) -> bool:
+    """Whether the rules could give a verified task to a stranger. Its result would be paid, and prove nothing."""
+    if not order.verify or rules_of(platform.info.rules.version if platform.info.rules else 1).admission:
+        return False
+    live = [seller for seller in advertisers(platform.servers) if seller.server.live]
+    return len(validators_among(live, validators)) < len(live)
+
+
+def _choose_validator(session: Session, live: Sequence[Seller], order: Order) -> Flow[Seller]:
+    validators = live_sellers(validators_among(live, session.known()[0].validators))
+    if order.source is not None and all(seller.id != order.source for seller in validators):
+        detail = f"under these rules a verified task must go to a live validator, and server {order.source} is none"
+        raise Refused(detail, field="source", fix="leave the choice to the client")
+    return (yield from _choose_source(session, validators, order))
 
 
 def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:

@@ -13,7 +13,7 @@ from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE
 from edgora.wire.versions import rules_of
 
-__all__ = ["Seller", "advertisers", "auditors_among", "live_sellers", "upgrade_needed"]
+__all__ = ["Seller", "advertisers", "auditors_among", "live_sellers", "upgrade_needed", "validators_among"]
 
 
 class Seller(NamedTuple):
@@ -75,6 +75,11 @@ def auditors_among(sellers: Sequence[Seller], validators: Sequence[bytes]) -> li
     """Return those that audit and run verified tasks. Admission is a node's word, which cannot take a validator away."""
     signers = {f"0x{address.hex()}" for address in validators}
     return [seller for seller in sellers if seller.server.audits or seller.server.signer in signers]
+
+
+def validators_among(sellers: Sequence[Seller], validators: Sequence[bytes]) -> list[Seller]:
+    signers = {f"0x{address.hex()}" for address in validators}
+    return [seller for seller in sellers if seller.server.signer in signers]
 
 
 def advertisers(listed: Sequence[rest.Server]) -> list[Seller]:

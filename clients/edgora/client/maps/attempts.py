@@ -103,6 +103,8 @@ class Attempts:
     """The task that each attempt has signed last, while it may be running."""
     source: int | None = None
     """The server that has the files."""
+    is_source_fixed: bool = False
+    """Whether the owner has chosen it."""
     uploaded: int = 0
     """The bytes of files that had to be sent."""
     is_stopped: bool = False
@@ -215,6 +217,7 @@ class Attempts:
             return draft, replace(draft.order(None), **changes)
 
         draft, order = yield from in_thread(drafted)
+        self.is_source_fixed = order.source is not None
         if self.is_single and allowance is not None and order.runtime and not order.lock:
             yield from self._fund_ahead(attempt, allowance, has_files=bool(draft.files))
         if allowance is not None or avoid is not None:
@@ -343,10 +346,12 @@ class Attempts:
             return ending._replace(is_lost=True)
         if not (attempt.is_given_up or is_lost(error.reason)):
             return ending
+        if error.doubts_source and self.is_source_fixed:  # it would win the repeat, and so gain by withholding
+            return ending._replace(most=0 if error.is_certain else attempt.reserve)
         if not (error.is_certain or (yield from confirm_loss(session, ticket.task))):
             return ending._replace(most=attempt.reserve)  # it may still be paid
         # The source may be gone, and servers that could not fetch from it get none of its tasks for a while.
-        if attempt.is_given_up or error.reason in {"EXPIRED", "UNAVAILABLE"}:
+        if attempt.is_given_up or error.doubts_source or error.reason in {"EXPIRED", "UNAVAILABLE"}:
             for server in session.listing.servers if session.listing else ():
                 if server.id == source and (url := server_url(session, server)) is not None:
                     yield from demote_node(session, url)

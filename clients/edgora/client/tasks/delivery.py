@@ -88,6 +88,10 @@ class NoResult(Refused):
         super().__init__(f"the task ended without a result: {state.why}", field="task", fix=fix)
         self.reason = None if state.reason is None else state.reason.code
         self.executor = state.executor
+        self.doubts_source = state.executor != state.offer.source and (
+            self.reason == "UNAVAILABLE" or state.reopened > 0
+        )
+        """Whether the source may have kept the task from the other servers."""
         self.is_certain = is_certain
         """Whether more nodes have said so than may lie."""
 

@@ -22,6 +22,7 @@ from edgora.client.account.orders import (
     exact_price,
     module_digest,
     module_name,
+    needs_validator_source,
     quote,
     settlement_fee,
 )
@@ -206,6 +207,8 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
     context = Context(trust.genesis.chain_id, trust.id, session.wallet.address, nonce, module)
     envelope, content_key = seal(order.plaintext, [source_key], context, entropy.read)
     run_ms = bid.run_ms and (order.run_ms or bid.run_ms)
+    if needs_validator_source(order, platform, trust.validators):
+        order = replace(order, at_source=True)
     offer = structs.replace(
         draft_offer(order, exact_price(bid.price, "price"), run_ms, len(trust.validators)),
         ue=session.wallet.address,

@@ -9,7 +9,7 @@ import { hex0x } from "../wire/bytes.js";
 import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
 import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
-import { advertisers, fileBytes, haveTerms, liveSellers, median, upgradeNeeded } from "./sellers.js";
+import { advertisers, fileBytes, haveTerms, liveSellers, median, rulesOf, upgradeNeeded } from "./sellers.js";
 import { CACHE_TTL_MS } from "./session.js";
 
 /** @import { LongFields } from "../wire/structures.js" */
@@ -50,6 +50,7 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {number} desiredMs the time against which the server's reputation is measured
  * @property {number} timeToDeadlineMs the time from submission to the deadline
  * @property {number} fuelLimit
+ * @property {boolean} atSource whether only the source may compute it
  * @property {number} servers how many servers would take the task
  * @property {string[]} refusals why each other live server would not
  * @property {{price: number, long?: LongFields}} terms the offer's price in whole gwei per Mfuel, and its part of version 3
@@ -106,8 +107,14 @@ export async function mostFuel(session) {
  */
 function computeQuote(session, wanted, preferences, info, listed, source) {
   // Only validators and admitted servers run verified tasks. Admission is a node's word, which cannot take a validator away.
-  const mayVerify = (/** @type {any} */ { audits, signer }) => audits !== false || session.trust.validators.some((address) => hex0x(address) === signer);
-  const live = liveSellers(preferences.verify ? listed.filter(mayVerify) : listed);
+  const isValidator = (/** @type {any} */ { signer }) => session.trust.validators.some((address) => hex0x(address) === signer);
+  const mayVerify = (/** @type {any} */ server) => server.audits !== false || isValidator(server);
+  // Earlier rules could give a verified task to a stranger. Its result would be paid, and prove nothing.
+  const atSource = Boolean(preferences.verify) && !rulesOf(info).admission && listed.some((server) => server.live && !isValidator(server));
+  if (atSource && !isValidator(source.server)) {
+    throw refused(`under these rules a verified task must go to a live validator, and server ${source.id} is none`, { field: "nodes", fix: "list a validator first" });
+  }
+  const live = atSource ? [source] : liveSellers(preferences.verify ? listed.filter(mayVerify) : listed);
   if (preferences.verify && !haveTerms(listed)) throw upgradeNeeded(info, "a verified result", "verify", "leave it out");
   const runs = maxFaulty(session.trust.validators.length) + 1;
   const order = { ...wanted, runMs: haveTerms(listed) ? (wanted.runMs ?? defaultRunMs(wanted, live)) : 0 };
@@ -147,7 +154,7 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
   checkDeadline(timeToDeadlineMs, quickestMs, latestMs);
   return {
     source: source.id, sourceUrl: /** @type {string} */ (session.serverUrl(source.server)), price, maxPrice: maxFine / FINE_PER_WHOLE,
-    maximum, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals, terms,
+    maximum, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals, terms, atSource,
   };
 }
 

@@ -85,13 +85,19 @@ export function liveSellers(listed) {
 /** Whether the platform takes the offers of version 3. A server's certified terms prove it; `info` does not. @param {any[]} listed */
 export const haveTerms = (listed) => listed.some(({ terms }) => terms);
 
+/** What this client needs of the record in edgora.wire.versions. @param {any} info */
+export function rulesOf(info) {
+  const version = info.rules?.version ?? 1;
+  return { version, longForms: version >= 3, admission: version >= 4 };
+}
+
 /**
  * The error for something that came with version 3 of the rules, where no server offers it yet.
  * @param {any} info @param {string} what @param {string} field @param {string} instead what works without an upgrade
  */
 export function upgradeNeeded(info, what, field, instead) {
-  const version = info.rules?.version ?? 1;
-  if (version >= 3) {
+  const { version, longForms } = rulesOf(info);
+  if (longForms) {
     return unavailable(`no server has advertised its terms of version 3 yet, which ${what} needs`, { field: "servers", fix: "ask again in a few seconds" });
   }
   return refused(`${what} needs version 3 of the rules, and this consortium follows version ${version}`, {

@@ -86,6 +86,7 @@ export const Offer = {
 // The flags of an offer.
 export const AUDITABLE = 1; // auditors may recompute the task
 export const VERIFY = 4; // they always do, and the UE pays them
+export const AT_SOURCE = 16; // only the source may compute the task
 
 export const Computed = typedStructure("Computed", { offerId: digest, server: uint(16) });
 export const Stored = typedStructure("Stored", { offerId: digest });

@@ -315,6 +315,24 @@ async def test_holders_that_are_dead_silent_or_incomplete_do_not_hold_the_others
     assert await others.fetch() == DATA
 
 
+async def test_a_holder_that_is_back_is_asked_again_while_another_sends_slowly(node: Node) -> None:
+    back_ms = node.time_ms + 20_000
+
+    async def get(url: str, path: str, *_: object) -> bytes:
+        index = int(path.rpartition("/")[2])
+        if url == "0" and node.time_ms < back_ms:
+            raise Unavailable("it reboots")
+        if url == "1":
+            if node.time_ms >= back_ms:
+                await asyncio.Event().wait()
+            node.time_ms += 30_000
+        return FILE.chunk(index)
+
+    file = await node.files.begin(FILE.manifest, ALICE, TASK)
+    await Downloads(node.files, SimpleNamespace(get=get), str, node).complete(file, [0, 1])
+    assert node.read() == DATA
+
+
 async def test_a_file_of_another_size_than_the_offers_is_not_stored(others: Others, node: Node) -> None:
     await others.holder()
     with pytest.raises(Unavailable, match="bytes, not 5"):
