@@ -81,6 +81,8 @@ class RuleSet:
     """A run that began late, because an earlier server lost the task, is not paid if its deadline stops it."""
     audits_what_few_can_run: bool = False
     """If too few servers can run a task to convict a liar, its result is always audited, so that no lie is paid."""
+    even_draws: bool = False
+    """A draw starts at neither executor nor source, whose neighbour would get their share of the paid audits."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -151,6 +153,7 @@ _FOURTH = replace(
     hand_overs=True,
     free_late_retries=True,
     audits_what_few_can_run=True,
+    even_draws=True,
 )
 _RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH}
 

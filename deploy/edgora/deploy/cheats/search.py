@@ -83,16 +83,15 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
     lie, away = Deviation("run", "made-up"), Deviation("audited-executor", "down")
     lies = [(lie, other) for other in DEVIATIONS if other.step in {"audit-input", "audit-module", "audit"}]
     against_honest = [(each,) for each in DEVIATIONS if each.step in {"draw", "audit", "audited-executor"}]
+    withheld: list[Case] = [
+        (Deviation("module", "never"),),
+        (Deviation("program", "slow"), Deviation("input", "wrong")),
+    ]
+    slowed: list[Case] = [(away, other) for other in DEVIATIONS if other.way == "slow"]
     return [
         Plan("validator", [(), (lie,), *lies], 0, seed, version),
         Plan("honest", [(), *against_honest], 1, seed, version),
-        Plan(
-            "stranger-forwards",
-            [(Deviation("module", "never"),), *((away, other) for other in DEVIATIONS if other.way == "slow")],
-            0,
-            seed,
-            version,
-        ),
+        Plan("stranger-forwards", withheld + slowed, 0, seed, version),
         Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed, version),
     ]
 

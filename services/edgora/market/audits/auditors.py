@@ -100,7 +100,9 @@ def eligible_auditors(execution: Execution, task: Task, audit: Audit, number: in
     # predecessors in the list have left.
     servers = execution.live() if execution.rules.live_draws else list(execution.state.servers.values())
     servers = [server for server in servers if execution.counts(server.id)]
-    first = hash_to_int(seed) % max(1, len(servers))
+    passed_over = {task.executor, task.offer.source} if execution.rules.even_draws else set()
+    starts = [place for place, server in enumerate(servers) if server.id not in passed_over] or [0]
+    first = starts[hash_to_int(seed) % len(starts)]
     servers = servers[first:] + servers[:first]
     if number == LAST_DRAW:  # the grace is also for auditors that are away
         others = (server for server in execution.state.servers.values() if not execution.is_live(server))
