@@ -160,12 +160,12 @@ test-ray: $(VENV)/.ray ## experiments on a real Ray of this machine: 250 MB
 ci-platforms: $(VENV)/.dev node_modules/.ready
 	EDGORA_REQUIRE_DOCKER=1 $(BIN)/pytest -q -m docker tests/e2e/test_containers.py
 	$(BIN)/pytest -q -m 'not docker' tests/e2e/test_stored_data.py tests/e2e/test_wheel.py tests/e2e/test_chart.py \
-	  tests/e2e/test_node_processes.py tests/e2e/test_chaos.py tests/e2e/test_trust_live.py
+	  tests/e2e/test_node_processes.py tests/e2e/test_chaos.py tests/e2e/test_trust_live.py tests/e2e/test_core_dumps.py
 
 ci-models: $(VENV)/.dev node_modules/.ready
 	$(BIN)/edgora runtime install onnx
 	$(BIN)/pytest -q -m slow tests/unit/compute/onnx_runtime/test_onnx.py tests/integration/test_own_models.py \
-	  tests/integration/test_front_door.py tests/integration/test_study.py
+	  tests/integration/test_front_door.py tests/integration/test_study.py tests/integration/test_limits.py
 
 test-rest: test-all quick test-docker test-browser test-chains test-kubernetes test-ray invariants slither ## all that CI has no time for: hours
 

@@ -180,7 +180,7 @@ def _judge(plan: Plan, case: Case, cases: Cases) -> Report:
         for name, detail in violations(SCENES[plan.scene], case, outcome)
     }
     gain, margins = gain_of(case, cases.outcomes, beyond_unpaid_work=True), margins_of(SCENES[plan.scene], case)
-    report.margins[UNPAID_WORK] = float(max(0, gain_of(case, cases.outcomes) - max(0, gain)))
+    report.margins[UNPAID_WORK] = max(0, float(gain_of(case, cases.outcomes)) - max(0, float(gain)))
     if gain > sum(margin.share for margin in margins):
         details["gain"] = f"the faulty gain {float(gain):.1%} of the task's worth beyond honest work"
     elif gain > 0:

@@ -57,8 +57,7 @@ def test_the_share_is_decided_by_preimage_block_and_offer(audit_bps, price, rate
         assert audited == (r % 10_000 < rate)
         outcomes.add(audited)
         if audited:
-            order = [(r + i) % 4 for i in range(4)]
-            free = [i for i in order if i not in {w.executor, 3}]
+            free = sorted({0, 1, 2} - {w.executor}, reverse=bool(r % 2))
             assert w.auditors(w.id) == free  # only two others exist; the source is not needed
     assert len(outcomes) == 2
 
