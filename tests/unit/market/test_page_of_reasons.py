@@ -9,7 +9,7 @@ from edgora.wire.market.transactions import TaskState
 PAGE = (Path(__file__).resolve().parents[3] / "docs" / "tasks.md").read_text()
 WAITS = [
     line.strip("| ").split(" | ")
-    for line in PAGE.partition("\n## While it waits\n")[2].splitlines()
+    for line in PAGE.partition("\n## While it waits\n")[2].partition("\n## ")[0].splitlines()
     if line[:3] == "| `"
 ]
 

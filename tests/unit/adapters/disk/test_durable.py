@@ -16,6 +16,7 @@ from edgora.adapters.disk.journal_db import JournalDb
 from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.adapters.disk.wal_files import WalFiles
 from edgora.client.keys.wallet import write_secret_file
+from edgora.client.tasks.stored.database import Database
 from edgora.deploy.setup.run_folder import write_secret
 from edgora.ports.blobs import StorageArea
 from edgora.wire.errors import Broken
@@ -95,10 +96,21 @@ def test_a_users_key_and_a_nodes_secret_are_whole_when_the_drives_cache_is_empti
     assert sizes == [3, 6]
 
 
+def test_a_clients_journal_is_flushed_through_the_drives_cache(tmp_path: Path) -> None:
+    database = Database(tmp_path / "journal", lambda _: None)  # a device installs no adapters, so it opens its own
+    with database.transaction(flush=True):
+        assert (database.run("PRAGMA fullfsync"), database.run("PRAGMA synchronous")) == ([(1,)], [(2,)])
+    database.close()
+
+
 def test_no_other_module_syncs_a_file_or_opens_a_database_by_itself() -> None:
     calls = re.compile(r"os\.f(data)?sync\b|sqlite3\.connect\((?!.*mode=ro)")
     sources = Path(__file__).parents[4].glob("*/edgora/**/*.py")
-    assert {path.name for path in sources if calls.search(path.read_text("utf-8"))} == {"fsync.py", "sqlite_files.py"}
+    assert {path.name for path in sources if calls.search(path.read_text("utf-8"))} == {
+        "fsync.py",
+        "sqlite_files.py",
+        "database.py",
+    }
 
 
 def test_what_a_sync_outlasts_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
