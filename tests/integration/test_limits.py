@@ -21,6 +21,7 @@ from edgora.cli import app
 from edgora.client.keys.trust import offer_of
 from edgora.compute.limits import RunResult
 from edgora.wire import rest
+from edgora.wire.market.terms import DEFAULT_CREDIT
 from edgora.wire.market.transactions import OfferFlag
 from embedded import Embedded
 from gateways import gateway
@@ -39,7 +40,9 @@ ALL = {"seconds": 20, "memory": "256MiB", "max_cost": "0.001 ether", "max_price"
 def platform() -> Iterator[Embedded]:
     with python_offered(), onnx_offered(), pytest.MonkeyPatch.context() as patch:
         patch.setenv("EDGORA_RUNTIMES", "python,onnx")
-        with Embedded("market.margin_ms=240000", paced=False) as running:
+        # A lost task must leave no trace for the next case: no lower credit, and no ban because a busy host fetched slowly.
+        forgiving = f"market.probe={DEFAULT_CREDIT}", "market.slack_ms=60000"
+        with Embedded("market.margin_ms=240000", *forgiving, paced=False) as running:
             yield running
 
 

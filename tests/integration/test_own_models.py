@@ -20,7 +20,7 @@ from edgora.node.host.supply import Supply
 from edgora.node.lies import FalsifyingRunner
 from edgora.ports.faults import Lie
 from edgora.wire.encoding.codec import from_u96
-from edgora.wire.market.events import AuditFiled, TermsFiled, Verdict
+from edgora.wire.market.events import AuditFiled, TaskOpened, TermsFiled, Verdict
 from edgora.wire.tasks.classes import is_class
 from embedded import Embedded
 from onnx_runtime import INSTALL_S, onnx_offered
@@ -182,11 +182,22 @@ def test_a_server_that_returns_wrong_scores_is_fined(platform, edge, runtime):
     async def lie(run, job):
         return await FalsifyingRunner(mock.Mock(run=run), lambda: Lie.FALSE_RESULT).run(job)
 
-    with platform.runs(lie) as takers:
-        task, is_right = ask(platform, edge, runtime, seed=2)
+    answered = threading.Event()
+
+    async def audit_afterwards(run, job):  # a client that hears the verdict first has the work repeated
+        await asyncio.to_thread(answered.wait)
+        return await run(job)
+
+    with platform.runs(lie, *[audit_afterwards] * 3) as takers:
+        try:
+            task, is_right = ask(platform, edge, runtime, seed=2)
+        finally:
+            answered.set()
         verdict = platform.event(Verdict, task)
     liar = takers[0]
     assert not is_right
     assert (verdict.upheld, verdict.against) == (False, (liar,))
-    assert fined_wei(verdict, liar) >= platform.genesis.market.audit_pay
+    offer = platform.event(TaskOpened, task).offer
+    assert fined_wei(verdict, liar) > 2 * offer.cost(offer.fuel_limit)
+    assert {part.to for part in verdict.penalties} == {None, *verdict.agreeing}
     platform.until(lambda: platform.get(f"/v1/tasks/0x{task.hex()}").json()["state"] == "REFUNDED")
