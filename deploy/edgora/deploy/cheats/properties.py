@@ -46,6 +46,11 @@ MARGINS = (
         Fraction(1, 10),
         ("program", "run:bad-input run:unavailable result:never"),
     ),
+    Margin(
+        "a source stalls an executor that is stopping, and gets the task",
+        Fraction(1, 2),
+        ("executor:stopped", "input files module"),
+    ),
     Margin("half a second after a cancel is paid", Fraction(1, 8), ("cancel", "run")),
     Margin("an auditor is told a right run by its friend", Fraction(2, 5), ("audit:copied", "dispute program run")),
     Margin(
