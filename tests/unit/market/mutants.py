@@ -8,6 +8,8 @@ Exit code 1 if any mutant survives or the sound market is accused.
 import sys
 from pathlib import Path
 
+import pytest
+
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from planted import Edit, hunt_all, plant
@@ -95,7 +97,9 @@ def attack(name: str) -> str | None:
         except AssertionError as found:
             sentence = str(found).splitlines()[0] if str(found) else "an assertion failed"
             return f"seed {seed}: {sentence}"
-    return None
+    # No load is as long as a grace.
+    ending = pytest.main(["-qqx", "--tb=no", str(Path(__file__).parent / "audits" / "test_grace.py")])
+    return "a test of the grace fails" if ending == pytest.ExitCode.TESTS_FAILED else None
 
 
 def main(names: list[str]) -> int:

@@ -96,6 +96,16 @@ def test_an_executor_that_still_owes_after_the_grace_is_fined_as_for_a_lie():
     assert w.taken == {0: 2 * MAXIMUM + LEAST_FINE}
 
 
+@pytest.mark.parametrize("complaint", [NO_KEY, WALL])
+def test_one_complaint_after_the_grace_fines_no_executor(complaint):
+    w = Audited()
+    w.all_file(**NO_KEY)
+    w.until_the_grace_ends()
+    w.confirm(**complaint)
+    w.all_file(code=ResultCode.UNAVAILABLE, fuel_used=0)
+    assert (w.ending().reason.code, w.taken) == ("AUDIT_OWED", {})
+
+
 def test_a_friend_that_stays_silent_only_delays_the_fine():
     w = Audited()
     friend = w.auditors(w.id)[0]
