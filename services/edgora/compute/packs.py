@@ -15,7 +15,7 @@ from msgspec import structs
 from edgora.compute.limits import Limits, Progress, RunResult
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import WireError
-from edgora.wire.market.transactions import ResultCode
+from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, PackedRun, PackInput, PackOutput
 from edgora.wire.units import Fuel, Millis, Octets
@@ -50,12 +50,14 @@ def run_pack(
     runs: list[PackedRun] = []
     fuel = size = cpu_us = peak_memory = pages = 0
     trace, started_s = hashlib.sha256(), time.monotonic()
+    tariff_fuel = 0  # the most with which another server can have been stopped in a native run so far
 
     def ending(code: ResultCode, log: RunLog, output: bytes = b"") -> RunResult:
         cpu_ms = Millis(cpu_us // 1000)
         log = structs.replace(log, peak_memory=peak_memory, cpu_ms=cpu_ms)
         used = Fuel(min(fuel, limits.fuel))
-        return RunResult(code, output, used, Millis(0), log.reason, pages, log, trace.digest(), cpu_ms)
+        most = Fuel(max(used, tariff_fuel)) if tariff_fuel and code in PAID_CODES else None  # else another gets further
+        return RunResult(code, output, used, Millis(0), log.reason, pages, log, trace.digest(), cpu_ms, most)
 
     def too_much_output(wanted: int) -> RunResult:
         reason = f"{wanted:,} bytes of output or more; the limit is {limits.output_octets:,}"
@@ -84,12 +86,14 @@ def run_pack(
         result = run(one_input, left, _RunProgress(progress, fuel, cpu_us // 1000))
         # A run reports whole milliseconds, which a short one does not reach. A long one is in another process.
         cpu_us += max(1000 * result.cpu_ms, int(10**6 * (time.thread_time() - began_s)))
+        if result.tariff_fuel is not None:
+            tariff_fuel = max(tariff_fuel, fuel + result.tariff_fuel)
         fuel += result.fuel_used
         peak_memory, pages = max(peak_memory, result.log.peak_memory), max(pages, result.memory_pages)
         trace.update(result.trace)
         progress.advance(fuel, cpu_us // 1000)
         if result.code in {ResultCode.BAD_INPUT, ResultCode.BAD_MODULE, ResultCode.UNAVAILABLE}:
-            return replace(result, fuel_used=Fuel(0))
+            return replace(result, fuel_used=Fuel(0), tariff_fuel=None)
         if result.code is ResultCode.OUTPUT:
             return too_much_output(size + result.log.output_wanted)
         if result.code not in {ResultCode.OK, ResultCode.TRAP}:

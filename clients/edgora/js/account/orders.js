@@ -81,9 +81,20 @@ export const finePrice = (price) => Math.floor(price * FINE_PER_WHOLE + 1e-4); /
 export async function quoteOrders(session, orders, preferences, maxAgeMs) {
   const { info, servers } = await session.getListing(maxAgeMs);
   for (const order of orders) checkLimits(order, info.limits);
-  const source = await chooseSource(session, liveSellers(servers), orders[0].source);
+  const sources = needsValidatorSource(session, preferences, info, servers) ? servers.filter((server) => isValidator(session, server)) : servers;
+  const source = await chooseSource(session, liveSellers(sources), orders[0].source);
   return orders.map((order) => computeQuote(session, order, preferences, info, servers, source));
 }
+
+/** @param {Session} session @param {any} server */
+const isValidator = (session, { signer }) => session.trust.validators.some((address) => hex0x(address) === signer);
+
+/**
+ * Whether the rules could give a verified task to a stranger. Its result would be paid, and prove nothing.
+ * @param {Session} session @param {Preferences} preferences @param {any} info @param {any[]} listed
+ */
+const needsValidatorSource = (session, { verify }, info, listed) =>
+  Boolean(verify) && !rulesOf(info).admission && listed.some((server) => server.live && !isValidator(session, server));
 
 /**
  * Return the largest fuel limit that enough servers can audit in time and that at least one server has room for.
@@ -107,13 +118,8 @@ export async function mostFuel(session) {
  */
 function computeQuote(session, wanted, preferences, info, listed, source) {
   // Only validators and admitted servers run verified tasks. Admission is a node's word, which cannot take a validator away.
-  const isValidator = (/** @type {any} */ { signer }) => session.trust.validators.some((address) => hex0x(address) === signer);
-  const mayVerify = (/** @type {any} */ server) => server.audits !== false || isValidator(server);
-  // Earlier rules could give a verified task to a stranger. Its result would be paid, and prove nothing.
-  const atSource = Boolean(preferences.verify) && !rulesOf(info).admission && listed.some((server) => server.live && !isValidator(server));
-  if (atSource && !isValidator(source.server)) {
-    throw refused(`under these rules a verified task must go to a live validator, and server ${source.id} is none`, { field: "nodes", fix: "list a validator first" });
-  }
+  const mayVerify = (/** @type {any} */ server) => server.audits !== false || isValidator(session, server);
+  const atSource = needsValidatorSource(session, preferences, info, listed);
   const live = atSource ? [source] : liveSellers(preferences.verify ? listed.filter(mayVerify) : listed);
   if (preferences.verify && !haveTerms(listed)) throw upgradeNeeded(info, "a verified result", "verify", "leave it out");
   const runs = maxFaulty(session.trust.validators.length) + 1;

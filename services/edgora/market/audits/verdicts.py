@@ -129,8 +129,14 @@ def _go_on_with_grace(execution: Execution, task: Task) -> None:
     silent = sorted(a.server for a in last if a.filing is None)
     unable = [a.server for a in last if a.filing is not None and a.filing.code == ResultCode.UNAVAILABLE]
     tried = {a.server for a in audit.auditors if a.filing is not None}
-    idle = [server for server in silent if server not in tried and not execution.state.servers[server].has_withdrawn]
+    idle = [server for server in silent if server not in tried and _still_sells(execution, server)]
     end_without_verdict(execution, task, sorted((*silent, *unable)), idle)
+
+
+def _still_sells(execution: Execution, server: int) -> bool:
+    """Whether a server has kept up its advert. A node that was stopped has withdrawn it, or let it expire."""
+    advert = execution.state.servers[server].advert
+    return advert is not None and advert.capacity > 0 and advert.until_ms > execution.now_ms
 
 
 def _could_audit(execution: Execution, task: Task, server: int) -> bool:

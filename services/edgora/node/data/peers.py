@@ -34,7 +34,7 @@ _ASK_AGAIN_S = 0.05
 _ALONE_S, _ALONE_BYTES_PER_S = 1.0, 8 * 2**20
 """How long one server alone is asked for something."""
 _ASK_FAILED_S = 6.0
-"""It is longer than a call may take, so that servers which are all silent do not keep each other's turns going."""
+"""It is longer than a call may take, so a fetch fails if all are silent. Over HTTP it may go on until its deadline."""
 _request_decoder: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(peer.Request)
 _answer_decoder: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(peer.Answer)
 

@@ -222,7 +222,8 @@ class Audits:
             except TimeoutError:
                 detail = f"the run did not end in time; what it needs took {now_ms - began_ms} ms to arrive"
                 # The executor may use up the grace. After that, a run that mostly waited here says nothing against it.
-                has_waited = duty.grace_ends_ms and _LATE_SHARE * control.progress.cpu_ms <= duty.budget_ms
+                enough_ms = min(duty.budget_ms // _LATE_SHARE, (last_ms - now_ms) // 2)
+                has_waited = duty.grace_ends_ms and control.progress.cpu_ms <= enough_ms
                 return RunOutcome(slow_code if came_late and not has_waited else ResultCode.UNAVAILABLE, detail=detail)
         if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:  # the input did not open
             return RunOutcome(ResultCode.NO_KEY, detail=result.detail)

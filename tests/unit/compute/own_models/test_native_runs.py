@@ -31,6 +31,7 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput, ProgramOutput
 from edgora.wire.tasks.module import module_digest
+from edgora.wire.tasks.packs import PackInput
 from small_models import FLOAT, INT64, weights
 
 ROOMY = Limits(fuel=10**12, memory_pages=2_048, output_octets=2**20, wall_ms=600_000)
@@ -235,6 +236,19 @@ def test_no_ending_of_the_model_refutes_a_stop_and_each_refutes_more_fuel_than_a
         assert result.code is code
         assert audited(server, stopped, whole.fuel_used, result) == (stopped, whole.fuel_used, b"")
         assert audited(server, stopped, whole.fuel_used + 1, result) == (stopped, whole.fuel_used, b"")
+
+
+def test_no_ending_of_a_model_in_a_pack_refutes_a_stop(server):
+    def packed(*items):
+        runs = tuple(ProgramInput(("onnx", "model.onnx"), stdin=pack(item)).pack() for item in items)
+        return server.run(None, task=PackInput(runs, 2**60, 2**60))
+
+    whole, fails = packed(inputs(1), inputs(1)).fuel_used, packed(inputs(1), inputs(100))
+    assert fails.fuel_used < whole
+    for claimed in (whole, whole + 1):
+        assert audited(server, ResultCode.CANCELLED, claimed, fails) == (ResultCode.CANCELLED, whole, b"")
+    too_large = packed(inputs(1), inputs(1, side=8_000), inputs(1))
+    assert audited(server, ResultCode.CANCELLED, whole, too_large)[0] is ResultCode.UNAVAILABLE
 
 
 def test_a_run_whose_model_never_began_refutes_a_stop(server):

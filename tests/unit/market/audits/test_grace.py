@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from edgora.market.duties import advert_due, audits_owed
 from edgora.market.reasons import explain_task, server_reason
 from edgora.wire.encoding.codec import from_u96
+from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import ResultCode, TaskState
 from unit.market.audited import code
 from unit.market.cores import CORES_PARAMS, Cores, M
@@ -183,11 +184,13 @@ def test_an_audit_without_a_verdict_names_the_auditors_and_the_silent_ones_pay_t
     assert w.taken == {1: 100 * M * 100, 3: 100 * M * 100}
 
 
-def test_neither_an_auditor_that_has_tried_nor_one_that_was_stopped_pays_for_its_silence():
+@pytest.mark.parametrize(("capacity", "valid_ms"), [(0, 3_000_000), (10**12, 600_000)])
+def test_neither_an_auditor_that_has_tried_nor_one_that_was_stopped_pays_for_its_silence(capacity, valid_ms):
     w = Audited()
     tried = w.confirm(**NO_KEY)
     stopped, silent = {1, 2, 3} - {tried}
-    w.sell(stopped, capacity=0)
+    seller = w.seller(stopped)
+    w.accepted(seller.key, Kind.ADVERT, seller.long_advert(until_ms=w.now_ms + valid_ms, capacity=capacity))
     w.run_until(lambda: w.state() != TaskState.DONE, most_ms=2 * GRACE_MS)
     assert (w.ending().reason.code, list(w.taken)) == ("AUDIT_OWED", [silent])
 
