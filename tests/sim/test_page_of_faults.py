@@ -34,10 +34,7 @@ def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
     """What lying earns is computed by tests/unit/market/test_strategies.py, campaigns of several processes by their own tests."""
     monkeypatch.setattr("edgora.cli.output.console.width", 200)
     monkeypatch.setattr("os.cpu_count", lambda: 1)
-    monkeypatch.setattr(
-        "edgora.simulation.market.strategies.compare_strategies",
-        partial(compare_strategies, tasks=40, audit_bps=5_000),  # or a few lies may escape by luck
-    )
+    monkeypatch.setattr("edgora.simulation.market.strategies.compare_strategies", partial(compare_strategies, tasks=70))
     monkeypatch.setattr(
         "edgora.simulation.market.time_strategies.compare_time_strategies",
         partial(compare_time_strategies, tasks=5, strategies=TIME_STRATEGIES[:1]),

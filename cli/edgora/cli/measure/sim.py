@@ -28,6 +28,8 @@ __all__ = ["app_commands"]
 _PROGRESS_S = 2.0
 """The minimum time between two progress lines."""
 
+_MORE_AUDITS_BPS = 2_000
+"""Fines fall as audits rise, so a lie is worth the same. At the usual share, one run in thirty would catch none."""
 _FIRST_SEARCHED_VERSION = 3
 """Earlier rules have no files and no verified results, which the searched task needs."""
 
@@ -171,7 +173,10 @@ def _compare_strategies(seeds: Iterable[int]) -> CommandResult:
     outcomes = [
         outcome
         for seed in seeds
-        for outcome in (*compare_strategies(seed, strategies=UNSEARCHED), *compare_time_strategies(seed))
+        for outcome in (
+            *compare_strategies(seed, strategies=UNSEARCHED, audit_bps=_MORE_AUDITS_BPS),
+            *compare_time_strategies(seed),
+        )
     ]
     rows = [
         (o.seed, o.strategy, o.tasks, o.caught, *(f"{gwei:,}" for gwei in (o.paid, o.fined, o.cost, o.gain, o.honest)))

@@ -79,9 +79,13 @@ def evaluate_filings(execution: Execution, task: Task) -> None:
             judgement = None
             if executor in agreeing and slow_runs.is_claim(task):
                 is_over = _is_draw_over(execution, audit)
-                judgement = slow_runs.judge(execution, task, agreeing[1:], last=is_over and audit.number > 1)
+                is_owing = debts.is_owing(execution, task)  # it may be keeping away those that would refute it
+                is_last = is_over and audit.number > 1 and not is_owing
+                judgement = slow_runs.judge(execution, task, agreeing[1:], last=is_last)
                 if judgement is None:  # the result is right, but more auditors must time it
-                    if is_over:
+                    if is_owing:
+                        _go_on_with_grace(execution, task)
+                    elif is_over:
                         _draw_again(execution, task, 2)
                     return
             _apply_verdict(execution, task, filing, agreeing, against, judgement=judgement)

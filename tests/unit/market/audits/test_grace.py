@@ -107,6 +107,20 @@ def test_one_complaint_after_the_grace_fines_no_executor(complaint):
     assert (w.ending().reason.code, w.taken) == ("AUDIT_OWED", {})
 
 
+@pytest.mark.parametrize(("gives_in", "reason"), [(True, "STOP_REFUTED"), (False, "NO_KEY")])
+def test_a_false_stop_is_not_paid_because_only_one_auditor_gets_to_time_it(gives_in, reason):
+    w, stop = Cores(), {"code": ResultCode.SLOW, "fuel_used": 10 * M}
+    w.start()
+    w.ends(**stop, spent=1_100 * M)
+    w.confirm(**stop, spent=3 * M)
+    for _ in range(2):
+        w.confirm(**NO_KEY)
+    w.run(GRACE_MS)
+    while w.state() == TaskState.DONE:
+        w.confirm(**({**stop, "spent": 3 * M} if gives_in else NO_KEY))
+    assert (w.state(), w.ending().reason.code) == (TaskState.DISPUTED, reason)
+
+
 def test_a_friend_that_stays_silent_only_delays_the_fine():
     w = Audited()
     friend = w.auditors(w.id)[0]
