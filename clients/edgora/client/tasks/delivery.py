@@ -184,6 +184,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 yield from _dispute(session, ticket.task, error, patience_ms)
                 continue
             except _Unconfirmed:  # this node is behind, or withholds the auditors' filings
+                forged_results = 0
                 if (yield Now()) - start_ms > patience_ms:
                     raise
                 yield Pause(100)
@@ -197,6 +198,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 raise NoResult(state, is_certain=end_reports.is_certain)
         else:
             end_reports.record_denial()
+            forged_results = 0  # only all nodes in a row end the wait: one liar is asked many times during a long one
             if (yield Now()) - start_ms > patience_ms:
                 raise timeout_error(state, patience_ms)
             yield from upload_to_executor(session, state)  # only if an executor could not fetch the input

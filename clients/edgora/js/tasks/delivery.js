@@ -96,6 +96,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
           continue;
         }
         if (error instanceof Unconfirmed && monotonicMs() - start <= maxWaitMs) {
+          failures = 0;
           await pause(100);
           continue;
         }
@@ -106,6 +107,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
       if (endReports.recordReport()) return { why: lastWhy, reason: state.reason?.code ?? null, isCertain: endReports.isCertain };
     } else {
       endReports.recordDenial();
+      failures = 0; // only all nodes in a row end the wait: one liar is asked many times during a long one
       if (monotonicMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
       await uploadToExecutor(session, state, report);
       if (PAST_ASSIGNED.includes(state.state)) await pause(100); // this node cannot reach the servers that hold the result

@@ -42,9 +42,9 @@ class Margin(NamedTuple):
 MARGINS = (
     Margin("a stop or a draw comes a moment later", Fraction(3, 100), ("cancel deadline dispute",)),
     Margin(
-        "a server declines a slow run, and is paid as its auditor",
+        "a server declines a run, and is paid as its auditor",
         Fraction(1, 10),
-        ("program", "run:bad-input run:unavailable result:never"),
+        ("program verify", "run:bad-input run:unavailable result:never"),
     ),
     Margin(
         "a source stalls an executor that is stopping, and gets the task",

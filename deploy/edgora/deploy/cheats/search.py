@@ -92,6 +92,13 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
         Plan("validator", [(), (lie,), *lies], 0, seed, version),
         Plan("honest", [(), *against_honest], 1, seed, version),
         Plan("stranger-forwards", withheld + slowed, 0, seed, version),
+        Plan(
+            "validator-verified",
+            [(Deviation("delivery", "wrong"), Deviation("audit-ledger", "still"))],
+            0,
+            seed,
+            version,
+        ),
         Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed, version),
     ]
 
@@ -166,6 +173,8 @@ def _planned(plan: Plan, cases: Cases) -> Iterator[Case]:
         case: Case = ()
         for size in range(1, 1 + chance.choice(_LONGER_SIZES)):  # each at a step that the others lead to
             reached = {step for _, outcome in cases.outcomes(case) for step in outcome.reached} - dict(case).keys()
+            if not reached:
+                break
             added = chance.choice([deviation for deviation in DEVIATIONS if deviation.step in reached])
             case = tuple(deviation for deviation in DEVIATIONS if deviation in case or deviation == added)
             if size >= min(_LONGER_SIZES):
