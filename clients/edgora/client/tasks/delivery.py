@@ -16,7 +16,15 @@ from edgora.client.account.orders import server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
-from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask_several, decode_reply, get, learn_epochs, weak_quorum_size
+from edgora.client.network.nodes import (
+    PROBE_TIMEOUT_MS,
+    ask_several,
+    decode_reply,
+    demote_node,
+    get,
+    learn_epochs,
+    weak_quorum_size,
+)
 from edgora.client.network.refusals import NoRoute
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
 from edgora.client.tasks.inputs import upload_to_executor
@@ -169,7 +177,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
 
     while True:
         answer = yield from retry_not_found(poll, patience_ms)
-        state = answer.task
+        state, sender = answer.task, session.nodes[session.preferred]
         if state.why != last_why:
             last_why = state.why
             yield Tell(state.state.lower(), last_why)
@@ -192,6 +200,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 forged_results += 1
                 if forged_results == len(session.nodes):
                     raise
+                yield from demote_node(session, sender)  # or it stays ahead of all that were silent a moment ago
         elif has_ended_empty(state):
             believed = end_reports.record_report()  # one node's word is not enough
             if believed:

@@ -78,6 +78,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
   };
   for (let failures = 0; ; polls += 1, session.preferNext()) {
     const { task: state, proofs, result } = await retryNotFound(poll, maxWaitMs);
+    const sender = session.firstNode;
     if (state.why !== lastWhy) {
       lastWhy = state.why;
       report(state.state.toLowerCase(), lastWhy, { task });
@@ -102,6 +103,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
         }
         failures += 1;
         if (!isRefusal(error) || failures === session.nodes.length) throw error;
+        session.demoteNode(sender); // or it stays ahead of all that were silent a moment ago
       }
     } else if (hasEndedEmpty(state)) {
       if (endReports.recordReport()) return { why: lastWhy, reason: state.reason?.code ?? null, isCertain: endReports.isCertain };
