@@ -237,6 +237,7 @@ async def test_a_paid_attempt_is_returned_if_a_larger_one_is_refused(platform) -
     result = await platform.user().run(needing(LONG, deadline=10))
     assert (result.code, result.attempts) == (ResultCode.OUT_OF_FUEL, 1)
     assert result.fix.startswith("a larger attempt is refused: the deadline")
+    assert (await platform.user().limited(deadline=10, seconds=5).run(needing(LONG))).ok
 
 
 # ---- interruptions

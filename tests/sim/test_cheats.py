@@ -63,8 +63,8 @@ def test_pauses_and_implied_outcomes_change_nobodys_money() -> None:
         cases = Cases(trials)
         branches = [Branch(audited, rotation) for audited in (False, True) for rotation in range(4)]
         for case in map(case_of, ("input:never", "audited-executor:rebooted,audit-input:slow")):
-            before, told = cases.trial_count, [cases.outcome(case, branch) for branch in branches]
-            assert before < cases.trial_count < before + 2 * len(branches)
+            told = [cases.outcome(case, branch) for branch in branches]
+            assert len(set(map(id, told))) < len(branches)  # some are implied
             tried = [trials.run(case, branch, pauses=False) for branch in branches]
             assert list(map(money, told)) == list(map(money, tried))
 
@@ -106,7 +106,9 @@ def test_what_breaks_a_property(scene: str, case: str, changes: dict, broken: li
         ("--cheats --case honest/run:made-up,run:longer", "named twice"),
         ("--cheats --rules 2", "name one from 3"),
         ("--cheats --full --case honest/", "leave out --full"),
-        ("--cheats --scene nobody", "name one of validator"),
+        ("--cheats --scene all --scene nobody", "name one of validator"),
+        ("--cheats --strategies", "--strategies does not apply"),
+        ("--cheats --app market", "--app does not apply"),
         ("--cheats --scene honest --case honest/", "leave out"),
         ("--full", "add --cheats"),
     ],

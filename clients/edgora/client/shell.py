@@ -152,7 +152,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         return other
 
     def _new_maps(self) -> OpenMaps:
-        raise NotImplementedError
+        raise NotImplementedError  # each of the two clients has its own kind
 
     @property
     def wallet(self) -> Wallet:

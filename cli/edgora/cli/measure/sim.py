@@ -117,6 +117,12 @@ def sim(
 ) -> CommandResult:
     """Simulate the PBFT core under seeded faults, and check its guarantees."""
     if cheats:
+        others = {"scenarios": scenarios, "members": members, "strategies": strategies, "reputation": reputation}
+        others |= {"real-crypto": real_crypto, "shrink": shrink, "replay-verbose": replay_verbose}
+        others["app"] = application == "market"
+        for name, is_given in others.items():
+            if is_given:
+                raise Refused(f"--{name} does not apply to --cheats", field=name, fix="leave one of them out")
         return _search_cheats(parse_range(seeds or "0..0", "seeds"), rules, jobs, case, scene or [], full=full)
     if full or scene or case or rules is not None:
         raise Refused(

@@ -73,8 +73,8 @@ class Seller(NamedTuple):
 
 def auditors_among(sellers: Sequence[Seller], validators: Sequence[bytes]) -> list[Seller]:
     """Return those that audit and run verified tasks. Admission is a node's word, which cannot take a validator away."""
-    signers = {f"0x{address.hex()}" for address in validators}
-    return [seller for seller in sellers if seller.server.audits or seller.server.signer in signers]
+    voting = {seller.id for seller in validators_among(sellers, validators)}
+    return [seller for seller in sellers if seller.server.audits or seller.id in voting]
 
 
 def validators_among(sellers: Sequence[Seller], validators: Sequence[bytes]) -> list[Seller]:

@@ -68,7 +68,7 @@ def _cases(size: int) -> Iterator[Case]:
 def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool) -> list[Plan]:
     """Every deviation in these scenes; if `full`, also every two of them and some longer cases. Raises Refused."""
     cases = [(), *_cases(1), *(_cases(2) if full else ())]
-    chosen = SCENES if "all" in scenes else dict.fromkeys(scenes)
+    chosen = dict.fromkeys(scene for name in scenes for scene in (SCENES if name == "all" else [name]))
     return [Plan(_known_scene(scene, "scene"), cases, _LONGER_CASES if full else 0, seed, version) for scene in chosen]
 
 
