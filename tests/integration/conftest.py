@@ -12,6 +12,8 @@ import pytest
 from cluster import Cluster
 from edgora.client import Wallet
 from embedded import Embedded
+from hosted import Hosted
+from virtual import Virtual
 
 
 @pytest.fixture(scope="package")
@@ -21,7 +23,7 @@ def spans(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="package")
-def platform(spans: Path) -> Iterator[Embedded]:
+def real_platform(spans: Path) -> Iterator[Embedded]:
     running = Embedded(
         "market.file_ms=600000",  # a task may be held for as long as a test looks at it
         "market.margin_ms=240000",  # the ledger refuses tasks once payments are half of this behind
@@ -36,8 +38,18 @@ def platform(spans: Path) -> Iterator[Embedded]:
         running.__exit__()
 
 
-@pytest.fixture(scope="package")
-def rich(platform: Embedded) -> Wallet:
+@pytest.fixture(scope="module")
+def platform(request: pytest.FixtureRequest) -> Iterator[Hosted]:
+    """In virtual time if the module is marked so."""
+    if request.node.get_closest_marker("virtual"):
+        with Virtual() as running:
+            yield running
+    else:
+        yield request.getfixturevalue("real_platform")
+
+
+@pytest.fixture(scope="module")
+def rich(platform: Hosted) -> Wallet:
     """A UE with money, for tests that do not look at its account."""
     return platform.funded(10**17)
 

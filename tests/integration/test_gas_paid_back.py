@@ -22,7 +22,7 @@ ROUNDS = 1_000_000
 @pytest.fixture(scope="module")
 def platform() -> Iterator[Embedded]:
     with Embedded(f"market.gas_price={PAID}", "market.batch_ms=1000") as running:
-        hold = asyncio.run_coroutine_threadsafe(_hold_price(running), running._loop)
+        hold = asyncio.run_coroutine_threadsafe(_hold_price(running), running.loop)
         yield running
         hold.cancel()
 

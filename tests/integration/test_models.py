@@ -18,7 +18,7 @@ import small_models
 from edgora import AsyncClient, Client, ProgramFailed, Refused
 from edgora.cli import app
 from edgora.wire import rest
-from embedded import START_S, Embedded, wallet
+from embedded import Embedded, wallet
 from onnx_runtime import INSTALL_S, onnx_offered
 from small_models import FLOAT, model_of, reference, sample, save
 
@@ -45,7 +45,7 @@ def servers(tmp_path_factory, installed):
         env.setenv("EDGORA_HOME", str(home))
         env.setenv("EDGORA_NODE", " ".join(platform.urls))
         with Client() as edge:
-            end_s = time.monotonic() + START_S
+            end_s = time.monotonic() + INSTALL_S
             while sum(bool(one.model and one.engine) for one in edge.get("/v1/info", rest.Info).runtimes) < len(
                 installed
             ):

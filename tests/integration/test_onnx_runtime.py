@@ -7,10 +7,10 @@ import pytest
 
 import small_models
 from edgora.compute.onnx_runtime.snapshots import Snapshots
-from embedded import Embedded
 from onnx_runtime import INSTALL_S, onnx_offered
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 
 
 def test_users_share_the_snapshot_of_a_public_model_and_not_of_a_sealed_one(tmp_path):
@@ -20,7 +20,7 @@ def test_users_share_the_snapshot_of_a_public_model_and_not_of_a_sealed_one(tmp_
     with (
         mock.patch.object(Snapshots, "use", autospec=True, side_effect=Snapshots.use) as used,
         onnx_offered(),
-        Embedded(paced=False) as platform,
+        Virtual() as platform,
     ):
         wallets = platform.funded_all(2, 10**18)
         for public, snapshots in ((True, 1), (False, 2)):

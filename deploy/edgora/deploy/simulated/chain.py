@@ -141,6 +141,10 @@ class FakeChain:
         assert isinstance(fact.fact, BatchSettled)
         return self.put(fact)
 
+    async def open(self, key: SigningKey, offer: bytes, deadline_s: int, wei: int) -> Mined:
+        self._up()
+        return self.put(self.dev.open(key.address, offer, wei, deadline_s))
+
     async def refund(self, key: SigningKey, ue: bytes, offer: bytes) -> Mined:
         self._up()
         return self.put(self.dev.refund(ue, offer, self.clock.now_ms() // 1000))

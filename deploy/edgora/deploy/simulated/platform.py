@@ -17,6 +17,10 @@ from pydantic_settings import BaseSettings, PydanticBaseSettingsSource
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.client.keys.wallet import Wallet
+from edgora.compute.generations import NEWEST, generation_of
+from edgora.compute.installed.in_use import BuildsInUse
+from edgora.compute.own_models.runtime import ClassesInUse
+from edgora.compute.runtimes import engine_ids
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import Consortium, Scenario
@@ -59,13 +63,15 @@ _START_MS = 1_800_000_000_000
 _DRAWS = 256
 """The length of a server's audit chain. It is renewed as usual, and the usual length would be most of a node's start."""
 _ENGINE = "echo"
-"""The name of every runner. The real ones name the host's platform, which would change the genesis document."""
+"""The name of every stand-in for the sandbox. Real engines name the host's platform, which would change the genesis document."""
 _LOOK_S = 0.02
 
 
-def sandbox_runner(settings: NodeSettings) -> Runner:
+def sandbox_runner(
+    settings: NodeSettings, builds: BuildsInUse | None = None, classes: ClassesInUse | None = None
+) -> Runner:
     """Return the real runner. Its runs take no virtual time, and report the processor time that they really took."""
-    return create_runner(settings)
+    return create_runner(settings, builds, classes, NEWEST)
 
 
 def _unchanged(part: T) -> T:
@@ -104,7 +110,7 @@ class SimulatedPlatform:
     params: The market's, in place of the defaults.
     adverts: What the first servers sell, in place of `ADVERT`.
     settings: Those of every node that differ from the defaults.
-    runner: Makes a node's runner. `sandbox_runner` makes the real one.
+    runner: Makes a node's runner. `sandbox_runner` makes the real one, with this host's engines and runtimes.
     core_speed: The fuel/s that every node measures.
     delay_ms: The most that a block, a call or a request takes.
     live: Whether entering waits until all servers sell.
@@ -139,9 +145,13 @@ class SimulatedPlatform:
         for index in range(validators + strangers):
             advert = adverts[index] if index < len(adverts) else ADVERT
             self.add_server(SigningKey.derived(f"simulated server {index}"), advert)
-        self.engines = defaultdict[int, Mapping[str, str]](lambda: {CLASSIC: _ENGINE, WASI: _ENGINE})
+        self._has_sandbox = runner is sandbox_runner
+        engines = engine_ids() if self._has_sandbox else {CLASSIC: _ENGINE, WASI: _ENGINE}
+        self.engines = defaultdict[int, Mapping[str, str]](engines.copy)
         """Those of each node, when it starts."""
         self.hooks = defaultdict[int, Hooks](Hooks)
+        self.on_runner: Callable[[Runner], object] = _unchanged
+        """Gets the runner of each node that starts."""
         self.nodes: list[ApiNode] = []
         self.clients: list[httpx2.AsyncClient] = []
         """Plain HTTP to each node."""
@@ -157,7 +167,8 @@ class SimulatedPlatform:
             self.faucet.address,
             start_ms,
         )
-        genesis = replace(genesis, version=version, market=params or genesis.market, engine=_ENGINE)
+        engine = genesis.engine if self._has_sandbox else _ENGINE
+        genesis = replace(genesis, version=version, market=params or genesis.market, engine=engine)
         self.genesis = genesis if work is None else with_work_rounds(genesis, work)
         delays = Delays(seed, delay_ms)
         self.ledger = InstantLedger(self.genesis, founders, self.clock, delays)
@@ -228,10 +239,13 @@ class SimulatedPlatform:
             network_url=url,
             contract_code_hash=CODE.hex(),
             advert=self.adverts[index],
-            **{"measured_speed": self._core_speed, **self.settings},
+            **{"measured_speed": self._core_speed, "compiled_dir": self.folder / "compiled", **self.settings},
         )
         keys = NodeKeys(self.signing[index], self.sealing[index], _link_key(index), self.faucet, self.retired[index])
-        runner, consensus = self._make_runner(settings), FakeConsensus(self.ledger, index)
+        builds, classes = (BuildsInUse(), ClassesInUse()) if self._has_sandbox else (None, None)
+        runner = sandbox_runner(settings, builds, classes) if self._has_sandbox else self._make_runner(settings)
+        self.on_runner(runner)
+        consensus = FakeConsensus(self.ledger, index)
         entropy = self._entropy.setdefault(index, Entropy(self.seed, f"server {index}"))
 
         def open_audit_chains(journal: Journal) -> AuditChains:
@@ -246,6 +260,9 @@ class SimulatedPlatform:
             runner,
             self.clock,
             self.engines[index],
+            builds,
+            classes,
+            generation=generation_of(self.genesis.engine),
             peer_api=partial(PeerHttp, self.network.transport(address_of(index))),
             measure_core=lambda: self._core_speed,
             audit_chains=open_audit_chains,

@@ -1,0 +1,18 @@
+"""Every test has the marker of exactly one tier: its own, its module's, or else that of its folder."""
+
+from pathlib import Path
+
+import pytest
+
+TIERS = ("unit", "virtual", "realtime")
+_OF_FOLDER = {"api": "virtual", **dict.fromkeys(("integration", "e2e", "browser", "helm"), "realtime")}
+_TESTS = Path(__file__).parent
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    named = {mark.name for mark in item.iter_markers() if mark.name in TIERS}
+    if len(named) > 1:
+        raise pytest.UsageError(f"{item.nodeid} is in several tiers: {', '.join(sorted(named))}")
+    if not named:
+        folder = next((parent.name for parent in item.path.parents if parent.parent == _TESTS), "")
+        item.add_marker(_OF_FOLDER.get(folder, "unit"))
