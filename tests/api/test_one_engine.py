@@ -10,7 +10,18 @@ import httpx2
 import pytest
 import pytest_asyncio
 
-from edgora import AsyncClient, DepositShort, MemoryJournal, NoResult, OverBudget, Program, Result, ResultCode, Unknown
+from edgora import (
+    AsyncClient,
+    DepositShort,
+    MemoryJournal,
+    NoResult,
+    OverBudget,
+    Program,
+    Refused,
+    Result,
+    ResultCode,
+    Unknown,
+)
 from edgora.compute.limits import RunResult
 from edgora.deploy.simulated import SimulatedPlatform
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED, WASM, EchoRunner
@@ -234,10 +245,37 @@ async def test_without_a_faucet_a_run_goes_as_far_as_the_deposit(platform) -> No
 
 
 async def test_a_paid_attempt_is_returned_if_a_larger_one_is_refused(platform) -> None:
-    result = await platform.user().run(needing(LONG, deadline=10))
+    """The plan is of the same program without the deadline."""
+    user = platform.user()
+    result = await user.run(needing(LONG, deadline=10), await user.plan(needing(LONG)))
     assert (result.code, result.attempts) == (ResultCode.OUT_OF_FUEL, 1)
     assert result.fix.startswith("a larger attempt is refused: the deadline")
-    assert (await platform.user().limited(deadline=10, seconds=5).run(needing(LONG))).ok
+
+
+# ---- later attempts fit too
+
+
+@both_ways
+async def test_a_second_attempt_fits_into_any_deadline(platform, way: Way) -> None:
+    for deadline, seconds in ((5, 3), (30, 20), (61, 50), (300, 200), (3_000, 400)):
+        assert (await way(platform.user().limited(deadline=deadline), needing(seconds * SPIN_SPEED))).ok, deadline
+
+
+async def test_work_that_is_too_long_for_its_deadline_says_so_and_is_free_once_that_is_known(platform) -> None:
+    user, program = platform.user(), needing(50 * SPIN_SPEED)
+    assert "--deadline" in (await user.limited(deadline=10).run(program)).fix
+    assert (await user.run(program)).ok
+    before = opened(platform)
+    with pytest.raises(Refused) as raised:
+        await user.limited(deadline=10).run(program)
+    assert (raised.value.field, opened(platform)) == ("deadline", before)
+
+
+async def test_a_second_attempt_fits_servers_that_could_audit_it() -> None:
+    small = ADVERT.model_validate({"cores": 2, "memory": "400MiB"})
+    async with SimulatedPlatform(runner=lambda _: Runner(), adverts=[ADVERT, small, small, small]) as platform:
+        release(platform)
+        assert (await platform.user().run(needing(LONG))).ok
 
 
 # ---- interruptions

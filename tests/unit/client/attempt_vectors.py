@@ -4,10 +4,14 @@ from collections.abc import Iterator
 from itertools import product
 from typing import Any
 
+from msgspec.structs import asdict
+
 from edgora.client.maps.schedule import Ending, Schedule
 from edgora.client.maps.sizing import Declared, Place, Unit
 from edgora.client.programs.ladder import Ladder, Needs, Rung
+from edgora.client.programs.tops import payable_run_ms
 from edgora.client.tasks.losses import is_lost, may_repeat
+from edgora.wire.market.transactions import MarketParams
 from edgora.wire.reasons import SENTENCES
 
 SPEED, MIB = 10**9, 2**20
@@ -36,17 +40,31 @@ def losses() -> Iterator[dict[str, Any]]:
 
 
 def ladders() -> Iterator[dict[str, Any]]:
-    for seconds, fixed, needs in product((1, 30, 2_400), ((), *zip(LIMITS)), NEEDS):
+    deadlines = (None, *product((700, 2_000, 30_000, 700_000), (28_000, 600_000), (12_500_000,), (False, True)))
+    for seconds, fixed, needs, deadline in product((1, 30, 2_400), ((), *zip(LIMITS)), NEEDS, deadlines):
         top = Rung(seconds * SPEED, 32_768, 256 * MIB)
         ladder = Ladder(top=top, speed=SPEED, start_pages=17, input_bytes=10_000, fixed=frozenset(fixed))
+        ladder, run_ms = ladder.within(*deadline[:3], is_paced=deadline[3]) if deadline else (ladder, None)
         first, names = ladder.first(), ("fuel", "memoryBytes", "outputBytes", "runMs", "spent", "tooLittleBytes")
         given = {LIMITS[limit]: _rung(top)[LIMITS[limit]] for limit in fixed}
         yield {
             "ladder": {"top": _rung(top), "fixed": given, "speed": SPEED, "startPages": 17, "inputBytes": 10_000},
+            "deadline": deadline,
+            "runMs": run_ms,
             "needs": dict(zip(names, needs, strict=True)),
             "first": [_rung(rung) for rung in (first, ladder.first(needs), ladder.first(needs, same_input=True))],
             "above": {name: _rung(ladder.above(first, met, needs)) for met, name in LIMITS.items()},
             "steps": ladder.fuel_steps(first),
+        }
+
+
+def vouchers() -> Iterator[dict[str, Any]]:
+    for exit_delay_s, deadline_ms in product((1_300, 2_400, 7_200), (None, 30_000, 3_000_000)):
+        params = MarketParams(exit_delay_s=exit_delay_s)
+        yield {
+            "params": asdict(params),
+            "deadlineMs": deadline_ms,
+            "runMs": payable_run_ms(params, 600_000, deadline_ms),
         }
 
 

@@ -35,7 +35,7 @@ from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.units import Address
 from embedded import ECHO, binary
 from unit.client.account.test_quote import INFO, WALLET, asked_for, server
-from unit.client.attempt_vectors import ladders, losses
+from unit.client.attempt_vectors import ladders, losses, vouchers
 from unit.client.certified import WORLD, certificate, handover, listed
 
 Json = dict[str, Any]
@@ -372,6 +372,7 @@ def vectors(key_file: str) -> bytes:
             "info": INFO,
             "losses": list(losses()),
             "ladders": list(ladders()),
+            "vouchers": list(vouchers()),
             "quotes": list(quotes()),
             "results": list(results()),
             "program": program(genesis.market_domain()),

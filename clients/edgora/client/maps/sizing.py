@@ -117,6 +117,8 @@ class Measured:
         if not self._recent:
             return 1
         work = min(max(self._fuel_of(PACK_MS), _START_SHARE * self._start()), self._fuel_of(_LONGEST_PACK_MS))
+        if self._ladder.time_left is not None:
+            work = min(work, self._fuel_of(self._ladder.time_left.ms) // _MARGIN**2)
         by_fuel = min(work, self._ladder.top.fuel // _MARGIN) // self._per_unit()
         if is_plenty and not self._packs:  # the cost of a single unit may be all start
             by_fuel = max(by_fuel, 2)
@@ -125,7 +127,10 @@ class Measured:
 
     def rung(self, units: Sequence[Unit]) -> Rung:
         self._tasks += 1
-        needs = Needs(self._fuel_of(_FIRST_MS if self.is_probing else _UNMEASURED_MS), 0, 0, 0)
+        guessed_ms = _FIRST_MS if self.is_probing else _UNMEASURED_MS
+        if self._ladder.time_left is not None:  # a task that fills its deadline expires unless a server is free at once
+            guessed_ms = min(guessed_ms, max(_FIRST_MS, self._ladder.time_left.ms // _MARGIN))
+        needs = Needs(self._fuel_of(guessed_ms), 0, 0, 0)
         if self._recent:
             dearest = max(sample.fuel // sample.units for sample in self._recent)
             fuel = _MARGIN * (self._start() + len(units) * self._per_unit()) + dearest

@@ -74,7 +74,11 @@ class ModelWork(ProgramWork):
         if self._joins and not defaulted and not self._stays_apart:
             group = tuple(shape[1:] for shape in shapes.values())
         needs = self._program.tariff(shapes)
-        limits = needs and self.plan.ladder.first(needs, same_input=True)
+        ladder = self.plan.ladder
+        limits = needs and ladder.first(needs, same_input=True)
+        if needs and (deadline_ms := self._program.patience_ms) and 1000 * needs.fuel > ladder.speed * deadline_ms:
+            detail = f"these inputs take {needs.fuel:,} fuel, more than a server uses by the deadline"
+            raise Refused(detail, field="deadline", fix="set a later one")
         yield Unit(Place(index), arrays, len(packed), sha256(packed).digest(), group, limits=limits)
 
     def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:

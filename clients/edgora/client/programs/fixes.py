@@ -14,10 +14,13 @@ from edgora.wire.tasks.runtimes import PAGE
 __all__ = ["at_limit", "out_of_money", "raised_limit"]
 
 _MORE_SECONDS = "allow more with --seconds (seconds=)"
+_LATER_DEADLINE = "the deadline leaves no time for more: set a later one with --deadline (deadline=)"
 
 
 def at_limit(result: Result, met: Limit, program: Program, agreed: Plan) -> Result:
     """Return the result with its `fix`, given that the plan has no higher limit."""
+    if met == "output" and agreed.ladder.time_left and result.ticket.offer.output_octets < agreed.output_bytes:
+        return replace(result, fix=_LATER_DEADLINE)
     if met != "fuel":
         return replace(result, fix=_size_fix(met, program, agreed))
     is_own_time = program.run_ms is not None and program.run_ms <= 1000 * (agreed.seconds or 0) + 1
@@ -63,6 +66,8 @@ def _size_fix(met: Limit, program: Program, agreed: Plan) -> str:
 def _fuel_fix(program: Program, agreed: Plan) -> str:
     if program.fuel_limit is not None:
         return "allow more with --fuel-limit (fuel_limit=)" + (", or leave it out" if agreed.seconds else "")
+    if agreed.ladder.ends_at_deadline:
+        return _LATER_DEADLINE
     if program.run_ms is not None:
         return _MORE_SECONDS
     return "the servers allow no more: split the work into several tasks"

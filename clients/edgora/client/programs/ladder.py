@@ -5,17 +5,19 @@ small. An attempt that meets a limit is paid, and the next one gets more. The st
 starts from the beginning.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
-from edgora.wire.market.times import spent_fuel
+from edgora.wire.market.times import budget_ms, promised_ms, spent_fuel, transfer_ms
 from edgora.wire.market.transactions import Offer
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["LONG_OUTPUT", "Ladder", "Limit", "Needs", "Rung"]
+__all__ = ["FASTEST_CODE", "LONG_OUTPUT", "Ladder", "Limit", "Needs", "Rung", "TimeLeft"]
 
 _MIB = 2**20
 
+FASTEST_CODE = 4
+"""Tight loops use fuel up to this many times faster than a server advertises. So much is allowed for each second."""
 _SHORT_MS = 300
 """The first attempt: enough for most small programs, and little time lost for the others."""
 _LONG_MS = 60_000
@@ -29,6 +31,12 @@ _OUTPUT_STEP = 16
 _SHORT_MEMORY, _LONG_MEMORY = 64 * _MIB, 512 * _MIB
 _SHORT_OUTPUT, LONG_OUTPUT = 2 * _MIB, 16 * _MIB
 """A long attempt is dear to repeat, so it gets more memory and output from the start."""
+_ORDERING_MS = 500
+"""From making an offer to the end of the round that assigns it."""
+_WAITING_SHARE, _MOST_WAITING_MS = 10, 5_000
+"""One part in so many of a deadline is left for waiting for a server."""
+_SENDING_SHARE = 8
+"""Up to one part in so many of the rest is for sending the output."""
 
 Limit = Literal["fuel", "memory", "output"]
 
@@ -68,6 +76,15 @@ class Needs(NamedTuple):
         return 2 * self.too_little_bytes
 
 
+class TimeLeft(NamedTuple):
+    """What a deadline leaves for a run and for sending its output. The ledger counts both at their limits."""
+
+    ms: int
+    uplink: int
+    run_ms: int
+    """The most processor time. 0 on paced servers, whose runs it does not bound."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ladder:
     top: Rung
@@ -81,11 +98,36 @@ class Ladder:
     """The limits that every attempt gets in full."""
     start_fuel: int = 0
     """What the program may need before its own work begins."""
+    time_left: TimeLeft | None = None
+    ends_at_deadline: bool = False
+    """Whether a later deadline would allow more fuel or processor time."""
+
+    def within(self, deadline_ms: int, run_ms: int, uplink: int, *, is_paced: bool) -> tuple["Ladder", int]:
+        """Return the ladder whose every attempt a server can finish in this time, and its most processor time.
+
+        The smallest attempt stays as it is. If even that is too long, it is refused before anything is paid.
+        """
+        ms = deadline_ms - _ORDERING_MS
+        if run_ms > ms:  # otherwise the user's own limit says how much is left for waiting
+            ms -= min(deadline_ms // _WAITING_SHARE, _MOST_WAITING_MS)
+        output = min(LONG_OUTPUT, max(_SHORT_OUTPUT, ms // _SENDING_SHARE * uplink // 1000), self.top.output_bytes)
+        most_ms = ms - transfer_ms(self.top.output_bytes if "output" in self.fixed else output, uplink)
+        fuel = self.top.fuel
+        is_cut = "fuel" not in self.fixed and promised_ms(fuel, run_ms, self.speed, not is_paced) > most_ms
+        if is_cut and not is_paced and most_ms >= budget_ms(self._least_fuel, run_ms, self.speed):
+            fuel, run_ms = min(fuel, FASTEST_CODE * self._fuel_of(most_ms)), most_ms
+        elif is_cut:
+            fuel = min(fuel, max(self._least_fuel, self._fuel_of(most_ms)))
+        time_left = TimeLeft(ms, uplink, 0 if is_paced else run_ms)
+        return replace(self, top=self.top._replace(fuel=fuel), time_left=time_left, ends_at_deadline=is_cut), run_ms
 
     def first(self, known: Needs | None = None, *, same_input: bool = False) -> Rung:
         """Return the first attempt, given what the module needed last time."""
-        short_fuel = self._fuel_of(_SHORT_MS)
-        fuel = short_fuel + self.start_fuel + _FUEL_PER_INPUT_BYTE * self.input_bytes
+        output = max(_SHORT_OUTPUT, known.output_bytes if known is not None and same_input else 0)
+        return self._in_time(self._first(known, same_input=same_input), self._least_fuel, output)
+
+    def _first(self, known: Needs | None, *, same_input: bool) -> Rung:
+        short_fuel, fuel = self._fuel_of(_SHORT_MS), self._least_fuel
         if known is None:
             return self._rung(fuel)
         # Processor time is limited to a multiple of what the fuel is worth, so a slow program needs spare fuel.
@@ -111,7 +153,10 @@ class Ladder:
             if output >= self.top.output_bytes or needs.output_bytes > self.top.output_bytes:
                 return None
             output = max(_OUTPUT_STEP * output, 2 * needs.output_bytes)
-        return self._rung(fuel, memory, output)
+        above = self._in_time(self._rung(fuel, memory, output), rung.fuel, rung.output_bytes)
+        if met == "output" and above.output_bytes < max(rung.output_bytes + 1, needs.output_bytes):
+            return None
+        return None if met == "fuel" and above.fuel <= rung.fuel else above
 
     def fuel_steps(self, first: Rung) -> list[int]:
         """Return the fuel of each attempt of a program that never ends."""
@@ -123,6 +168,22 @@ class Ladder:
     def worth_of_time(self, needs: Needs) -> int:
         """Return the fuel that a run's processor time is worth. A run is stopped once that reaches its limit."""
         return spent_fuel(needs.run_ms, self.speed) if needs.spent is None else needs.spent
+
+    @property
+    def _least_fuel(self) -> int:
+        return self._fuel_of(_SHORT_MS) + self.start_fuel + _FUEL_PER_INPUT_BYTE * self.input_bytes
+
+    def _in_time(self, rung: Rung, least_fuel: int, least_output: int) -> Rung:
+        """Cut an attempt's output and then its fuel to the deadline, but not below what it is known to need."""
+        if self.time_left is None:
+            return rung
+        (ms, uplink, run_ms), (fuel, pages, output) = self.time_left, rung
+        running_ms = promised_ms(fuel, run_ms, self.speed, cores=1)
+        if "output" not in self.fixed:
+            output = min(output, max(least_output, (ms - running_ms) * uplink // 1000))
+        if "fuel" not in self.fixed and running_ms > (rest_ms := ms - transfer_ms(output, uplink)):
+            fuel = min(fuel, max(least_fuel, self._fuel_of(rest_ms)))
+        return Rung(fuel, pages, output)
 
     def _fuel_of(self, ms: int) -> int:
         return ms * self.speed // 1000

@@ -2,38 +2,31 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from statistics import median_low
 
 from edgora.client.account.budget import require_budget
 from edgora.client.account.orders import LEDGER_MS, Order, Quote, compute_quote, draft_offer, exact_price, server_url
 from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
-from edgora.client.amounts import format_bytes, format_ms
+from edgora.client.amounts import format_bytes
 from edgora.client.files import Uploaded, find_source
 from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
 from edgora.client.programs.history import Known
-from edgora.client.programs.ladder import LONG_OUTPUT, Ladder, Limit, Needs, Rung
+from edgora.client.programs.ladder import Ladder, Needs, Rung
 from edgora.client.programs.program import Program
+from edgora.client.programs.tops import Bounds
 from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
 from edgora.wire.market import times
-from edgora.wire.market.terms import runtime_limits
-from edgora.wire.market.transactions import MAX_RUN_MS, FileRef
+from edgora.wire.market.transactions import FileRef
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import inspect
-from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, PAGE, WASI, host_bytes
+from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, PAGE, WASI
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, fine_cost
 
 __all__ = ["Plan", "affordable_fuel", "plan"]
 
-_FASTEST_CODE = 4
-"""Tight loops use fuel up to this many times faster than a server advertises. So much is allowed for each second."""
-_SPARED_ROOM = 8
-"""An attempt leaves one part in so many of a server's room, so that it and short tasks need not wait for each other."""
 _FORWARDED_BYTES = 2**20
 """A smaller input goes to the nearest server, even if that has to forward it."""
-_OUTPUT_FRAME_BYTES = 16
-"""What a `ProgramOutput` adds to stdout. A user's limit on the output does not count it."""
 _CLASSIC_OUTPUT_BYTES, _CLASSIC_GROWTH_PAGES = 2**20, 256
 """Before version 3 of the rules there is one attempt. These are its limits unless the user gives others."""
 
@@ -111,7 +104,8 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         raise NoLiveRuntime(f"no live server has the runtime {runtime}", field="runtime", fix="see `edgora doctor`")
     known = program.known_needs((yield ReadJournal()))
     # The price follows from the first attempt, and the top of the ladder from the servers that accept that price.
-    ladder, run_ms = _ladder(program, sellers)
+    bounds = Bounds(program, known, platform, session.known()[0])
+    ladder, run_ms = bounds.ladder(sellers)
     order = _order(program, ladder, _first_rung(ladder, known), run_ms)
     source = program.source
     if source is None and program.files:
@@ -124,7 +118,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     takers = [seller for seller in sellers if seller.terms.fine_ask <= price and seller.objection(offer) is None]
     if source is None and program.input_bytes > _FORWARDED_BYTES:
         quote = yield from _sent_to_taker(session, quote, takers)
-    ladder, run_ms = _ladder(program, takers or sellers)
+    ladder, run_ms = bounds.ladder(takers or sellers, quote.source)
     if program.max_cost is not None:
         require_budget(program.max_cost, _reserve(quote, 1), "the task")
         fuel = affordable_fuel(quote, program.max_cost)
@@ -164,51 +158,6 @@ def _sent_to_taker(session: Session, quote: Quote, takers: Sequence[Seller]) -> 
         if url is not None and url not in session.demoted and (yield from is_reachable(session, url)):
             return replace(quote, source=taker.id, source_url=url)
     return quote
-
-
-def _ladder(program: Program, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
-    """Return the ladder that ends at the user's limits, or at those of the largest server, and its processor time."""
-    most = runtime_limits(program.runtime)
-    speed = median_low(seller.advert.speed for seller in sellers)
-
-    def fuel_on(seller: Seller) -> int:
-        run_ms = program.run_ms or min(seller.terms.limits.run_ms, MAX_RUN_MS)
-        room = seller.room - seller.room // _SPARED_ROOM
-        return min(room, most.fuel, (_FASTEST_CODE if seller.terms.cores else 1) * speed * run_ms // 1000)
-
-    largest = max(sellers, key=lambda s: (s.terms.limits.run_ms, s.terms.limits.memory_pages, fuel_on(s)))
-    limits = largest.terms.limits
-    max_run_ms = min(limits.run_ms, MAX_RUN_MS)
-    if program.run_ms is not None and program.run_ms > max_run_ms:
-        raise Refused(
-            f"{format_ms(program.run_ms)} of processor time are asked for; servers allow {format_ms(max_run_ms)}",
-            field="seconds",
-            fix=f"ask for at most {max_run_ms // 1000} seconds, or split the work",
-        )
-    output_bytes = min(limits.output_bytes, most.output_bytes)
-    if program.output_bytes is not None:
-        output_bytes = max(program.output_bytes, min(program.output_bytes + _OUTPUT_FRAME_BYTES, output_bytes))
-    memory_pages = program.memory_pages
-    if memory_pages is None:  # a module that starts above the servers' limit is refused by the quote
-        memory_pages = min(limits.memory_pages, most.memory_pages)
-        if largest.terms.memory_mib:
-            room = 2**20 * largest.terms.memory_mib - host_bytes(0, min(output_bytes, LONG_OUTPUT), program.runtime)
-            memory_pages = min(memory_pages, room // PAGE)
-        memory_pages = max(memory_pages, program.info.memory_pages)
-    given: tuple[tuple[Limit, int | None], ...] = (
-        ("fuel", program.fuel_limit),
-        ("memory", program.memory_pages),
-        ("output", program.output_bytes),
-    )
-    ladder = Ladder(
-        top=Rung(program.fuel_limit or max(1, fuel_on(largest)), memory_pages, output_bytes),
-        speed=speed,
-        start_pages=program.info.memory_pages,
-        input_bytes=program.input_bytes,
-        start_fuel=program.start_fuel,
-        fixed=frozenset(limit for limit, value in given if value is not None),
-    )
-    return ladder, program.run_ms or max_run_ms
 
 
 def _first_rung(ladder: Ladder, known: Known | None) -> Rung:

@@ -63,7 +63,7 @@ const DEFAULT_DEADLINE_MS = 60_000; // or DEADLINE_FACTOR times the desired time
 const DEADLINE_FACTOR = 4;
 const WAITING_MS = 30_000; // what a default deadline allows for waiting for a server
 const TRANSFER_FACTOR = 4; // a link that is shared with other transfers is this much slower than advertised
-const SIGNING_MS = 11_000; // the voucher is signed a little later and in whole seconds, and must outlast the task
+export const SIGNING_MS = 11_000; // the voucher is signed a little later and in whole seconds, and must outlast the task
 export const LEDGER_MS = 100; // what ordering a task and its result takes on an idle platform
 const MAX_FINE_PRICE = 2 ** 32 - 1; // a higher whole price still fits the short offer
 
@@ -88,6 +88,12 @@ export async function quoteOrders(session, orders, preferences, maxAgeMs) {
 
 /** @param {Session} session @param {any} server */
 const isValidator = (session, { signer }) => session.trust.validators.some((address) => hex0x(address) === signer);
+
+/**
+ * Only validators and admitted servers audit and run verified tasks. Admission is a node's word, which cannot take a validator away.
+ * @param {Session} session @param {any} server
+ */
+export const isAuditor = (session, server) => server.audits !== false || isValidator(session, server);
 
 /**
  * Whether the rules could give a verified task to a stranger. Its result would be paid, and prove nothing.
@@ -117,8 +123,7 @@ export async function mostFuel(session) {
  * @returns {OrderQuote}
  */
 function computeQuote(session, wanted, preferences, info, listed, source) {
-  // Only validators and admitted servers run verified tasks. Admission is a node's word, which cannot take a validator away.
-  const mayVerify = (/** @type {any} */ server) => server.audits !== false || isValidator(session, server);
+  const mayVerify = (/** @type {any} */ server) => isAuditor(session, server);
   const atSource = needsValidatorSource(session, preferences, info, listed);
   const live = atSource ? [source] : liveSellers(preferences.verify ? listed.filter(mayVerify) : listed);
   if (preferences.verify && !haveTerms(listed)) throw upgradeNeeded(info, "a verified result", "verify", "leave it out");

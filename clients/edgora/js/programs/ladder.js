@@ -4,6 +4,7 @@
 // that meets a limit is paid, and the next one gets more. The steps are wide, because each starts from the beginning.
 
 import { PAGE_BYTES } from "../wire/amounts.js";
+import { budgetMs, promisedMs, transferMs } from "../wire/times.js";
 
 /** @typedef {{fuel: number, memoryPages: number, outputBytes: number}} Rung the limits of one attempt */
 /**
@@ -22,17 +23,58 @@ import { PAGE_BYTES } from "../wire/amounts.js";
  * @property {number} speed a server's fuel per second on ordinary code
  * @property {number} startPages the memory that the module has before it runs
  * @property {number} inputBytes
+ * @property {{ms: number, uplink: number, runMs: number}} [timeLeft] what a deadline leaves for a run and for sending its output
+ * @property {boolean} [endsAtDeadline] whether a later deadline would allow more fuel or processor time
  */
 
 const MIB = 2 ** 20;
 const SHORT = { ms: 300, memory: 64 * MIB, output: 2 * MIB }; // enough for most small programs
 export const LONG = { ms: 60_000, memory: 512 * MIB, output: 16 * MIB }; // a long attempt is dear to repeat
 const FUEL_PER_INPUT_BYTE = 100;
+export const FASTEST_CODE = 4; // tight loops use fuel up to this many times faster than a server advertises
+const ORDERING_MS = 500;
+const WAITING_SHARE = 10;
+const MOST_WAITING_MS = 5_000;
+const SENDING_SHARE = 8;
 const LEAST_STEP = 4;
 const OUTPUT_STEP = 16; // a program is stopped at its first byte too many, so what it wanted says little
 
 /** @param {Ladder} ladder @param {number} ms */
-const fuelOf = ({ speed }, ms) => Math.ceil((ms * speed) / 1000);
+const fuelOf = ({ speed }, ms) => Math.floor((ms * speed) / 1000);
+
+/** @param {Ladder} ladder */
+const leastFuel = (ladder) => fuelOf(ladder, SHORT.ms) + FUEL_PER_INPUT_BYTE * ladder.inputBytes;
+
+/**
+ * The ladder whose every attempt a server can finish in this time, and its most processor time.
+ * @param {Ladder} ladder @param {number} deadlineMs @param {number} runMs @param {number} uplink @param {boolean} isPaced
+ * @returns {{ladder: Ladder, runMs: number}}
+ */
+export function ladderWithin(ladder, deadlineMs, runMs, uplink, isPaced) {
+  const { top, fixed, speed } = ladder;
+  let [ms, fuel] = [deadlineMs - ORDERING_MS, top.fuel];
+  if (runMs > ms) ms -= Math.min(Math.floor(deadlineMs / WAITING_SHARE), MOST_WAITING_MS);
+  const sendable = Math.floor((Math.floor(ms / SENDING_SHARE) * uplink) / 1000);
+  const mostMs = ms - transferMs(fixed.outputBytes ?? Math.min(LONG.output, Math.max(SHORT.output, sendable), top.outputBytes), uplink);
+  const isCut = fixed.fuel === undefined && promisedMs(fuel, runMs, speed, isPaced ? 0 : 1) > mostMs;
+  if (isCut && !isPaced && mostMs >= budgetMs(leastFuel(ladder), runMs, speed)) [fuel, runMs] = [Math.min(fuel, FASTEST_CODE * fuelOf(ladder, mostMs)), mostMs];
+  else if (isCut) fuel = Math.min(fuel, Math.max(leastFuel(ladder), fuelOf(ladder, mostMs)));
+  return { ladder: { ...ladder, top: { ...top, fuel }, timeLeft: { ms, uplink, runMs: isPaced ? 0 : runMs }, endsAtDeadline: isCut }, runMs };
+}
+
+/**
+ * Cut an attempt's output and then its fuel to the deadline, but not below what it is known to need.
+ * @param {Ladder} ladder @param {Rung} wanted @param {number} fuel @param {number} output @returns {Rung}
+ */
+function inTime(ladder, wanted, fuel, output) {
+  if (!ladder.timeLeft) return wanted;
+  const { fixed, speed, timeLeft: { ms, uplink, runMs } } = ladder;
+  const runningMs = promisedMs(wanted.fuel, runMs, speed, 1);
+  const outputBytes = fixed.outputBytes ?? Math.min(wanted.outputBytes, Math.max(output, Math.floor(((ms - runningMs) * uplink) / 1000)));
+  const restMs = ms - transferMs(outputBytes, uplink);
+  const isCut = fixed.fuel === undefined && runningMs > restMs;
+  return { ...wanted, outputBytes, fuel: isCut ? Math.min(wanted.fuel, Math.max(fuel, fuelOf(ladder, restMs))) : wanted.fuel };
+}
 
 /** An attempt with at least these limits, as far as the top allows. @param {Ladder} ladder @param {number} wanted fuel @returns {Rung} */
 function rung(ladder, wanted, memory = 0, output = 0, isExact = false) {
@@ -49,9 +91,12 @@ function rung(ladder, wanted, memory = 0, output = 0, isExact = false) {
 }
 
 /** @param {Ladder} ladder @param {Needs} [known] what the module needed last time @param {boolean} [isSameInput] */
-export function firstRung(ladder, known, isSameInput) {
-  const shortFuel = fuelOf(ladder, SHORT.ms);
-  const fuel = shortFuel + FUEL_PER_INPUT_BYTE * ladder.inputBytes;
+export const firstRung = (ladder, known, isSameInput) =>
+  inTime(ladder, wantedFirst(ladder, known, isSameInput), leastFuel(ladder), Math.max(SHORT.output, known && isSameInput ? known.outputBytes : 0));
+
+/** @param {Ladder} ladder @param {Needs} [known] @param {boolean} [isSameInput] */
+function wantedFirst(ladder, known, isSameInput) {
+  const [shortFuel, fuel] = [fuelOf(ladder, SHORT.ms), leastFuel(ladder)];
   if (!known) return rung(ladder, fuel);
   // Processor time is limited to a multiple of what the fuel is worth, so a slow program needs spare fuel.
   const needed = Math.max(known.fuel, known.spent === undefined ? fuelOf(ladder, known.runMs) / 2 : 2 * known.spent);
@@ -76,9 +121,10 @@ export function rungAbove(ladder, tried, met, needs) {
   // A program that lacks memory may also spin until its fuel ends.
   const memory = met === "memoryPages" || needs.memoryBytes > had ? Math.max(LEAST_STEP * had, 1.25 * needs.memoryBytes) : had;
   if (tried[met] >= top[met]) return null;
-  if (met === "fuel") return rung(ladder, moreFuel(ladder, fuel), memory, output);
-  if (met === "memoryPages") return needs.memoryBytes > top.memoryPages * PAGE_BYTES ? null : rung(ladder, fuel, memory, output);
-  return needs.outputBytes > top.outputBytes ? null : rung(ladder, fuel, memory, Math.max(OUTPUT_STEP * output, 2 * needs.outputBytes));
+  if (met === "memoryPages" && needs.memoryBytes > top.memoryPages * PAGE_BYTES) return null;
+  const moreOutput = met === "outputBytes" ? Math.max(OUTPUT_STEP * output, 2 * needs.outputBytes) : output;
+  const above = inTime(ladder, rung(ladder, met === "fuel" ? moreFuel(ladder, fuel) : fuel, memory, moreOutput), fuel, output);
+  return above[met] <= tried[met] || (met === "outputBytes" && above.outputBytes < needs.outputBytes) ? null : above;
 }
 
 /** The fuel of each attempt of a program that never ends. @param {Ladder} ladder @param {Rung} first */

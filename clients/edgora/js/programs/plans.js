@@ -4,7 +4,7 @@
 //
 //   needs/MODULE   a KnownRun
 
-import { finePrice, LEDGER_MS, quoteOrders, tooDear } from "../account/orders.js";
+import { finePrice, isAuditor, LEDGER_MS, quoteOrders, SIGNING_MS, tooDear } from "../account/orders.js";
 import { haveTerms, liveSellers, median, overheadBytes, upgradeNeeded } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { Upload } from "../files/upload.js";
@@ -16,8 +16,8 @@ import { concat, hex0x } from "../wire/bytes.js";
 import { refused, unavailable } from "../wire/errors.js";
 import { moduleDigest } from "../wire/hashing.js";
 import { FINE_PER_WHOLE, fineCost } from "../wire/prices.js";
-import { budgetMs, MAX_RUN_MS } from "../wire/times.js";
-import { firstRung, fuelSteps, LONG } from "./ladder.js";
+import { budgetMs, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
+import { FASTEST_CODE, firstRung, fuelSteps, ladderWithin, LONG } from "./ladder.js";
 import { WASI } from "./program.js";
 
 /** @import { Order, Preferences } from "../account/orders.js" */
@@ -47,7 +47,7 @@ import { WASI } from "./program.js";
  * @property {bigint} total the most that all attempts together may cost
  */
 
-const FASTEST_CODE = 4; // tight loops use fuel up to this many times faster than a server advertises
+const BESIDE_RUN_MS = 5_000; // what a default deadline needs beside the run
 const SPARED_ROOM = 8; // an attempt leaves one part in so many of a server's room to short tasks
 const FORWARDED_BYTES = 2 ** 20; // a smaller input goes to the nearest server, even if that has to forward it
 const OUTPUT_FRAME_BYTES = 16; // what a ProgramOutput adds to stdout; a user's limit does not count it
@@ -92,7 +92,20 @@ export async function makePlan(session, storage, program, options, preferences, 
   const sellers = liveSellers(servers).filter((seller) => seller.has(runtime));
   if (!sellers.length) throw unavailable(`no live server has the runtime ${runtime}`, { field: "runtime", fix: "ask again in a few seconds" });
   const runs = maxFaulty(session.trust.validators.length) + 1;
-  const { ladder, runMs } = ladderOf(program, sellers, runs);
+  const auditors = sellers.filter(({ server }) => isAuditor(session, server));
+  const { deadlineMs } = preferences;
+  const payable = (/** @type {number} */ ms) => (program.limits.fuel ? ms : payableRunMs(session.trust, info.params, ms, deadlineMs));
+  /** Whatever would get a later attempt refused lowers the ladder. @param {Seller[]} takers @param {Needs} [needs] @param {number} [source] */
+  const ladderFor = (takers, needs, source) => {
+    const whole = ladderOf(program, takers, auditors, runs, payable);
+    if (deadlineMs === undefined) return whole;
+    const holder = takers.some(({ id }) => id === source) ? undefined : servers.find(({ id }) => id === source);
+    const ms = deadlineMs - info.params.slack_ms - (holder ? transferMs(program.inputBytes, holder.advert.uplink) : 0);
+    const cut = ladderWithin(whole.ladder, ms, whole.runMs, median(takers.map(({ advert }) => advert.uplink)), !takers.some(({ terms }) => terms.cores));
+    return needs && (needs.fuel > cut.ladder.top.fuel || needs.runMs > cut.runMs) ? whole : cut; // cut short, it would be paid for nothing
+  };
+  const executors = preferences.verify && auditors.length ? auditors : sellers;
+  let { ladder, runMs } = ladderFor(executors);
   const quoteFor = async (/** @type {Order} */ order) => (await quoteOrders(session, [order], { ...preferences, maxCost: undefined }, CACHE_TTL_MS))[0];
   if (program.uploads.length) { // refuse what is too large before it is read
     const files = program.uploads.map(({ blob }) => ({ id: new Uint8Array(32), size: blob.size }));
@@ -105,7 +118,9 @@ export async function makePlan(session, storage, program, options, preferences, 
   const holder = uploads.filter(({ known }) => known.server !== undefined).sort((a, b) => b.file.blob.size - a.file.blob.size)[0]?.known.server;
   const job = hex0x(await sha256(concat(plaintext, ...files.map(({ id }) => id))));
   const known = /** @type {KnownRun | undefined} */ (module.length ? await storage.get(needsKey(module)) : undefined);
-  const first = () => firstRung(ladder, known?.needs, known?.job === job && known.ended);
+  const exact = known?.job === job && known.ended ? known.needs : undefined;
+  ({ ladder, runMs } = ladderFor(executors, exact));
+  const first = () => firstRung(ladder, known?.needs, Boolean(exact));
   const quoteFrom = (/** @type {number | undefined} */ source) => quoteFor(orderOf({ runtime, module, plaintext, files, source, ladder, runMs }, first()));
   let quote = await quoteFrom(holder);
   if (holder === undefined && program.inputBytes > FORWARDED_BYTES) { // large files travel once if their source runs the task
@@ -115,9 +130,8 @@ export async function makePlan(session, storage, program, options, preferences, 
   const { price, maxPrice, settling, source, sourceUrl, refusals } = quote;
   const pricing = { price, runs, settling };
   // The price follows from the first attempt. Later ones must fit a server that accepts it.
-  const takers = sellers.filter(({ terms }) => terms.fineAsk <= finePrice(price));
-  const { top: takersTop } = ladderOf(program, takers, 1).ladder;
-  for (const limit of /** @type {const} */ (["fuel", "memoryPages", "outputBytes"])) ladder.top[limit] = Math.min(ladder.top[limit], takersTop[limit]);
+  const takers = executors.filter(({ terms }) => terms.fineAsk <= finePrice(price));
+  ({ ladder, runMs } = ladderFor(takers, exact, source));
   const { maxCost } = preferences;
   if (maxCost !== undefined) ladder.top.fuel = Math.min(ladder.top.fuel, affordableFuel(pricing, maxCost));
   if (!ladder.top.fuel) throw tooDear(maxCost ?? 0n, reserve(pricing, 1));
@@ -140,16 +154,32 @@ export async function makePlan(session, storage, program, options, preferences, 
 }
 
 /**
- * Return the ladder that ends at the user's limits, or else at what `count` of the servers allow, and its processor time.
- * @param {Program} program @param {Seller[]} sellers @param {number} count
+ * Cut processor time so that a voucher outlasts the task and its audits. If that cannot help, the quote says why.
+ * @param {{exitDelayS: number, marginMs: number}} trust @param {any} params @param {number} runMs @param {number} [deadlineMs]
  */
-function ladderOf({ runtime, limits, initialPages, inputBytes }, sellers, count) {
-  const allowed = (/** @type {(seller: Seller) => number} */ limitOf) => sellers.map(limitOf).sort((a, b) => b - a).slice(0, count).at(-1) ?? 0;
+export function payableRunMs({ exitDelayS, marginMs }, params, runMs, deadlineMs) {
+  let [low, high] = [0, runMs];
+  while (low < high) {
+    const ms = Math.ceil((low + high) / 2);
+    if (1000 * exitDelayS - 2 * marginMs - payableAfterMs(params, ms, 0) - SIGNING_MS < (deadlineMs ?? ms + BESIDE_RUN_MS)) high = ms - 1;
+    else low = ms;
+  }
+  return low || runMs;
+}
+
+/**
+ * Return the ladder that ends at the user's limits, or else at what one of `sellers` and `count` of `auditors` allow.
+ * @param {Program} program @param {Seller[]} sellers @param {Seller[]} auditors @param {number} count @param {(runMs: number) => number} payable
+ * @returns {{ladder: Ladder, runMs: number}}
+ */
+function ladderOf({ runtime, limits, initialPages, inputBytes }, sellers, auditors, count, payable) {
+  const allowed = (/** @type {(seller: Seller) => number} */ limitOf) =>
+    Math.min(Math.max(...sellers.map(limitOf)), ...auditors.map(limitOf).sort((a, b) => b - a).slice(0, count));
   const speed = median(sellers.map(({ advert }) => advert.speed));
   const maxRunMs = Math.min(allowed(({ terms }) => terms.limits.runMs), MAX_RUN_MS);
-  const runMs = limits.runMs ?? maxRunMs;
-  if (runMs > maxRunMs) {
-    throw refused(`${formatMs(runMs)} of processor time are asked for; servers allow ${formatMs(maxRunMs)}`, {
+  const runMs = payable(limits.runMs ?? maxRunMs);
+  if (limits.runMs !== undefined && limits.runMs > maxRunMs) {
+    throw refused(`${formatMs(limits.runMs)} of processor time are asked for; servers allow ${formatMs(maxRunMs)}`, {
       field: "seconds", fix: `ask for at most ${Math.floor(maxRunMs / 1000)} seconds, or split the work`,
     });
   }

@@ -76,7 +76,7 @@ export async function climb(session, storage, plan, first, isSigned, attempt, re
     const rung = { ...(above ?? tried) };
     rung.fuel = Math.min(rung.fuel, affordableFuel(plan, left));
     if (!(await isSigned(attempts.length))) {
-      if (!above) return { attempts, fix: limitFix(plan, met) };
+      if (!above) return { attempts, fix: limitFix(plan, met, tried) };
       const free = session.development ? left : BigInt((await session.account()).free);
       rung.fuel = Math.min(rung.fuel, affordableFuel(plan, free));
       if (rung.fuel < above.fuel && rung.fuel <= (met === "fuel" ? tried.fuel : fuelUsed)) { // it would get no further
@@ -108,11 +108,13 @@ function describe({ ladder, runMs }, { fuel, memoryPages, outputBytes }, met) {
   return met === "memoryPages" ? `${formatBytes(PAGE_BYTES * memoryPages)} of memory` : `${formatBytes(outputBytes)} of output`;
 }
 
-/** Say whose limit ended the run, and how to raise it. @param {Plan} plan @param {keyof Rung} met */
-function limitFix(plan, met) {
-  const { top, fixed } = plan.ladder;
+/** Say whose limit ended the run, and how to raise it. @param {Plan} plan @param {keyof Rung} met @param {Rung} tried */
+function limitFix(plan, met, tried) {
+  const { top, fixed, timeLeft, endsAtDeadline } = plan.ladder;
   if (met === "fuel" && affordableFuel(plan, plan.total) <= top.fuel) return `that is what ${formatMoney(plan.total)} cover: allow more with maxCost`;
   if (fixed[met] !== undefined) return `allow more with ${{ fuel: "fuelLimit", memoryPages: "memory", outputBytes: "outputOctets" }[met]}, or leave it out`;
+  const isForDeadline = met === "fuel" ? endsAtDeadline : met === "outputBytes" && timeLeft && tried.outputBytes < top.outputBytes;
+  if (isForDeadline) return "the deadline leaves no time for more: set a later one with deadlineMs";
   if (met !== "fuel") return `the servers allow ${describe(plan, top, met)}: give the program less to do at once`;
   return plan.isTimed ? "allow more with seconds" : "the servers allow no more: split the work into several tasks";
 }

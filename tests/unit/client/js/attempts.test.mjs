@@ -5,10 +5,11 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { firstRung, fuelSteps, rungAbove } from "../../../../clients/edgora/js/programs/ladder.js";
+import { firstRung, fuelSteps, ladderWithin, rungAbove } from "../../../../clients/edgora/js/programs/ladder.js";
+import { payableRunMs } from "../../../../clients/edgora/js/programs/plans.js";
 import { confirmLoss, isRepeated } from "../../../../clients/edgora/js/tasks/losses.js";
 
-const { losses, ladders } = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
+const { losses, ladders, vouchers } = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
 
 test("work whose tasks end without a result is sent equally often", () => {
   for (const { reason, deadlineMs, tasks } of losses) {
@@ -19,10 +20,18 @@ test("work whose tasks end without a result is sent equally often", () => {
 });
 
 test("attempts get the same limits", () => {
-  for (const { ladder, needs, first, above, steps } of ladders) {
+  for (const { ladder: whole, deadline, runMs, needs, first, above, steps } of ladders) {
+    const { ladder, runMs: cutMs } = deadline ? ladderWithin(whole, ...deadline) : { ladder: whole, runMs };
+    assert.equal(cutMs, runMs);
     assert.deepEqual([firstRung(ladder), firstRung(ladder, needs), firstRung(ladder, needs, true)], first);
     for (const [met, rung] of Object.entries(above)) assert.deepEqual(rungAbove(ladder, first[0], met, needs), rung);
     assert.deepEqual(fuelSteps(ladder, first[0]), steps);
+  }
+});
+
+test("a voucher's life allows the same processor time", () => {
+  for (const { params, deadlineMs, runMs } of vouchers) {
+    assert.equal(payableRunMs({ exitDelayS: params.exit_delay_s, marginMs: params.margin_ms }, params, 600_000, deadlineMs ?? undefined), runMs);
   }
 });
 

@@ -1,12 +1,14 @@
 """Whatever a program needs, the attempts reach it in few steps, or say that it cannot be had."""
 
 import random
+from itertools import product
 from typing import NamedTuple
 
 import pytest
 
 from edgora.client.maps.sizing import Measured
 from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
+from edgora.wire.market.times import promised_ms, transfer_ms
 from edgora.wire.tasks.runtimes import PAGE
 
 SPEED = 3 * 10**9
@@ -74,3 +76,14 @@ def test_a_map_sizes_its_tasks_by_what_is_certified_whatever_the_logs_say() -> N
     assert fooled.rung([None]) == honest.rung([None])
     assert fooled.count(None, is_plenty=True) == honest.count(None, is_plenty=True) > 1
     assert fooled.rung([None]).memory_pages * PAGE > 2**28
+
+
+def test_no_way_up_the_ladder_leads_past_the_deadline() -> None:
+    for deadline_ms, uplink, is_paced in product((3_500, 9_000, 30_000, 300_000), (10**6, 10**8), (False, True)):
+        ladder, run_ms = LADDER.within(deadline_ms, 600_000, uplink, is_paced=is_paced)
+        rungs, needs = [ladder.first()], Needs(0, 0, 0, 0)
+        for rung in rungs:
+            running_ms = promised_ms(rung.fuel, run_ms, SPEED, not is_paced)
+            assert running_ms + transfer_ms(rung.output_bytes, uplink) < deadline_ms
+            rungs.extend(filter(None, (ladder.above(rung, met, needs) for met in ("fuel", "memory", "output"))))
+        assert max(rung.fuel for rung in rungs) == ladder.top.fuel
