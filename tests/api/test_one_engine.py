@@ -2,7 +2,9 @@
 
 import asyncio
 import json
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from dataclasses import asdict
 from hashlib import sha256
 from typing import Any
 
@@ -15,6 +17,7 @@ from edgora import (
     DepositShort,
     MemoryJournal,
     NoResult,
+    NotFound,
     OverBudget,
     Program,
     Refused,
@@ -28,6 +31,7 @@ from edgora.deploy.simulated.echo_runner import SPIN_SPEED, WASM, EchoRunner
 from edgora.deploy.simulated.platform import ADVERT
 from edgora.ports.runner import Job
 from edgora.wire.market.events import TaskAssigned, TaskEnded, TaskOpened
+from edgora.wire.problems import problem_from_error
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
 from edgora.wire.units import Fuel
 
@@ -113,10 +117,14 @@ class Edited(httpx2.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         response = await self._inner.handle_async_request(request)
-        if response.status_code != 200 or not request.url.path.endswith(self._ending):
+        if response.status_code != 200 or not re.search(f"{self._ending}$", request.url.path):
             return response
-        self._edit(document := json.loads(await response.aread()))
-        return httpx2.Response(200, stream=httpx2.ByteStream(json.dumps(document).encode()))
+        status, document = 200, json.loads(await response.aread())
+        try:
+            self._edit(document)
+        except NotFound as error:
+            status, document = error.status, asdict(problem_from_error(error))
+        return httpx2.Response(status, stream=httpx2.ByteStream(json.dumps(document).encode()))
 
 
 def ending_with(reason: str) -> Edited:
@@ -212,6 +220,40 @@ async def test_a_repeat_keeps_the_source_that_the_user_named(platform) -> None:
     with pytest.raises(NoResult):
         await platform.user(wrap=ending_with("NOTHING_FILED")).run(needing(source=0))
     assert [event.offer.source for event in platform.events(TaskOpened)] == [0] * 4
+
+
+@pytest.mark.parametrize(("way", "stage"), [(by_run, "repeated"), (by_map, "lost")])
+async def test_a_loss_is_told_under_its_released_name(platform, way: Way, stage: str) -> None:
+    platform.runners[0].failures, told = 1, []
+    await way(platform.user(on_progress=told.append), needing(price="0.001"))
+    assert [tell.stage for tell in told if tell.stage in {"lost", "repeated"}] == [stage]
+
+
+def forget(document: Any) -> None:
+    raise NotFound("no such task", field="id")
+
+
+@pytest.mark.parametrize("lie", [ending_with("NOTHING_FILED"), Edited("/delivery", forget)])
+async def test_one_nodes_word_on_an_interrupted_task_buys_no_second_one(platform, lie: Edited) -> None:
+    killed = platform.user(journal=(journal := DyingJournal(2)))
+    with pytest.raises(Killed):
+        await killed.run(needing())
+    with pytest.raises((NoResult, NotFound)):
+        await with_one_node(platform.user(wrap=lie, wallet=killed.wallet, journal=journal.left)).run(needing())
+    assert opened(platform) == 1
+
+
+async def test_a_task_that_the_client_gives_up_names_the_cause(platform) -> None:
+    """It waits as in `test_a_task_that_no_server_may_take_does_not_wait_to_expire`, and seems to have been reopened."""
+
+    def reopen(task: Any) -> None:
+        if task.get("state") == "OPEN":
+            task["reason"] = {"code": "UNAVAILABLE", "subject": "", "numbers": [0], "sentence": ""}
+
+    told, wrap = [], Edited(r"/tasks/\w+", reopen)
+    await platform.user(nearest=1, wrap=wrap, on_progress=told.append).run(needing(price="0.001"))
+    (loss,) = (tell.sentence for tell in told if tell.stage == "repeated")
+    assert "server 1 did not pass its input on, so the client gave it up" in loss
 
 
 # ---- money

@@ -69,6 +69,9 @@ class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel"]):
         result: T = await self.maps.run(steps)
         return result
 
+    async def outcome(self, returned: Any) -> Any:
+        return await returned
+
     def new_map(self, driver: Driver, items: Items) -> AsyncMap[Any]:
         return AsyncMap(self.maps, driver, items)
 
@@ -172,7 +175,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
 
     @property
     def _operations(self) -> _Asynchronous:
-        return _Asynchronous(self.session, self.journal, self._limits, self._ready_models, self._maps)
+        return _Asynchronous(self.session, self.journal, self._limits, self._ready_models, self, self._maps)
 
     def _new_maps(self) -> AsyncMaps:
         return AsyncMaps(self._run)

@@ -58,6 +58,12 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
     journal: MemoryJournal
     limits: Limits
     ready_models: "dict[str, Ready]"
+    client: Any
+    """An operation that consists of others calls this client's methods, which a subclass may have overridden."""
+
+    @abstractmethod
+    async def outcome(self, returned: Any) -> Any:
+        """Return the value of a call to one of `client`'s methods."""
 
     @abstractmethod
     async def perform(self, steps: Flow[T]) -> T: ...
@@ -105,8 +111,9 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
 
         patience_ms: The timeout for each wait in `submit`, and again for the result.
         """
-        ticket = await self.submit(order, patience_ms=patience_ms)
-        return await self.perform(flow.deliver(self.session, ticket, patience_ms))
+        ticket = await self.outcome(self.client.submit(order, patience_ms=patience_ms))
+        delivery: Delivery = await self.outcome(self.client.deliver(ticket, patience_ms))
+        return delivery
 
     async def run(
         self,
@@ -145,12 +152,9 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
         else:
             if agreed is not None:
                 self.limits.require_plan(agreed)
-            result = await self.run_program(self.limits.program(program), agreed, on_result=on_result, **manner)
-        return result
-
-    async def run_program(self, program: Program, agreed: Plan | None = None, **manner: Any) -> Result:
-        """The program is within the limits already."""
-        result: Result = await self._only_result(RunDriver(self.session, program, agreed, **manner), program)
+            program = self.limits.program(program)
+            driver = RunDriver(self.session, program, agreed, on_result=on_result, **manner)
+            result = await self._only_result(driver, program)
         return result
 
     async def _only_result(self, driver: Driver, item: object, store: Callable[[Any], None] | None = None) -> Any:
@@ -178,7 +182,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
         """
         with fix_shown():
             batch = await self.perform(in_thread(partial(single_call, function, args, keywords)))  # it reads packages
-            (outcome,) = batch.outcomes(await self.run_program(self.limits.program(batch.program)))
+            (outcome,) = batch.outcomes(await self.outcome(self.client.run(batch.program)))
         value: T = outcome.unwrap()
         return value
 

@@ -78,6 +78,9 @@ class _Blocking(Operations[Iterable[Any], Map[Any], "Model"]):
         result: T = self.maps.run(steps)
         return result
 
+    async def outcome(self, returned: Any) -> Any:
+        return returned
+
     def new_map(self, driver: Driver, items: Items) -> Map[Any]:
         if isinstance(items, AsyncIterable):
             raise Refused("the items are an asynchronous iterable", field="items", fix="use AsyncClient")
@@ -196,7 +199,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
 
     @property
     def _operations(self) -> _Blocking:
-        return _Blocking(self.session, self.journal, self._limits, self._ready_models, self._maps)
+        return _Blocking(self.session, self.journal, self._limits, self._ready_models, self, self._maps)
 
     def _new_maps(self) -> Maps:
         return Maps(self._run)

@@ -309,7 +309,9 @@ class Attempts:
         elif not is_kept:
             return Ended(attempt, (yield Now()), unknown, ticket)
         elif fields["stage"] == "signed" and not (yield from resend(self.session, task, ticket.body)):
-            return Ended(attempt, (yield Now()), Ending(is_lost=True))
+            if (yield from confirm_loss(self.session, task, or_unknown=True)):
+                return Ended(attempt, (yield Now()), Ending(is_lost=True))
+            yield WriteJournal(task, "signed", {})  # the refusal was one node's word
         self.signed[attempt] = task
         self.report(Accepted(attempt, (yield Now()), attempt.reserve, attempt.rung))
         if kept is not None:
@@ -317,6 +319,8 @@ class Attempts:
         try:
             return (yield from self._await(attempt, ticket, settling))
         except NotFound:
+            if not (yield from confirm_loss(self.session, task, or_unknown=True)):
+                raise
             return Ended(attempt, (yield Now()), unknown, ticket)
 
     # ---- from the task to outcomes
@@ -343,10 +347,14 @@ class Attempts:
         session, source = self.session, ticket.offer.source
         ending = Ending(failure=error, server=error.executor)
         if attempt.recalled is not None:  # the interruption may have cancelled it, and its owner has asked again
-            return ending._replace(is_lost=True)
+            is_certain = error.is_certain or (yield from confirm_loss(session, ticket.task))
+            return ending._replace(is_lost=is_certain, most=0 if is_certain else attempt.reserve)
+        if attempt.is_given_up and error.reason == "CANCELLED":
+            error.given_up(attempt.cause)
         if not (attempt.is_given_up or is_lost(error.reason)):
             return ending
         if error.doubts_source and self.is_source_fixed:  # it would win the repeat, and so gain by withholding
+            error.fix = "nothing was charged; choose another source, or leave that to the client"
             return ending._replace(most=0 if error.is_certain else attempt.reserve)
         if not (error.is_certain or (yield from confirm_loss(session, ticket.task))):
             return ending._replace(most=attempt.reserve)  # it may still be paid
@@ -394,7 +402,8 @@ class Attempts:
             yield from demote_node(session, url)
         if state.state == "OPEN":  # it waits for a free server, unless none can fetch its input or may take it
             is_unwanted = any(reason.code == "NOTHING_FITS" for reason in (yield from why(session, task)).reasons)
-            return Seen(server, is_silent, is_stranded=True) if is_silent or is_unwanted else None
+            withholds = state.reason is not None and state.reason.code == "UNAVAILABLE"
+            return Seen(server, is_silent, is_stranded=True, withholds=withholds) if is_silent or is_unwanted else None
         progress = yield from get(session, path, rest.TaskProgress)
         if progress.stage == "unknown":
             may_cancel = state.offer.long is not None and not state.cancelling

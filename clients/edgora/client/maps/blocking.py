@@ -12,6 +12,7 @@ from weakref import WeakSet
 from edgora.client.functions.calls import fix_shown
 from edgora.client.maps.driver import SLICE_MS, Driver, Emit, Perform, Pull, Pulled, Spawn, Wait
 from edgora.client.maps.progress import MapProgress
+from edgora.client.maps.relay import Relay
 from edgora.client.network.steps import Flow
 from edgora.client.shell import now_ms
 
@@ -114,10 +115,13 @@ def _perform(
 
     def stop() -> None:
         """The garbage collector may end a map while its thread holds the client's locks, so another does this."""
-        if not sys.is_finalizing():
+        if driver.is_single:  # its call ends it
+            relay.close()
+            maps.run(driver.stop())
+        elif not sys.is_finalizing():
             spawn(driver.stop()).join(_STOP_S)
 
-    steps = driver.steps(posted.put)
+    steps, relay = driver.steps(posted.put), Relay(posted.put, maps.run)
     answer: Any = None
     try:
         while True:
@@ -132,13 +136,14 @@ def _perform(
                 case Perform(flow):
                     answer = maps.run(flow)
                 case Spawn(flow):
-                    spawn(flow)
+                    spawn(relay.around(flow) if driver.is_single else flow)
                 case Wait(ms):
                     reports = []
                     with suppress(Empty):
                         reports.append(posted.get(timeout=ms / 1000))
                         while True:
                             reports.append(posted.get_nowait())
+                    reports = [report for report in reports if not relay.serve(report)]
                     answer = now_ms(), reports
                 case Emit(pairs):
                     until_ms = now_ms() + SLICE_MS
@@ -158,6 +163,7 @@ def _perform(
         with fix_shown():
             raise
     try:
+        relay.close()
         maps.run(driver.stop())
         maps.run(driver.forget())
     finally:

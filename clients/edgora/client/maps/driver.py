@@ -135,6 +135,10 @@ class Driver:
         self._attempts: Attempts | None = None
         self._claims: list[str] = []
 
+    @property
+    def is_single(self) -> bool:
+        return self._settings.is_single
+
     def steps(self, post: Callable[[Any], None]) -> MapFlow[None]:
         """`post` may be called from any flow."""
         began_ms = yield Perform(_now())
@@ -339,8 +343,7 @@ class Driver:
                         self._tell("repeated", f"server {seen.server} {how}; its task is started elsewhere too")
                     )
                 elif attempt.is_given_up and not was_given_up and seen is not None:
-                    why = f"server {seen.server} is gone" if seen.is_silent else "no server may take the task"
-                    yield Perform(self._tell("stranded", f"{why}; the task is cancelled, to be run elsewhere"))
+                    yield Perform(self._tell("stranded", f"{seen.cause}; the task is cancelled, to be run elsewhere"))
             case Ended():
                 attempts.signed.pop(report.attempt, None)
                 count = schedule.ended(report.attempt, report.now_ms, report.ending)
@@ -357,9 +360,11 @@ class Driver:
         self._done += done
         self._done_before += 0 if attempt.recalled is None else done
         if ending.is_lost and ending.failure is not None and attempt.recalled is None and attempt.is_wanted:
-            yield Tell(
-                "lost", f"{ending.failure}; that costs {format_money(ending.cost) if ending.cost else 'nothing'}"
-            )
+            loss = f"{ending.failure}; that costs {format_money(ending.cost) if ending.cost else 'nothing'}"
+            if not self.is_single:
+                yield Tell("lost", loss)
+            elif not count:
+                yield Tell("repeated", f"{loss}, and it starts again")
         if ticket is not None:
             finished = units_field(attempt.start, units if delivery is not None else ())
             fields = {"units": finished, "cost": str(ending.cost), "most": str(ending.most)}

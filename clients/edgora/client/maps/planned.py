@@ -32,7 +32,7 @@ class PlannedWork(ProgramWork):
         limits = program.run_ms, program.memory_pages, program.output_bytes, program.fuel_limit, program.max_cost
         self.fingerprint = sha256(repr((self._job, limits, program.verify)).encode()).hexdigest()
         """Release 8239cc09 stored this as `request`."""
-        self.may_repeat = may_repeat(program.patience_ms, lock=program.lock)
+        self.may_repeat = may_repeat(program.patience_ms)  # also by lock: one run has few to wait for
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
         self.plan = self._agreed or (yield from plan(session, self.program))

@@ -94,6 +94,8 @@ class Attempt:
     """Since when every check has found it stranded."""
     is_given_up: bool = False
     """Whether it is cancelled in order to be repeated."""
+    cause: str = ""
+    """Why it was given up."""
     is_outgrown: bool = False
     """Whether it has met a limit that the next attempt gets more of."""
 
@@ -132,6 +134,14 @@ class Seen(NamedTuple):
     fuel: int = 0
     is_stranded: bool = False
     """Whether it would wait until its deadline, and can be cancelled."""
+    withholds: bool = False
+    """Whether the server is its source, and another could not fetch the input from it."""
+
+    @property
+    def cause(self) -> str:
+        if self.is_silent:
+            return f"server {self.server} is gone"
+        return f"server {self.server} did not pass its input on" if self.withholds else "no server may take the task"
 
 
 class Schedule:
@@ -408,7 +418,7 @@ class Schedule:
         elif attempt.stranded_ms is None:
             attempt.stranded_ms = now_ms
         elif now_ms - attempt.stranded_ms >= _STRANDED_MS and attempt.span.losses < self._repeats:
-            attempt.is_given_up, attempt.span.avoid = True, seen.server
+            attempt.is_given_up, attempt.cause, attempt.span.avoid = True, seen.cause, seen.server
             self._due.append(Action("cancel", attempt))
 
     # ---- ending

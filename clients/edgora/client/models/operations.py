@@ -15,30 +15,27 @@ from edgora.client.models.ready import Ready, Shelf, Vectors, check_threshold, c
 from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo
 from edgora.client.models.work import ModelWork
 from edgora.client.network.steps import Flow
-from edgora.client.programs.plans import Plan
-from edgora.client.programs.program import Program
-from edgora.client.programs.results import Result
 from edgora.wire.errors import Refused
 
 __all__ = ["Models"]
 
 T = TypeVar("T")
 MapT = TypeVar("MapT")
+MapT_contra = TypeVar("MapT_contra", contravariant=True)
 _Options = Mapping[str, Any]
 
 
-class _Operations(Protocol[MapT]):
+class _Operations(Protocol[MapT_contra]):
     session: Session
     limits: Limits
     ready_models: dict[str, Ready]
+    client: Any
 
     async def perform(self, steps: Flow[T]) -> T: ...
 
-    async def run_program(self, program: Program, agreed: Plan) -> Result: ...
+    async def outcome(self, returned: Any) -> Any: ...
 
-    def map(self, what: ModelWork, /, *iterables: Any, **options: Any) -> MapT: ...
-
-    async def drain(self, results: MapT, each: Callable[[Any], Awaitable[None]]) -> MapProgress: ...
+    async def drain(self, results: MapT_contra, each: Callable[[Any], Awaitable[None]]) -> MapProgress: ...
 
 
 class Models(Generic[MapT]):
@@ -55,7 +52,7 @@ class Models(Generic[MapT]):
         edge = self._edge
         with fix_shown():
             program, agreed = await edge.perform(caller.prepare(edge.session, *caller.check(inputs, outputs)))
-            return caller.read(await edge.run_program(program, agreed), edge.session.known()[0])
+            return caller.read(await edge.outcome(edge.client.run(program, agreed)), edge.session.known()[0])
 
     def map(self, caller: Caller, items: object, outputs: Sequence[str], options: _Options, *, batches: bool) -> MapT:
         with fix_shown():
@@ -67,7 +64,8 @@ class Models(Generic[MapT]):
             work = ModelWork(caller, outputs, batches=batches)
         if options.get("max_cost") is None:
             options = {**options, "max_cost": caller.max_cost}
-        return self._edge.map(work, items, **options)
+        results: MapT = self._edge.client.map(work, items, **options)
+        return results
 
     async def classify(self, photo: Photo, top: int, source: ModelSource | None, options: _Options) -> Found[Label]:
         with fix_shown():

@@ -103,6 +103,11 @@ class NoResult(Refused):
         self.is_certain = is_certain
         """Whether more nodes have said so than may lie."""
 
+    def given_up(self, cause: str) -> None:
+        """Say why the client has cancelled it. The ledger knows only that it did."""
+        self.detail = f"the task ended without a result: {cause}, so the client gave it up"
+        self.args = (self.detail,)
+
 
 class _ExecutorLied(Untrusted):
     """A certified result does not decrypt, or does not match its digest."""

@@ -5,15 +5,17 @@ Such a task costs nothing, so its work is sent again, unless another task would 
 
 from contextlib import suppress
 from functools import partial
+from itertools import compress
 
 from edgora.client.account.orders import server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask_several, decode_reply, weak_quorum_size
-from edgora.client.network.steps import Flow, Http, Pause
+from edgora.client.network.refusals import NoRoute
+from edgora.client.network.steps import Flow, Http, Pause, Together
 from edgora.client.tasks.watch import has_ended_empty
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError
+from edgora.wire.errors import EdgoraError, NotFound
 
 __all__ = ["REPEATS", "confirm_loss", "is_lost", "may_repeat"]
 
@@ -35,15 +37,23 @@ def is_lost(reason: str | None) -> bool:
     return reason not in _LASTING_REASONS
 
 
-def confirm_loss(session: Session, task: bytes) -> Flow[bool]:
-    """Return whether f + 1 validators say that a task has ended without a result.
+def confirm_loss(session: Session, task: bytes, *, or_unknown: bool = False) -> Flow[bool]:
+    """Return whether f + 1 validators say that a task has ended without a result, or with `or_unknown` do not have it.
 
-    This is for a client that knows fewer nodes. On their word alone it could pay for the task and for its repeat.
+    On the word of fewer, a client could pay for the task and for its repeat.
     """
+
+    def agrees(url: str) -> Flow[bool]:
+        request = Http("GET", f"/v1/tasks/{hex0x(task)}", timeout_ms=_CONFIRM_TIMEOUT_MS)
+        accept = partial(decode_reply, kind=rest.Task)
+        try:
+            ((_, state),) = yield from ask_several(session, request, accept, among=[url], single_pass=True)
+        except EdgoraError as error:
+            return or_unknown and isinstance(error, NotFound) and not isinstance(error, NoRoute)
+        return has_ended_empty(state)
+
     trust, _ = session.known()
     signers, agreeing = set(map(hex0x, trust.validators)), set[str]()
-    request = Http("GET", f"/v1/tasks/{hex0x(task)}", timeout_ms=_CONFIRM_TIMEOUT_MS)
-    accept = partial(decode_reply, kind=rest.Task)
     for pause_ms in _CONFIRM_PAUSES_MS:
         yield Pause(pause_ms)
         with suppress(EdgoraError):
@@ -51,8 +61,7 @@ def confirm_loss(session: Session, task: bytes) -> Flow[bool]:
             urls = [url for s in listed if s.signer in signers and (url := server_url(session, s))]
             if not (urls := [url for url in urls if url not in agreeing]):
                 break
-            states = yield from ask_several(session, request, accept, enough=len(urls), among=urls, single_pass=True)
-            agreeing.update(url for url, state in states if has_ended_empty(state))
+            agreeing.update(compress(urls, (yield Together([agrees(url) for url in urls]))))
         if len(agreeing) >= weak_quorum_size(session):
             return True
     return False
