@@ -15,6 +15,7 @@ from edgora.ports.faults import Lie
 from edgora.wire.chain.settlement import decode_payload
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
+from edgora.wire.market.events import TaskAssigned
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.peer import GetInput, GetInputShared, Refusal
 
@@ -83,4 +84,5 @@ async def test_an_input_that_its_source_keeps_comes_from_the_client() -> None:
         await user.client.aclose()
         paid = decode_payload(platform.chain.payloads[-1], 4)
         (line,) = paid.sections[0].lines
-        assert paid.servers[line.receiver].id == answer.executor, "the source gets no fee"
+        assert (paid.servers[line.receiver].id, paid.servers[line.executor].id) == (3, answer.executor)
+        assert [event.executor for event in platform.events(TaskAssigned)] == [answer.executor] * 2

@@ -145,6 +145,21 @@ async def test_a_source_makes_no_executor_late_or_wrong(trick):
         assert [server.id for server in platform.ledger.market.servers() if server.late or server.disputed] == []
 
 
+@pytest.mark.parametrize("withheld", [peer.GetModule, peer.GetInput | peer.GetInputShared], ids=["module", "input"])
+async def test_a_source_cannot_pass_a_task_to_another_server_by_withholding_it(withheld):
+    async def stays_silent(request, answer):
+        if isinstance(request, withheld):
+            await asyncio.Event().wait()
+        return answer
+
+    platform = SimulatedPlatform(adverts=[DEAR, ADVERT, CHEAP])
+    platform.hooks[0] = answering(stays_silent)
+    async with platform:
+        delivery = await platform.user().compute(replace(ORDER, source=0, fuel_limit=10**9))
+        assert delivery.output == b"olleh" * 200
+        assert [event.executor for event in platform.events(events.TaskAssigned)] == [2, 2]
+
+
 @pytest.mark.parametrize("lie", [{"signature": bytes(65)}, {"server": 3}])
 async def test_a_holder_with_a_false_confirmation_is_passed_over(lie):
     async def false_confirmation(_, answer):

@@ -143,7 +143,7 @@ def runs_owed(market: Market, server: int) -> list[RunDuty]:
                     task.assigned_ms,
                     task.expected_ms,
                     file_by_ms,
-                    task.input_withheld,
+                    task.input_withheld or task.is_fetched_again,
                     market.execution.engine_of(task),
                     run.speed,
                     budget_ms,

@@ -77,6 +77,8 @@ class RuleSet:
     """What may follow from a host's speed costs no stake: a refuted claim, or a stop that cannot be repeated exactly."""
     hand_overs: bool = False
     """An executor that has withdrawn its advert gives a task back without blaming the source."""
+    second_fetches: bool = False
+    """An executor that did not get the input keeps the task once, for the UE to bring it. So no source picks the executor."""
     free_late_retries: bool = False
     """A run that began late, because an earlier server lost the task, is not paid if its deadline stops it."""
     audits_what_few_can_run: bool = False
@@ -142,6 +144,7 @@ _FOURTH = replace(
     "The least fine follows the asks. "
     "A task that few servers can run is always audited. "
     "A server that stops hands its tasks over. "
+    "An executor whose source withholds the input can get it from the user. "
     "A missed deadline is free if an earlier server had lost the task. "
     "A server that was slow, busy or away pays nothing, and a standstill of the ledger makes no server late.",
     last_kind=Kind.ADMIT,
@@ -151,6 +154,7 @@ _FOURTH = replace(
     standstills=True,
     timings_spare_stakes=True,
     hand_overs=True,
+    second_fetches=True,
     free_late_retries=True,
     audits_what_few_can_run=True,
     even_draws=True,

@@ -100,6 +100,8 @@ class Session(Nodes):
     """Sealed inputs by task, oldest first, in case the server that got one fails to forward it (`client.tasks.inputs`)."""
     task_files: dict[bytes, Sequence[Any]] = field(default_factory=dict)
     """The `LocalFile`s of the tasks in `sealed_inputs`, for the same case."""
+    task_modules: dict[bytes, Any] = field(default_factory=dict)
+    """An `Order` for each recent module by its digest, oldest first, for the same case."""
     direct_uploads: set[tuple[str, int]] = field(default_factory=set)
     """The pairs of task and executor (the server that computes it) for which we uploaded the input directly."""
     last_accepted_ms: int = 0

@@ -1,12 +1,15 @@
-"""Upload sealed (encrypted) inputs: to the source, and directly to the executor if the source does not forward them.
+"""Upload modules and sealed inputs: to the source, and directly to the executor if the source does not forward them.
 
 The source is the server that the UE uploads to. The executor is the server that computes the task. A `Flow` is a
 generator that yields its I/O steps for the caller to perform.
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+from urllib.parse import quote_plus
 
-from edgora.client.account.orders import server_url
+from edgora.client.account.orders import Order, module_name, server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.files import LocalFile, upload_files
 from edgora.client.keys.trust import hex0x, offer_body, unhex
@@ -14,13 +17,20 @@ from edgora.client.network.nodes import ask, decode_reply
 from edgora.client.network.steps import Flow, Tell
 from edgora.crypto.seal import ContentKey, Envelope, reseal_with_key
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError
+from edgora.wire.errors import EdgoraError, NotFound
 from edgora.wire.market.transactions import Offer
+from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.runtimes import INSTALLED
 
-__all__ = ["cache_input", "upload_input", "upload_to_executor"]
+__all__ = ["cache_input", "upload_input", "upload_module_to", "upload_options", "upload_to_executor"]
 
+_RETRY_UPLOAD_TIMEOUT_MS = 60_000
+"""The upload timeout after a first source has failed."""
+_FIRST_UPLOAD_TIMEOUT_MS = 500
+"""The shortest upload timeout for the first source; see `upload_options`."""
+_MODULE_CHECK_MS = 5_000
 _MAX_CACHED_OCTETS = 64 * 1024 * 1024
-"""The most bytes of sealed inputs kept in memory. An evicted input can no longer be sent to an executor."""
+"""The most bytes of sealed inputs kept in memory, and of modules. What is evicted can no longer be sent to an executor."""
 
 
 def upload_input(
@@ -38,8 +48,50 @@ def upload_input(
     return decode_reply(reply, rest.StoredInput)
 
 
+def upload_options(session: Session, octets: int, *, is_retry: bool) -> dict[str, Any]:
+    """Return the timeout and retry arguments for a request of `octets` bytes to the source.
+
+    The first source gets one try and a short timeout, because other sources are available. That timeout grows with
+    recent latency, and by one second per megabyte.
+    """
+    if is_retry:
+        return {"timeout_ms": _RETRY_UPLOAD_TIMEOUT_MS, "once": False}
+    return {"timeout_ms": _FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latency_ms + octets // 1_000, "once": True}
+
+
+def upload_module_to(session: Session, order: Order, node: str, *, is_retry: bool) -> Flow[None]:
+    """Upload the order's module to the server at the URL `node`, unless that has it."""
+    name = module_name(order)
+    if order.runtime in INSTALLED or is_class(order.runtime) or (node, name) in session.stored_modules:
+        return
+    path = f"/v1/modules/{name}"
+    try:
+        yield from ask(session, "HEAD", path, node=node, **upload_options(session, 0, is_retry=is_retry))
+    except NotFound:
+        trust, _ = session.known()
+        options, query = upload_options(session, len(order.module), is_retry=is_retry), ""
+        if order.runtime:  # the node checks it against that runtime's limits, which takes a while for a large one
+            options["timeout_ms"] += _MODULE_CHECK_MS
+            query = f"runtime={quote_plus(order.runtime)}&"
+        yield from ask(
+            session,
+            "PUT",
+            f"{path}?{query}{session.wallet.upload_query(trust.domain, unhex(name))}",
+            order.module,
+            content_type="application/wasm",
+            node=node,
+            **options,
+        )
+    session.stored_modules.add((node, name))
+
+
 def cache_input(
-    session: Session, offer: Offer, envelope: Envelope, key: ContentKey, files: Sequence[LocalFile] = ()
+    session: Session,
+    offer: Offer,
+    envelope: Envelope,
+    key: ContentKey,
+    files: Sequence[LocalFile] = (),
+    order: Order | None = None,
 ) -> None:
     """Cache a task's sealed input for `upload_to_executor`, and evict the oldest inputs if the cache is full."""
     trust, _ = session.known()
@@ -51,10 +103,22 @@ def cache_input(
         session.task_files[offer.digest(trust.market)] = files
     for task in session.task_files.keys() - session.sealed_inputs.keys():
         session.task_files.pop(task, None)
+    if order is not None:
+        _cache_module(session, offer.module_digest, order)
+
+
+def _cache_module(session: Session, digest: bytes, order: Order) -> None:
+    modules, octets = session.task_modules, 0
+    modules[digest] = modules.pop(digest, None) or replace(order, plaintext=b"")
+    needed = {offer.module_digest for offer, _, _ in list(session.sealed_inputs.values())}
+    for cached_digest, cached in reversed(list(modules.items())):
+        octets += len(cached.module)
+        if cached_digest not in needed or octets > _MAX_CACHED_OCTETS:
+            modules.pop(cached_digest, None)
 
 
 def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
-    """Upload the input and the files directly to the executor, if an earlier executor could not get them.
+    """Upload input, files and module directly to the executor, if it or an earlier one could not get them.
 
     Success and failure are both reported as progress, in the stage "brought". A failure is not raised.
     """
@@ -77,6 +141,9 @@ def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
                     yield from upload_input(session, offer, sealed, url, timeout_ms=60_000, once=True)
                 session.files.confirmed.clear()
                 yield from upload_files(session, files, url)
+                if order := session.task_modules.get(offer.module_digest):
+                    session.stored_modules.discard((url, module_name(order)))
+                    yield from upload_module_to(session, order, url, is_retry=False)
                 session.direct_uploads.add((state.id, executor))
                 yield Tell(
                     "brought",

@@ -8,8 +8,7 @@ source and deadline. An order with `lock` pays from money locked for that task a
 from collections.abc import Sequence
 from dataclasses import replace
 from io import BytesIO
-from typing import Any, NamedTuple
-from urllib.parse import quote_plus
+from typing import NamedTuple
 
 from msgspec import structs
 
@@ -21,7 +20,6 @@ from edgora.client.account.orders import (
     draft_offer,
     exact_price,
     module_digest,
-    module_name,
     needs_validator_source,
     quote,
     settlement_fee,
@@ -29,26 +27,19 @@ from edgora.client.account.orders import (
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
 from edgora.client.files import LocalFile, upload_files
 from edgora.client.keys.trust import unhex
-from edgora.client.network.nodes import ask, demote_node, is_reachable
+from edgora.client.network.nodes import demote_node, is_reachable
 from edgora.client.network.steps import Entropy, Flow, Tell, UnixTime
-from edgora.client.tasks.inputs import cache_input, upload_input
+from edgora.client.tasks.inputs import cache_input, upload_input, upload_module_to, upload_options
 from edgora.crypto.seal import ContentKey, Context, Envelope, seal
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError, NotFound, Refused
+from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.transactions import Offer, OfferFlag
-from edgora.wire.tasks.classes import is_class
 from edgora.wire.tasks.files import CHUNK_BYTES
-from edgora.wire.tasks.runtimes import INSTALLED
 from edgora.wire.units import whole_price
 
 __all__ = ["PreparedOffer", "SourceFailed", "ensure_funds", "prepare_offer", "top_up", "upload_module"]
 
-_RETRY_UPLOAD_TIMEOUT_MS = 60_000
-"""The upload timeout after a first source has failed."""
-_FIRST_UPLOAD_TIMEOUT_MS = 500
-"""The shortest upload timeout for the first source; see `_upload_options`."""
-_MODULE_CHECK_MS = 5_000
 _TOP_UP_TASKS = 10
 """A top-up from the faucet covers at least this many tasks like the current one."""
 _MAX_TOP_UP_WEI = 10**18
@@ -115,7 +106,7 @@ def prepare_offer(
         raise SourceFailed(error.detail) from error
     if stored.account is not None and (funds is None or stored.account.height >= funds.height):
         funds = stored.account
-    cache_input(session, offer, envelope, key, files)
+    cache_input(session, offer, envelope, key, files, order)
     return PreparedOffer(order, bid, offer, key, unhex(stored.stored), funds)
 
 
@@ -139,41 +130,9 @@ def _choose_quote(
     return replace(agreed, source=new_quote.source, source_url=new_quote.source_url)
 
 
-def _upload_options(session: Session, octets: int, *, is_retry: bool) -> dict[str, Any]:
-    """Return the timeout and retry arguments for a request of `octets` bytes to the source.
-
-    The first source gets one try and a short timeout, because other sources are available. That timeout grows with
-    recent latency, and by one second per megabyte.
-    """
-    if is_retry:
-        return {"timeout_ms": _RETRY_UPLOAD_TIMEOUT_MS, "once": False}
-    return {"timeout_ms": _FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latency_ms + octets // 1_000, "once": True}
-
-
 def upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool) -> Flow[None]:
     """Upload the order's module to the quote's source, unless that has it."""
-    name = module_name(order)
-    if order.runtime in INSTALLED or is_class(order.runtime) or (bid.source_url, name) in session.stored_modules:
-        return
-    path = f"/v1/modules/{name}"
-    try:
-        yield from ask(session, "HEAD", path, node=bid.source_url, **_upload_options(session, 0, is_retry=is_retry))
-    except NotFound:
-        trust, _ = session.known()
-        options, query = _upload_options(session, len(order.module), is_retry=is_retry), ""
-        if order.runtime:  # the node checks it against that runtime's limits, which takes a while for a large one
-            options["timeout_ms"] += _MODULE_CHECK_MS
-            query = f"runtime={quote_plus(order.runtime)}&"
-        yield from ask(
-            session,
-            "PUT",
-            f"{path}?{query}{session.wallet.upload_query(trust.domain, unhex(name))}",
-            order.module,
-            content_type="application/wasm",
-            node=bid.source_url,
-            **options,
-        )
-    session.stored_modules.add((bid.source_url, name))
+    yield from upload_module_to(session, order, bid.source_url, is_retry=is_retry)
 
 
 def ensure_funds(
@@ -232,7 +191,7 @@ def _store_input(
 ) -> Flow[rest.StoredInput]:
     """Upload the sealed input to the source, and verify the source's signature that it keeps the input."""
     stored = yield from upload_input(
-        session, offer, envelope, bid.source_url, **_upload_options(session, offer.input_octets, is_retry=is_retry)
+        session, offer, envelope, bid.source_url, **upload_options(session, offer.input_octets, is_retry=is_retry)
     )
     trust, _ = session.known()
     trust.check_stored(offer, unhex(stored.stored))

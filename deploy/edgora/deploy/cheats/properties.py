@@ -44,12 +44,12 @@ MARGINS = (
     Margin(
         "a server declines a run, and is paid as its auditor",
         Fraction(1, 10),
-        ("program verify", "run:bad-input run:unavailable result:never"),
+        ("program verify", "run:bad-input run:unavailable run:no-key result:never"),
     ),
     Margin(
-        "a source stalls an executor that is stopping, and gets the task",
+        "a source stalls an executor that stops or gets no help",
         Fraction(1, 2),
-        ("executor:stopped", "input files module"),
+        ("executor:stopped upload-again", "input files module"),
     ),
     Margin("half a second after a cancel is paid", Fraction(1, 8), ("cancel", "run")),
     Margin("an auditor is told a right run by its friend", Fraction(2, 5), ("audit:copied", "dispute program run")),

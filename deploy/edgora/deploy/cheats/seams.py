@@ -55,11 +55,11 @@ class FaultyServer:
         return task is not None and task.executor == self.index
 
     def _deceives(self, caller: int) -> bool:
-        """Another faulty server is served rightly if it is to cheat in an audit. Otherwise it would tell the truth there."""
+        """Another faulty server is served rightly, unless it audits and would then tell the truth."""
         if caller in FAULTY and self._is_audit_of(caller):
             self.script.mark_reached(steps.AUDIT)  # from here on, the way of that step matters
             return steps.AUDIT.name not in self.script.chosen
-        return True
+        return caller not in FAULTY
 
     def _is_audit_of(self, caller: int) -> bool:
         return all(task.executor != caller for task in self.script.platform.ledger.market.tasks(TaskState.ASSIGNED))

@@ -99,7 +99,7 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
             seed,
             version,
         ),
-        Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed, version),
+        Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied")), *withheld], 0, seed, version),
     ]
 
 

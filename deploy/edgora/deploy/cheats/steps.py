@@ -230,6 +230,7 @@ RUN = Step[Job, RunResult](
         "wants-memory": answers(lambda it: dataclasses.replace(it, log=RunLog(memory_wanted=2**31))),
         "bad-input": _ends_as(ResultCode.BAD_INPUT),
         "unavailable": _ends_as(ResultCode.UNAVAILABLE),
+        "no-key": _ends_as(ResultCode.NO_KEY),
     },
 )
 SEAL = Step[bytes, bytes]("seal", Actor.FAULTY_SERVER, {"wrong": answers(_flipped)})

@@ -10,6 +10,7 @@ The cases, where k is the parameter `auditors`:
     filed OK, TRAP, ...  in time    -> DONE, waits for the witness's DRAW (not auditable: FINAL at once)
     filed, but done too late        -> LATE
     filed WALL, BAD_*, UNAVAILABLE  -> OPEN once, without that server, if another server can take it; else FAILED
+    filed NO_KEY                    -> ASSIGNED anew to that server, once, for the UE to bring the input; else as UNAVAILABLE
     DRAW, or draw_ms passed         -> FINAL, or k auditors, each with a deadline
     DISPUTE by the task's UE        -> k auditors, whatever the draw said
     f+1 agree with the executor     -> FINAL; auditors that disagree are fined
@@ -66,6 +67,8 @@ def file_result(execution: Execution, given: ExecutorFiling) -> None:
     assert executor is not None
     if code == ResultCode.SLOW and not slow_runs.may_stop(execution, task, given.spent, given.done_ms):
         code = ResultCode.WALL  # it gave up too early
+    elif code == ResultCode.NO_KEY:
+        code = ResultCode.UNAVAILABLE  # by this code, the clients of all releases know what is missing
     filing = Filing(code, payload.result_digest, payload.fuel_used)
     order = execution.state.next_order()
     result = Result(
@@ -83,8 +86,11 @@ def file_result(execution: Execution, given: ExecutorFiling) -> None:
         execution.state.run_proofs.put(task.offer_id, RunProof(given.run_key))
     if code in PAID_CODES or (code in STOPPED_CODES and given.holders):
         _handle_paid_code(execution, slow_runs.with_filing(task, given.spent), executor)
+        return
+    _emit_filed(execution, task, executor, audit=None)
+    if payload.code == ResultCode.NO_KEY and lifecycle.can_fetch_again(execution, task):
+        lifecycle.fetch_again(execution, task)
     else:
-        _emit_filed(execution, task, executor, audit=None)
         _handle_unpaid_code(execution, task, executor, code)
 
 

@@ -54,7 +54,7 @@ def may_stop(execution: Execution, task: Task, spent: int, done_ms: int) -> bool
     """Whether a run had its whole budget, or had the promised time when its deadline came and no server lost it before."""
     offer, run = task.offer, task.run
     due_ms = run.budget_ms
-    began_late = execution.rules.free_late_retries and task.reopened
+    began_late = execution.rules.free_late_retries and (task.reopened or task.is_fetched_again)
     if run.cores and not began_late and done_ms + execution.params.slack_ms >= offer.deadline_ms:
         due_ms = min(due_ms, times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores))
     return spent >= times.spent_fuel(due_ms, run.speed)

@@ -330,6 +330,11 @@ class Task(_Record, frozen=True):
         return len(self.excluded) > 1
 
     @property
+    def is_fetched_again(self) -> bool:
+        """Whether the first executor still has the task, though it did not get the input from the source."""
+        return bool(self.excluded) and not self.reopened
+
+    @property
     def receiver(self) -> int:
         """The server that gets the source's share of the pay: the source, or the executor if the input was withheld."""
         assert self.executor is not None

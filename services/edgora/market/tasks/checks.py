@@ -420,7 +420,8 @@ def _check_executor_filing(execution: Execution, server: Server, task: Task, fil
     require(task.result is None, Code.RESULT_GIVEN, server.id)
     may_stop = task.run.cancel_ms if filing.code == ResultCode.CANCELLED else task.run.speed
     is_stop = filing.code in STOPPED_CODES and bool(may_stop)
-    require(filing.code in EXECUTOR_CODES or is_stop, Code.RESULT_CODE, filing.code)
+    lacks_input = filing.code == ResultCode.NO_KEY and execution.rules.second_fetches
+    require(filing.code in EXECUTOR_CODES or is_stop or lacks_input, Code.RESULT_CODE, filing.code)
     closes_ms = task.offer.deadline_ms + execution.params.file_ms
     require(task.state == TaskState.ASSIGNED and execution.now_ms <= closes_ms, Code.FILING_CLOSED, closes_ms)
     has_not_begun = filing.code == ResultCode.CANCELLED and filing.cipher_digest is None

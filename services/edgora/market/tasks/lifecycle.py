@@ -33,12 +33,14 @@ __all__ = [
     "assign",
     "auditor_fuel",
     "book_auditors",
+    "can_fetch_again",
     "can_reassign",
     "certify",
     "count_late",
     "delete_old_tasks",
     "end_cancelled",
     "end_unpaid",
+    "fetch_again",
     "finalise",
     "free_room",
     "lose_dispute",
@@ -287,6 +289,23 @@ def reopen(execution: Execution, task: Task, reason: str, *, accused: bool = Fal
     excluded = tuple(sorted((*task.excluded, executor)))
     take_back(execution, replace(task, reopened=True, excluded=excluded, accused=executor if accused else None), reason)
     mark_not_live(execution, executor, "REOPENED", task.offer_id.hex())
+
+
+def can_fetch_again(execution: Execution, task: Task) -> bool:
+    """Whether the first executor, which lacks the input for the first time, could still run the task in time."""
+    return (
+        not (task.excluded or task.run.cancel_ms or task.executor == task.offer.source)
+        and any(seller.id == task.executor for seller in execution.sellers())
+        and task.executor not in execution.as_open(task).excluded
+        and execution.now_ms + task.expected_ms + execution.params.slack_ms <= task.offer.deadline_ms
+    )
+
+
+def fetch_again(execution: Execution, task: Task) -> None:
+    """ASSIGNED -> ASSIGNED, with new time. The source keeps its fee, or the executor would gain by a false complaint."""
+    assert task.executor is not None
+    take_back(execution, replace(task, result=None, excluded=(task.offer.source,)), "UNAVAILABLE")
+    assign(execution, execution.state.tasks[task.offer_id], task.executor, task.round, task.weight, task.expected_ms)
 
 
 def take_back(execution: Execution, task: Task, reason: str) -> None:

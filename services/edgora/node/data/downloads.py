@@ -81,6 +81,8 @@ class Downloads:
                 failures.append(f"server {server}: {error.detail}")
             except WireError:
                 failures.append(f"server {server}: it sends a wrong manifest")
+            if (brought := await self._files.find(file_id)) is not None:
+                return brought.manifest
         raise Unavailable("; ".join([f"no server gives file 0x{file_id.hex()}", *failures[:4]]))
 
     async def complete(

@@ -5,18 +5,19 @@
 f is the number of faulty servers that the platform tolerates. A task's source is the server that its UE uploaded to.
 
 If the ledger takes a task away again, the task's worker is cancelled at whatever step it has reached. If anything that
-the task needs cannot be fetched in time, the result is filed as UNAVAILABLE. No server loses reputation for that, and
-another server gets the task. The same is filed if the task is late because it arrived slowly, and if this server
-cannot keep what auditors would ask of it. A run that is stopped, for its time or by its UE, is filed like one with an empty output.
+the task needs does not arrive in time, this server asks once to keep the task, so that the UE can bring it. Then it
+files UNAVAILABLE, as it does if it cannot keep what auditors would ask of it. No server loses reputation for that, and
+another server gets the task. A run that is stopped, for its time or by its UE, is filed like one with an empty output.
 """
 
 import asyncio
 import logging
 import secrets
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -47,12 +48,13 @@ from edgora.wire.tasks.runtimes import INSTALLED
 
 __all__ = ["Runs"]
 
+T = TypeVar("T")
 _log = logging.getLogger("edgora.duty.runs")
 FETCH_ATTEMPTS = 4
 """The number of attempts to fetch a task's input and module."""
 FETCH_RETRY_S = 0.5
 WITHHELD_FETCH_ATTEMPTS = 24
-"""The number of attempts if the source withheld the input from an earlier executor.
+"""The number of attempts if the source has withheld the input before.
 
 The extra attempts give the UE time to notice and to upload the input to this server.
 """
@@ -213,7 +215,9 @@ class Runs:
         transfers_ms = max(0, duty.expected_ms - duty.promised_ms) + self._member.market.params.slack_ms
         came_late = duty.offer.source != self._member.index and fetched_ms - began_ms > transfers_ms
         too_late = f"it took {fetched_ms - began_ms} ms to arrive, which left too little time"
-        if came_late and outcome.code is ResultCode.WALL:
+        if came_late and outcome.code in {ResultCode.WALL, ResultCode.UNAVAILABLE} and self._may_fetch_again(duty):
+            outcome = RunOutcome(ResultCode.NO_KEY, detail=too_late)
+        elif came_late and outcome.code is ResultCode.WALL:
             outcome = await self._runner.give_up(record, too_late)
         if outcome.sealed_output is None:  # only a paid run has a result to keep
             await self._file(duty, outcome)
@@ -244,6 +248,20 @@ class Runs:
         await self._file(duty, outcome, outcome.sealed_output.cipher_digest, held)
         return None
 
+    def _may_fetch_again(self, duty: RunDuty) -> bool:
+        """Whether a filing of NO_KEY lets this server keep the task."""
+        is_first_fetch = not (duty.reopened or duty.input_withheld or duty.offer.source == self._member.index)
+        return is_first_fetch and self._member.market.rules.second_fetches
+
+    def _fetch_ends_ms(self, duty: RunDuty) -> int:
+        """A source may send at any rate, and a server that has filed nothing in time is the late one."""
+        deadline_ms, slack_ms = duty.offer.deadline_ms, self._member.market.params.slack_ms
+        latest_ms = min(duty.file_by_ms - FILE_LEAD_MS, deadline_ms)
+        half_spare_ms = (deadline_ms - duty.assigned_ms - duty.expected_ms - slack_ms) // 2
+        if self._may_fetch_again(duty) and half_spare_ms > max(0, duty.expected_ms - duty.promised_ms) + slack_ms:
+            return min(latest_ms, duty.assigned_ms + half_spare_ms)  # the other half is for the UE to bring it
+        return latest_ms
+
     def _set_progress(self, duty: RunDuty, code: str, *numbers: int) -> None:
         self.progress[duty.offer_id] = Reason(code, duty.offer_id.hex(), numbers)
 
@@ -259,10 +277,9 @@ class Runs:
             ):  # our next advert takes the task from us, and it keeps its retry
                 await asyncio.sleep(self._seconds_until(duty.file_by_ms - FILE_LEAD_MS))
             return RunOutcome(ResultCode.UNAVAILABLE, detail=f"this server does not have the engine {duty.engine}")
-        # A source may send at any rate, and a server that has filed nothing in time is the late one.
-        latest_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms)
+        missing = ResultCode.NO_KEY if self._may_fetch_again(duty) else ResultCode.UNAVAILABLE
         try:
-            async with asyncio.timeout(self._seconds_until(latest_ms)) as work.fetch_timeout:
+            async with asyncio.timeout(self._seconds_until(self._fetch_ends_ms(duty))) as work.fetch_timeout:
                 if not work.control.cancelled:
                     if offer.source != self._member.index:
                         await self._pacing.transfer(offer.source, offer.input_octets + offer.file_bytes)
@@ -270,12 +287,12 @@ class Runs:
         except TimeoutError:
             pass
         except Unavailable as error:
-            return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
+            return RunOutcome(missing, detail=error.detail)
         finally:
             work.fetch_timeout = None
         if work.control.cancelled:
             return RunOutcome(ResultCode.CANCELLED, detail="cancelled before it began")
-        return RunOutcome(ResultCode.UNAVAILABLE, detail=f"only {work.done} of {work.total} bytes arrived in time")
+        return RunOutcome(missing, detail=f"only {work.done} of {work.total} bytes arrived in time")
 
     async def _fetch_with_retries(self, duty: RunDuty, work: _Work, pins: AsyncExitStack) -> _Fetched | RunOutcome:
         """Raises Unavailable if all attempts fail."""
@@ -290,17 +307,15 @@ class Runs:
                 await asyncio.sleep(FETCH_RETRY_S)
         return await self._fetch(duty, work, pins)
 
-    async def _fetch_input(self, duty: RunDuty) -> InputRecord:
-        # Auditors may ask for it after a power cut, and the source need not help out.
-        fetch = partial(
-            self._bulk.sealed_input, duty.offer_id, duty.offer, [duty.offer.source], durable=auditable(duty.offer)
-        )
+    async def _fetched_or_brought(
+        self, duty: RunDuty, area: StorageArea, key: bytes, fetch: Callable[[], Awaitable[T]]
+    ) -> T:
         if not duty.input_withheld:
             return await fetch()
-        # The UE may bring the input meanwhile, which a source that sends it slowly must not hide.
+        # The UE may bring it meanwhile, which a source that sends it slowly must not hide.
         from_source = asyncio.ensure_future(fetch())
         try:
-            while not from_source.done() and not self._bulk.has(StorageArea.INPUTS, duty.offer_id):
+            while not from_source.done() and not self._bulk.has(area, key):
                 await asyncio.wait([from_source], timeout=FETCH_RETRY_S)
             return from_source.result() if from_source.done() else await fetch()
         finally:
@@ -309,7 +324,9 @@ class Runs:
 
     async def _fetch(self, duty: RunDuty, work: _Work, pins: AsyncExitStack) -> _Fetched | RunOutcome:
         offer = duty.offer
-        record = await self._fetch_input(duty)
+        # Auditors may ask for it after a power cut, and the source need not help out.
+        fetch_input = partial(self._bulk.sealed_input, duty.offer_id, offer, [offer.source], durable=auditable(offer))
+        record = await self._fetched_or_brought(duty, StorageArea.INPUTS, duty.offer_id, fetch_input)
 
         def report_files(have: int, total: int) -> None:
             work.advance(have, total)
@@ -325,7 +342,8 @@ class Runs:
         wasm = None
         if lacks_copy or not self._runner.has_module(offer.module_digest, offer.runtime):
             servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
-            wasm = await self._bulk.fetch_module(offer.module_digest, servers, offer.module_bytes)
+            fetch_module = partial(self._bulk.fetch_module, offer.module_digest, servers, offer.module_bytes)
+            wasm = await self._fetched_or_brought(duty, StorageArea.MODULES, offer.module_digest, fetch_module)
         # Who files a result and cannot hand its auditors the task is fined.
         if auditable(offer) and not self._bulk.has(StorageArea.INPUTS, duty.offer_id):
             return await self._runner.give_up(record, "there is no disk space to keep the input for auditors")

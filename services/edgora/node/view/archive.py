@@ -305,9 +305,10 @@ class Archive:
         event = item.event
         match event:
             case events.TaskAssigned():
+                is_renewed = task.round == event.round
                 task.state, task.executor, task.round = TaskState.ASSIGNED, event.executor, event.round
                 task.assigned_ms, task.expected_ms, task.file_by_ms = item.time_ms, event.expected_ms, event.file_by_ms
-                if event.round in self.rounds:
+                if event.round in self.rounds and not is_renewed:
                     self.rounds[event.round].assigned.append(event)
             case events.TaskReopened():
                 task.state, task.executor, task.assigned_ms, task.result = TaskState.OPEN, None, None, None

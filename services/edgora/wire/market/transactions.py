@@ -198,7 +198,7 @@ class ResultCode(IntEnum):
     UNAVAILABLE = 8
     """The server could not run the task, e.g. because it could not fetch the input or the module."""
     NO_KEY = 9
-    """Only auditors file this code. It means that the auditor did not get the input, its key, the files or the module."""
+    """A server did not get the input, its key, the files or the module. No task ends with this code."""
     SLOW = 10
     """The run was stopped, because it had used its processor time."""
     CANCELLED = 11
