@@ -54,6 +54,7 @@ class ModelTask:
     fuel: int = 0
     done_ms: int = 0
     reopened: int = 0
+    fetched_again: bool = False
     kept: bool = False
     """Its source did not forward the input, so the executor gets all of the price."""
     audits: dict[int, int] = field(default_factory=dict)
@@ -165,6 +166,9 @@ class Model:
     def on_TaskAssigned(self, event: TaskAssigned, now) -> None:
         task = self.tasks[event.offer_id]
         assert task.state == S.OPEN
+        if task.reopened and task.first == event.executor:
+            assert (task.reopened, task.first_code, task.fetched_again) == (1, ResultCode.UNAVAILABLE, False)
+            task.reopened, task.kept, task.fetched_again = 0, False, True
         task.state, task.executor, task.assigned_ms, task.weight = S.ASSIGNED, event.executor, now, event.weight
         task.timed = {} if self.market.version >= 3 else None
         server = self.market.server(event.executor)
@@ -181,6 +185,7 @@ class Model:
             task.first = event.server
         if event.reason.code == "HANDED_OVER":
             task.kept = False
+        task.kept |= task.fetched_again and task.reopened > 0
         if event.reason.code == "WALL":
             self._late(event.server, task, now)
         if event.reason.code == "OVERDUE":

@@ -277,6 +277,8 @@ class Watch:
         self._instance: RoundInstance | None = open_round.instance if open_round is not None else None
         self._accepted_values: dict[int, int] = {}
         """Values of the open round's accepted proposals, recomputed, by server."""
+        self._unfetched: dict[bytes, int | None] = {}
+        """The executor that could not fetch a task and may keep it; None once the task has been assigned again."""
         self._choices: set[tuple[bytes, int | None]] = set()
         """The (offer id, server) pairs that the block's latest round close chose."""
         batch = market.batch()
@@ -314,6 +316,7 @@ class Watch:
         for offer_id in forgotten:
             self._moved_wei.pop(offer_id, None)
             self._offers.pop(offer_id, None)
+            self._unfetched.pop(offer_id, None)
         self._states = states
 
     # ---- J4: payments and fines
@@ -339,7 +342,16 @@ class Watch:
             self._instance, self._accepted_values = event.instance, {}
         elif isinstance(event, events.RoundClosed):
             yield from self._check_round_close(event)
-        elif isinstance(event, events.TaskAssigned) and (event.offer_id, event.executor) not in self._choices:
+        elif isinstance(event, events.TaskReopened) and event.reason.code == "UNAVAILABLE":
+            self._unfetched.setdefault(event.offer_id, event.server)
+        elif isinstance(event, events.TaskAssigned):
+            yield from self._check_assignment(event)
+
+    def _check_assignment(self, event: events.TaskAssigned) -> Iterator[str]:
+        is_kept = self._unfetched.get(event.offer_id) == event.executor
+        if event.offer_id in self._unfetched:
+            self._unfetched[event.offer_id] = None
+        if not is_kept and (event.offer_id, event.executor) not in self._choices:
             yield f"J5: task {event.offer_id.hex()[:8]} went to server {event.executor}, no close chose that"
 
     def _check_receipt(self, event: events.TaskFinal) -> Iterator[str]:

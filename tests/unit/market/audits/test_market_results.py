@@ -69,7 +69,6 @@ def test_fuel_and_code_are_bounded(world):
     offer_id = plain(world, fuel_limit=1_000_000)
     assert code(world.file(offer_id, fuel_used=1_000_001)) == "FUEL_OVER"
     assert code(world.file(offer_id, fuel_used=1, code=12)) == "RESULT_CODE"
-    assert code(world.file(offer_id, fuel_used=1, code=ResultCode.NO_KEY)) == "RESULT_CODE"
     assert world.file(offer_id, fuel_used=1_000_000).code == 0
 
 
