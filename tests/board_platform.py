@@ -14,6 +14,7 @@ from edgora.ue.plan import draw_arrivals
 from edgora.ue.records import FleetRun
 from edgora.wire.tasks.classes import is_class
 from embedded import Embedded
+from waiting import until
 
 SHOTS = Path(__file__).parents[1] / "run" / "browser"
 """Where pictures are kept; not under version control."""
@@ -40,16 +41,17 @@ def wait_for_classes(nodes: Sequence[str], count: int) -> None:
     def offered(server: Any) -> int:
         return sum(map(is_class, server["advert"]["terms"]["runtimes"]))
 
-    for url in nodes:
-        while min(map(offered, httpx2.get(f"{url}/v1/servers", timeout=60).json()["items"])) < count:
-            time.sleep(0.3)
+    def least(url: str) -> int:
+        return min(map(offered, httpx2.get(f"{url}/v1/servers", timeout=60).json()["items"]))
+
+    until(lambda: min(map(least, nodes)) >= count, 0.3)
 
 
 class BoardPlatform(Embedded):
     """An embedded platform with a board, and what a fleet did on it."""
 
-    def __init__(self, *settings: str, **how: Any) -> None:
-        super().__init__(*SCENARIO, *settings, board=free_port(), **how)
+    def __init__(self, *settings: str, paced: bool = True, **how: Any) -> None:
+        super().__init__(*SCENARIO, *settings, board=free_port(), paced=paced, **how)
         self.fleet: FleetRun | None = None
         self._played_s = 0.0
 

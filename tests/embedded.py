@@ -1,6 +1,6 @@
-"""The embedded platform for tests: a `Cluster` on a thread with an event loop of its own.
+"""The platform of `edgora demo`, for tests that need real sockets, consensus or a chain. All others use `virtual`.
 
-    with Embedded("market.audit_bps=0") as platform:
+    with Embedded() as platform:
         with platform.client() as ue:                   # the blocking client, in the test's own thread
             ue.compute(order_for_kernel("sobel", photo(), {}))
         platform.run(platform.cluster.nodes[3].stop())   # what must happen in the platform's loop
@@ -33,16 +33,8 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.tasks.inputs import TaskInput
 from hosted import Hosted
 
-QUICK = (
-    "market.batch_ms=300",
-    "market.audit_bps=0",
-    "market.draw_ms=60000",
-    "fleet.tasks=1",
-    "plan.cancelled=0",
-    "plan.expired=0",
-)
-"""Over the demo's settings: batches at once, no audits, not even where a witness is slow to say so; tests that want them
-say so."""
+QUICK = ("market.batch_ms=300", "fleet.tasks=1", "plan.cancelled=0", "plan.expired=0")
+"""Over the demo's settings: in real time, a test cannot wait for the usual batch."""
 
 ECHO = """
 (module
@@ -93,8 +85,7 @@ class Embedded(Hosted):
         self,
         *settings: str,
         folder: Path | None = None,
-        quick: bool = True,
-        paced: bool = True,
+        paced: bool = False,
         board: int | None = None,
         phones: str = "",
     ) -> None:
@@ -103,7 +94,7 @@ class Embedded(Hosted):
         paced: servers have stated speeds and whole asks, so that times and sums can be worked out by hand. Otherwise
         they sell their processor, as those of `edgora up` do.
         """
-        plan = load(None, [*DEMO_SETTINGS, f"paced={str(paced).lower()}", *(QUICK if quick else ()), *settings])
+        plan = load(None, [*DEMO_SETTINGS, f"paced={str(paced).lower()}", *QUICK, *settings])
         self.cluster = Cluster(plan, folder, board, phones=phones)
         super().__init__(asyncio.new_event_loop())
 

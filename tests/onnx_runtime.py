@@ -1,6 +1,6 @@
 """The runtime `onnx` for the tests that need it. All others run without it (`conftest.py`).
 
-    with onnx_offered(), Embedded(paced=False) as platform: ...
+    with onnx_offered(), Virtual() as platform: ...
 
 The first use on a machine compiles it, so give such tests `@pytest.mark.timeout(INSTALL_S)`. No pytest in here.
 """

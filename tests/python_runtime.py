@@ -1,6 +1,6 @@
 """The runtime `python` for the tests that need it. All others run without it (`conftest.py`).
 
-    with python_offered(), Embedded(paced=False) as platform: ...
+    with python_offered(), Virtual() as platform: ...
 
 The first use on a machine builds it, so give such tests `@pytest.mark.timeout(INSTALL_S)`. No pytest in here.
 """

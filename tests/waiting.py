@@ -4,7 +4,10 @@ import asyncio
 import inspect
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from contextlib import suppress
+from typing import Any, TypeVar
+
+import httpx2
 
 T = TypeVar("T")
 
@@ -16,7 +19,7 @@ def until(find: Callable[[], T], pause_s: float = 0.1) -> T:
     return found
 
 
-async def eventually(find: Callable[[], T | Awaitable[T]], pause_s: float = 0.1) -> T:
+async def eventually(find: Callable[[], T | Awaitable[T]], pause_s: float = 0.2) -> T:
     """The same in an event loop. `find` may be asynchronous."""
     while True:
         found = find()
@@ -25,3 +28,15 @@ async def eventually(find: Callable[[], T | Awaitable[T]], pause_s: float = 0.1)
         if found:
             return found
         await asyncio.sleep(pause_s)
+
+
+async def until_served(url: str, holds: Callable[[Any], object] = bool) -> Any:
+    """Return the JSON at a URL once it is as wanted. Its server may not be up yet."""
+
+    async def look() -> Any:
+        with suppress(httpx2.TransportError):
+            answer = await http.get(url)
+            return answer.status_code == 200 and holds(answer.json()) and answer.json()
+
+    async with httpx2.AsyncClient(timeout=60, trust_env=False) as http:
+        return await eventually(look)

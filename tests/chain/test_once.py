@@ -37,6 +37,7 @@ from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import Phase, Vote
 from edgora.wire.ledger.members import Handover, Member, members_hash
 from edgora.wire.ledger.pbft import SignedVote
+from sizes import sized
 
 SEED = os.environ.get("EDGORA_TEST_SEED", "0")
 GENESIS = keccak(b"once")
@@ -255,6 +256,6 @@ async def test_a_deposit_is_made_once_whatever_is_answered_to_its_send_or_for_it
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", FLOWS)
+@pytest.mark.parametrize("name", sized(["wallet deposit", "settling"], list(FLOWS)))
 async def test_a_flow_pays_once_whatever_befalls_any_of_its_calls(anvil: Direct, name: str) -> None:
     await check(anvil, name, lambda method: [*FAULTS, *GARBLES] if method == SEND else READ_FAULTS)

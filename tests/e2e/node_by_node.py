@@ -5,12 +5,10 @@ import json
 import math
 import os
 from asyncio.subprocess import Process
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import NamedTuple
-
-import httpx2
 
 from e2e.local_platform import EDGORA
 from e2e.stack import run
@@ -27,6 +25,7 @@ from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import Fleet, Refunds, draw_arrivals, with_duration
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.market.events import Verdict
+from waiting import until_served
 
 NODES = range(4)
 
@@ -42,16 +41,6 @@ class Installation(NamedTuple):
 
 
 THIS = Installation(EDGORA, os.environ)
-
-
-async def until(url: str, holds: Callable[[httpx2.Response], bool]) -> None:
-    """Return once the answer is as wanted; pytest ends what would never be."""
-    async with httpx2.AsyncClient(timeout=60, trust_env=False) as http:
-        while True:
-            with suppress(httpx2.HTTPError):
-                if holds(await http.get(url)):
-                    return
-            await asyncio.sleep(0.2)
 
 
 class Load:
@@ -110,7 +99,7 @@ class Consortium:
                 where = {"env": installation.env, "stdout": log, "stderr": log, **default_group().popen_options}
                 self._running[number] = await asyncio.create_subprocess_exec(*command, **where)
         for number in installations:
-            await until(f"{self.urls[number]}/readyz", lambda answer: answer.is_success)
+            await until_served(f"{self.urls[number]}/readyz")
 
     async def stop(self, number: int) -> None:
         if (node := self._running.pop(number, None)) is not None:

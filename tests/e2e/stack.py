@@ -10,7 +10,7 @@ import json
 import os
 import secrets
 import subprocess
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import cache, cached_property
 from pathlib import Path
@@ -26,6 +26,7 @@ from edgora.adapters.net.loopback import free_port
 from edgora.client import AsyncClient, Wallet
 from edgora.client.keys.trust import unhex
 from edgora.wire import rest
+from waiting import eventually
 
 T = TypeVar("T")
 
@@ -35,7 +36,6 @@ ONE_SHOTS = ("genesis", "deployer")
 PLATFORM = ("chain", "redis", "node0", "node1", "node2", "node3", "allocator", "board", "gateway")
 SERVICES = (*PLATFORM, "faults", "prometheus")
 VOLUMES = ("genesis", "deployer", "chain", "node0", "node1", "node2", "node3")
-_POLL_S = 0.2
 _POLL_ENGINE_S = 1.0
 _ENDLESS_S = 600.0
 CONTAINER_TIMEOUT = pytest.mark.timeout(_ENDLESS_S, func_only=True)
@@ -84,18 +84,6 @@ def run(
         words = (done.stdout + done.stderr).decode(errors="replace")[-4000:]
         raise AssertionError(f"{' '.join(command)} ended with {done.returncode}:\n{words}")
     return done
-
-
-async def until(what: str, ask: Callable[[], Awaitable[T]], poll_s: float = _POLL_S) -> T:
-    """Ask until the answer is true."""
-    answer: T | None = None
-    try:
-        async with asyncio.timeout(_ENDLESS_S):
-            while not (answer := await ask()):
-                await asyncio.sleep(poll_s)  # neither the engine nor REST has an event for what is asked here
-    except TimeoutError:
-        raise AssertionError(f"still not: {what}; last answer {answer!r}") from None
-    return answer
 
 
 class Stack:
@@ -192,9 +180,10 @@ class Stack:
             return not sick
 
         try:
-            await until("all containers healthy", look, _POLL_ENGINE_S)
-        except AssertionError as error:
-            raise AssertionError(f"{error}: {sick}") from None
+            await eventually(look, _POLL_ENGINE_S)
+        finally:
+            if sick:
+                print(f"not healthy: {sick}")
         await self.quorum()
 
     async def quorum(self, nodes: Sequence[int] = NODES) -> None:
@@ -209,7 +198,7 @@ class Stack:
                 replies = await asyncio.gather(*(self._status(http, i, "/readyz") for i in NODES))
                 return all(replies[i] is not None for i in nodes) and sum(code == 200 for code in replies) >= 3
 
-            await until(f"nodes {list(nodes)} answer and a quorum is ready", look)
+            await eventually(look)
 
     async def _status(self, http: httpx2.AsyncClient, node: int, path: str) -> int | None:
         try:
@@ -222,7 +211,7 @@ class Stack:
             fleet = (await asyncio.to_thread(self.containers)).get("fleet")
             return fleet is None or fleet["State"]["Status"] == "exited"
 
-        await until("the fleet is done", ended, _POLL_ENGINE_S)
+        await eventually(ended, _POLL_ENGINE_S)
 
     # ---- nodes
 
@@ -273,7 +262,7 @@ class Stack:
         async def look() -> bool:
             return await self.height(node) >= goal
 
-        await until(f"node {node} at height {goal}", look)
+        await eventually(look)
 
     async def headers(self, node: int, upto: int) -> dict[int, str]:
         """Height -> block hash by one node's ledger; a state transfer leaves out what came before it."""

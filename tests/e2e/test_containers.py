@@ -27,7 +27,6 @@ from e2e.stack import (
     docker_client,
     run_container,
     told,
-    until,
     volumes_tell,
 )
 from edgora.client import Program
@@ -36,6 +35,7 @@ from edgora.kernels.bundled import verify_output
 from edgora.kernels.images import photo
 from edgora.wire import rest
 from first_curl import assert_curl_returns_edges
+from waiting import eventually
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
@@ -191,7 +191,7 @@ async def test_the_board_names_the_nodes_as_this_host_reaches_them_and_they_answ
             told = (await browser.get(f"{origin}/board.json")).json()
             return [node["url"] for node in told["nodes"]] == stack.urls
 
-        await until("the board has learned the nodes' public URLs", learned)
+        await eventually(learned)
         page = await browser.get(origin)
         assert (page.status_code, page.headers["content-type"]) == (200, "text/html; charset=utf-8")
         assert " ".join(("connect-src 'self'", *stack.urls)) in page.headers["content-security-policy"]
@@ -229,7 +229,7 @@ async def test_all_papers_took_part(stack: Stack) -> None:
             await settles(stack)  # on a busy machine, proposals come too late: this opens another round of each kind
             return False
 
-        await until("exact has won a round, and baas:exact has granted", both_have_won)
+        await eventually(both_have_won)
 
 
 def test_doctor_finds_the_stack_in_order_and_its_ports_taken(stack: Stack, tmp_path) -> None:

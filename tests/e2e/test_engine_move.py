@@ -9,12 +9,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from e2e.node_by_node import NODES, THIS, Consortium, Installation, Load, founded, until
+from e2e.node_by_node import NODES, THIS, Consortium, Installation, Load, founded
 from e2e.stack import run
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import AsyncClient, Program
 from edgora.compute.runtimes import engine_ids
 from embedded import binary, wallet
+from waiting import until_served
 
 pytestmark = [
     pytest.mark.slow,
@@ -46,10 +47,10 @@ async def until_counting(consortium: Consortium, version: str | None) -> None:
     """Return once engines of this version count for both runtimes, or none does."""
 
     def holds(answer) -> bool:
-        engines = [runtime["engine"] for runtime in answer.json()["runtimes"]]
+        engines = [runtime["engine"] for runtime in answer["runtimes"]]
         return len(engines) == 2 and all(version in (engine or "") if version else not engine for engine in engines)
 
-    await until(f"{consortium.urls[3]}/v1/info", holds)
+    await until_served(f"{consortium.urls[3]}/v1/info", holds)
 
 
 async def test_no_task_is_lost_nobody_is_fined_and_tasks_that_wait_say_why(newer: Installation, tmp_path: Path) -> None:
@@ -60,7 +61,7 @@ async def test_no_task_is_lost_nobody_is_fined_and_tasks_that_wait_say_why(newer
         async def move(number: int) -> None:
             await consortium.stop(number)
             await consortium.start({number: newer})
-            await until(f"{consortium.urls[number]}/v1/servers/{number}", lambda answer: NEWER in answer.text)
+            await until_served(f"{consortium.urls[number]}/v1/servers/{number}", lambda answer: NEWER in str(answer))
 
         await consortium.start(dict.fromkeys(NODES, THIS))
         load = Load(consortium.nodes)
@@ -79,10 +80,10 @@ async def test_no_task_is_lost_nobody_is_fined_and_tasks_that_wait_say_why(newer
 
             def both_runtimes_wait(answer) -> bool:
                 assert not program.done(), program.result()
-                waiting = [task for task in answer.json()["items"] if "too few servers could audit" in task["why"]]
+                waiting = [task for task in answer["items"] if "too few servers could audit" in task["why"]]
                 return {task["offer"]["long"]["runtime"] for task in waiting} == {"", "wasi"}
 
-            await until(f"{last}/v1/tasks?state=OPEN", both_runtimes_wait)
+            await until_served(f"{last}/v1/tasks?state=OPEN", both_runtimes_wait)
 
             await move(2)
             await until_counting(consortium, NEWER)

@@ -9,11 +9,12 @@ from typing import NamedTuple
 import httpx2
 import pytest
 
-from e2e.stack import CONTAINER_TIMEOUT, NODES, PATIENCE_MS, Stack, docker_client, until
+from e2e.stack import CONTAINER_TIMEOUT, NODES, PATIENCE_MS, Stack, docker_client
 from edgora.client import AsyncClient, Ticket, Wallet
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
+from waiting import eventually
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
@@ -44,7 +45,7 @@ async def broken(stack: Stack, node: int, what: str) -> str:
         assert reply.status_code == 200 or "refuses" in reply.text, reply.text
         return str(reply.json()["state"]) if reply.status_code == 200 else ""
 
-    return await until(f"{what} node {node}", done)
+    return await eventually(done)
 
 
 class Load(NamedTuple):
@@ -68,7 +69,7 @@ class Load(NamedTuple):
                 client.session.nodes.append(client.session.nodes.pop(0))
                 return None
 
-        ticket = await until("an order is acknowledged", acknowledged)
+        ticket = await eventually(acknowledged)
         assert ticket is not None
         self.tickets.append(ticket)
         self.ends.append(asyncio.create_task(client.finish(ticket.task, PATIENCE_MS)))
@@ -109,14 +110,14 @@ async def _named(stack: Stack, victim: int) -> None:
     async def silent() -> bool:
         return f"silent: {victim}" in (await stack.get(other, "/v1/status", rest.Status)).sentence
 
-    await until("status names the killed node", silent)
+    await eventually(silent)
 
     async def alerted() -> bool:
         alerts = httpx2.get(f"http://127.0.0.1:{stack.prometheus_port}/api/v1/alerts", timeout=60).json()
         told = [a["labels"] for a in alerts["data"]["alerts"] if a["labels"]["alertname"] == "EdgoraNodeDown"]
         return [labels["instance"] for labels in told] == [f"node{victim}:8000"]
 
-    await until("the alert names it", alerted)
+    await eventually(alerted)
 
 
 async def _one_history(stack: Stack, ended: Sequence[rest.Task]) -> None:

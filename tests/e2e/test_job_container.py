@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from e2e.stack import CONTAINER_TIMEOUT, Stack, until
+from e2e.stack import CONTAINER_TIMEOUT, Stack
+from waiting import eventually
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
@@ -26,10 +27,7 @@ async def reaches(stack: Stack, job: str, state: str, *, with_file: str | None =
         files = {file["name"] for file in last["files"]}
         return last["state"] == state and (with_file is None or with_file in files)
 
-    try:
-        await until(f"job {state}", look)
-    except AssertionError as error:
-        raise AssertionError(f"{error}: {last}") from None
+    await eventually(look)
     return last
 
 

@@ -28,6 +28,7 @@ from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.transactions import NO_RATE_LIMITS
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.founding import read_member
+from waiting import until_served
 
 pytestmark = [
     pytest.mark.slow,
@@ -101,19 +102,6 @@ async def edgora(*arguments: object) -> None:
     assert process.returncode == 0, said.decode()
 
 
-async def until(url: str, holds: Callable[[dict[str, Any]], bool]) -> None:
-    """Return once the resource there is as wanted. The node may not be up yet; pytest ends what would never be."""
-    async with httpx2.AsyncClient(timeout=60) as http:
-        while True:
-            try:
-                answer = await http.get(url)
-                if answer.status_code == 200 and holds(answer.json()):
-                    return
-            except httpx2.HTTPError:
-                pass
-            await asyncio.sleep(0.2)
-
-
 async def test_a_lost_server_is_replaced(nodes: NodeProcesses, run: Path, tmp_path: Path) -> None:
     home, work = tmp_path / "new", order_for_kernel("hashpuzzle", b"", {})
     url, links = f"http://127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
@@ -139,10 +127,10 @@ async def test_a_lost_server_is_replaced(nodes: NodeProcesses, run: Path, tmp_pa
             *EDGORA, "node", "run", "--index", str(NEW), "--links", others, "--link-bind", links, *map(str, where)
         )
         try:
-            await until(f"{nodes.urls[0]}/v1/servers", lambda told: len(told["items"]) > NEW)
+            await until_served(f"{nodes.urls[0]}/v1/servers", lambda told: len(told["items"]) > NEW)
             for server in (0, 1, 3):
                 await edgora("consortium", "rotate", LOST, home / "member.json", "--home", run / f"node{server}")
-            await until(f"{url}/v1/info", lambda told: told["epoch"] == 1)
+            await until_served(f"{url}/v1/info", lambda told: told["epoch"] == 1)
             await nodes.kill(3)  # now nothing is ordered without the new one's vote
             assert (await ue.compute(work)).output
         finally:

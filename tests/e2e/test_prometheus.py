@@ -5,7 +5,8 @@ from pathlib import Path
 import httpx2
 import pytest
 
-from e2e.stack import CONTAINER_TIMEOUT, ROOT, Stack, run_container, until
+from e2e.stack import CONTAINER_TIMEOUT, ROOT, Stack, run_container
+from waiting import eventually
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
@@ -74,8 +75,8 @@ async def test_it_watches_the_platform(stack: Stack) -> None:
         async def recorded() -> bool:
             return await value("edgora:nodes_up:count") == [4.0] and await value("edgora:quorum:votes") == [3.0]
 
-        await until("four nodes and four allocators are scraped", all_up)
-        await until("the recording rules were evaluated", recorded)
+        await eventually(all_up)
+        await eventually(recorded)
         (height,) = await value("edgora:committed_height:max")
         assert height >= 1
         assert all(0 < ratio < 1 for ratio in await value("edgora:disk_free:ratio"))
@@ -88,7 +89,7 @@ async def test_it_watches_the_platform(stack: Stack) -> None:
             """After a restart it has to see all nodes again. How full the disk is, is this machine's affair."""
             return await value('ALERTS{alertstate="firing", alertname!="EdgoraDiskNearlyFull"}') == []
 
-        await until("nothing fires", calm)
+        await eventually(calm)
 
 
 def test_its_configuration_cannot_be_written(stack: Stack) -> None:

@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from e2e.stack import CONTAINER_TIMEOUT, PATIENCE_MS, ROOT, SERVICES, Stack, run, until
+from e2e.stack import CONTAINER_TIMEOUT, PATIENCE_MS, ROOT, SERVICES, Stack, run
 from edgora.client.kernels import order_for_kernel
 from edgora.wire import rest
+from waiting import eventually
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
@@ -41,13 +42,13 @@ async def test_a_lost_server_is_replaced_in_containers(stack: Stack, tmp_path: P
             info = await stack.get(LOST, "/v1/info", rest.Info)
             return (info.server, info.epoch) == (NEW, 1)
 
-        await until("the new server is in the new epoch", votes)
+        await eventually(votes)
         async with stack.contract() as chain:
 
             async def followed() -> bool:
                 return (await chain.head()).epoch == 1
 
-            await until("the contract has the new validators", followed)
+            await eventually(followed)
         stack.compose("stop", "node3")  # now nothing is ordered without the new one's vote
         assert (await ue.compute(work)).output
     stack.env["EDGORA_NODE2_INDEX"] = str(NEW)

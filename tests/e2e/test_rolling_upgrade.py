@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from e2e.local_platform import EDGORA
-from e2e.node_by_node import NODES, THIS, Installation, Load, founded, until
+from e2e.node_by_node import NODES, THIS, Installation, Load, founded
 from e2e.stack import ROOT, run
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import Program
@@ -22,6 +22,7 @@ from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.kernels.images import photo
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import Embedded, binary
+from waiting import until_served
 
 pytestmark = [
     pytest.mark.slow,
@@ -89,7 +90,7 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
             status, said = await approve(plan)
             assert status == 0, said
         for url in consortium.urls:
-            await until(f"{url}/v1/info", lambda answer: answer.json()["rules"]["version"] == NEWEST_VERSION)
+            await until_served(f"{url}/v1/info", lambda answer: answer["rules"]["version"] == NEWEST_VERSION)
         await load.goes_on()
         await consortium.check(await load.end())
 
@@ -97,7 +98,7 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
 @pytest.fixture(scope="module")
 def todays_platform() -> Iterator[Embedded]:
     """Servers that sell their processor. They have run a task that no earlier release could have sent."""
-    with Embedded("market.audit_bps=10000", "market.draw_ms=2000", paced=False) as platform:
+    with Embedded("market.audit_bps=10000") as platform:
         with platform.client() as edge:
             edge.run(Program(binary('(module (memory (export "memory") 1) (func (export "_start")))'), verify=True))
         yield platform

@@ -11,9 +11,10 @@ import pytest
 from docker.errors import APIError
 
 from e2e.local_platform import EDGORA
-from e2e.stack import CONTAINER_TIMEOUT, NODES, ROOT, docker_client, run, until
+from e2e.stack import CONTAINER_TIMEOUT, NODES, ROOT, docker_client, run
 from edgora.adapters.net.loopback import free_port
 from edgora.kernels.images import photo
+from waiting import eventually
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
@@ -68,7 +69,7 @@ async def test_a_stack_has_a_task_computed_and_paid(swarm: str, tmp_path: Path) 
         return "result" in answer.json()
 
     deploy(ROOT / "deploy/swarm/chain.yml")
-    await until("the chain answers", lambda: rpc("eth_blockNumber"))
+    await eventually(lambda: rpc("eth_blockNumber"))
     genesis, secret = f"--folder={tmp_path}/genesis", f"--homes={tmp_path}/secret"
     urls = [f"http://127.0.0.1:{port}" for port in ports]
     edgora("genesis", genesis, secret, "--network-url=http://node{i}:8000", *(f"--public-url={url}" for url in urls))
@@ -82,7 +83,7 @@ async def test_a_stack_has_a_task_computed_and_paid(swarm: str, tmp_path: Path) 
             except httpx2.HTTPError:
                 return False
 
-    await until("four nodes are ready", ready)
+    await eventually(ready)
     nodes = [word for url in urls for word in ("--node", url)]
     user = edgora("wallet", "address").strip()
     assert await rpc("anvil_setBalance", user, hex(10**18))

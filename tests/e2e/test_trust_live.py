@@ -7,7 +7,6 @@ import tomllib
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-import httpx2
 import pytest
 from rich.console import Console
 
@@ -22,6 +21,7 @@ from edgora.deploy.launch.supervise import lie_file
 from edgora.deploy.scenario import load
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Dispute
+from waiting import until_served
 
 pytestmark = [
     pytest.mark.slow,
@@ -62,19 +62,6 @@ async def stakes(nodes):
         await chain.close()
 
 
-async def until(url, holds):
-    """Return the resource once it is as wanted. Its node may not be up yet; pytest ends what would never be."""
-    async with httpx2.AsyncClient(timeout=60) as http:
-        while True:
-            try:
-                answer = await http.get(url)
-                if answer.status_code == 200 and holds(answer.json()):
-                    return answer.json()
-            except httpx2.TransportError:
-                pass
-            await asyncio.sleep(0.2)
-
-
 async def audit_while_stalled(nodes, user):
     """Have a result audited while its executor's API process takes requests and answers none. Returns the task's URL."""
     task = (await user.compute(WORK)).task
@@ -89,10 +76,10 @@ async def test_a_node_that_lies_and_stalls_its_auditors_is_fined(tmp_path):
         lie_file(tmp_path / f"node{EXECUTOR}").write_text("false_result")
         try:
             task = await audit_while_stalled(nodes, user)
-            await until(f"{nodes.urls[0]}/v1/servers/{EXECUTOR}", lambda server: not server["live"])
-            ended = await until(task, lambda told: told["state"] != "DONE")
+            await until_served(f"{nodes.urls[0]}/v1/servers/{EXECUTOR}", lambda server: not server["live"])
+            ended = await until_served(task, lambda told: told["state"] != "DONE")
             assert (ended["state"], ended["reason"]["code"], ended["amount"]) == ("REFUNDED", "NO_KEY", "0")
-            await until(f"{nodes.urls[0]}/v1/batches", lambda page: any(b["settled_ms"] for b in page["items"]))
+            await until_served(f"{nodes.urls[0]}/v1/batches", lambda page: any(b["settled_ms"] for b in page["items"]))
         finally:
             await nodes.kill(EXECUTOR)
         after = await stakes(nodes)
@@ -114,7 +101,7 @@ async def test_a_node_that_is_killed_during_an_audit_and_returns_within_the_grac
             task = await audit_while_stalled(nodes, user)
         finally:
             await nodes.kill(EXECUTOR)
-        await until(task, lambda told: f"waits for server {EXECUTOR}, which has until" in told["why"])
+        await until_served(task, lambda told: f"waits for server {EXECUTOR}, which has until" in told["why"])
 
         # It comes back as its operator starts it, and is then stopped as its operator stops it.
         home = tmp_path / f"node{EXECUTOR}"
@@ -124,16 +111,17 @@ async def test_a_node_that_is_killed_during_an_audit_and_returns_within_the_grac
         )
         said = asyncio.ensure_future(node.stderr.read())
         try:
-            assert (await until(task, lambda told: told["state"] in {"SETTLED", "REFUNDED"}))["state"] == "SETTLED"
+            ended = await until_served(task, lambda told: told["state"] in {"SETTLED", "REFUNDED"})
+            assert ended["state"] == "SETTLED"
             assert await stakes(nodes) == before
-            await until(f"{nodes.urls[0]}/v1/servers/{EXECUTOR}", lambda server: server["live"])
+            await until_served(f"{nodes.urls[0]}/v1/servers/{EXECUTOR}", lambda server: server["live"])
             async with AsyncClient([nodes.urls[0]]) as other:
                 await other.compute(WORK)  # its result can be disputed for a while, so the node owes something
         finally:
             node.terminate()
             assert await node.wait() == 0
         assert b"stopping: takes no more work, and finishes what it owes" in await said
-        await until(f"{nodes.urls[0]}/v1/servers/{EXECUTOR}", lambda server: not server["advert"]["capacity"])
+        await until_served(f"{nodes.urls[0]}/v1/servers/{EXECUTOR}", lambda server: not server["advert"]["capacity"])
 
         for server in range(3):
             status = await edgora("consortium", "admit", EXECUTOR, "--home", tmp_path / f"node{server}")

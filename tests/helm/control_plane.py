@@ -6,8 +6,7 @@ import secrets
 import shutil
 import ssl
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from edgora.adapters.child_group import default_group
 from edgora.adapters.net.loopback import free_port
+from waiting import until
 
 PROGRAMS = Path(__file__).parents[2] / "run/kubernetes/bin"
 HELM = os.environ.get("EDGORA_HELM", str(PROGRAMS / "helm"))
@@ -43,11 +43,6 @@ class ControlPlane:
         """With it, a client knows this cluster and no other."""
         tools = f"{Path(HELM).parent}:{PROGRAMS}:{os.defpath}"
         return {"KUBECONFIG": str(self.folder / "kubeconfig"), "HOME": str(self.folder), "PATH": tools}
-
-
-def until(holds: Callable[[], object]) -> None:
-    while not holds():
-        time.sleep(0.1)
 
 
 @contextmanager

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from helm.control_plane import HELM, PROGRAMS, ControlPlane, control_plane, until
+from helm.control_plane import HELM, PROGRAMS, ControlPlane, control_plane
 from helm.kubelet import MEMBERS, QUORUM, Kubelet, running_kubelet
+from waiting import until
 
 pytestmark = [
     pytest.mark.slow,

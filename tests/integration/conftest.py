@@ -1,6 +1,6 @@
-"""One embedded platform for the modules whose tests leave it as they found it, and clusters of consensus nodes alone.
+"""Platforms for the modules whose tests leave it as they found it, and clusters of consensus nodes alone.
 
-Each test on the platform is a UE of its own. Its nodes and allocators write the spans of every task to a file, so that
+Each test is a UE of its own. In real time, nodes and allocators write the spans of every task to a file, so that
 tracing is on under all of these tests.
 """
 
@@ -11,6 +11,8 @@ import pytest
 
 from cluster import Cluster
 from edgora.client import Wallet
+from edgora.deploy.scenario import load
+from edgora.node.host.settings import AdvertSettings
 from embedded import Embedded
 from hosted import Hosted
 from virtual import Virtual
@@ -46,6 +48,15 @@ def platform(request: pytest.FixtureRequest) -> Iterator[Hosted]:
             yield running
     else:
         yield request.getfixturevalue("real_platform")
+
+
+@pytest.fixture
+def paced() -> Iterator[Virtual]:
+    """For tests of who takes a task: servers with stated speeds, which ask 24, 16, 20 and 12 gwei/Mfuel."""
+    city = load(None, ["paced=true"])
+    adverts = [AdvertSettings(**city.advert_settings(index)) for index in range(4)]
+    with Virtual(params=city.market_params(), adverts=adverts) as running:
+        yield running
 
 
 @pytest.fixture(scope="module")

@@ -6,10 +6,8 @@ misbehave while they run, inputs that nobody can open, money that is not there, 
 
 import asyncio
 import logging
-import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from typing import Any
 
 import httpx2
@@ -23,7 +21,10 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused
 from edgora.wire.ledger.blocks import Tx
 from edgora.wire.tasks.inputs import TaskInput
-from embedded import ECHO, Embedded, own_module, spin, wallet
+from embedded import ECHO, own_module, spin, wallet
+from virtual import Virtual
+
+pytestmark = pytest.mark.virtual
 
 RUN = """
 (module
@@ -77,7 +78,7 @@ MISBEHAVIOUR = {
 
 
 @pytest.fixture(scope="module")
-def misbehaved(platform: Embedded, rich: Wallet) -> dict[str, tuple[Ticket, Delivery, rest.Task]]:
+def misbehaved(platform: Virtual, rich: Wallet) -> dict[str, tuple[Ticket, Delivery, rest.Task]]:
     """All of them side by side, to the payment."""
 
     async def play() -> dict[str, tuple[Ticket, Delivery, rest.Task]]:
@@ -91,7 +92,7 @@ def misbehaved(platform: Embedded, rich: Wallet) -> dict[str, tuple[Ticket, Deli
             ends = await asyncio.gather(*(one(body) for body, _, _ in MISBEHAVIOUR.values()))
             return dict(zip(MISBEHAVIOUR, ends, strict=True))
 
-    return asyncio.run(play())
+    return platform.run(play())
 
 
 @pytest.mark.parametrize("what", MISBEHAVIOUR)
@@ -108,7 +109,7 @@ def test_a_module_that_misbehaves_is_paid_for_what_it_used(
     assert (ended.state, int(ended.amount)) == ("SETTLED", paid_fuel * ticket.offer.fine_price)
 
 
-def test_less_memory_than_a_module_starts_with(platform: Embedded, rich: Wallet) -> None:
+def test_less_memory_than_a_module_starts_with(platform: Virtual, rich: Wallet) -> None:
     with platform.client(rich) as ue:
         answer = ue.compute(own_module(RUN.format(body="(i64.const 0)"), b"x", memory_pages=1))
     assert (answer.code.name, answer.fuel_used) == ("MEMORY", 0)
@@ -132,7 +133,7 @@ def test_less_memory_than_a_module_starts_with(platform: Embedded, rich: Wallet)
     ids=["host import", "socket import", "no memory", "too much memory", "wrong signature"],
 )
 def test_a_module_that_may_not_run_is_refused_before_it_is_signed(
-    platform: Embedded, rich: Wallet, wat: str, word: str
+    platform: Virtual, rich: Wallet, wat: str, word: str
 ) -> None:
     journal = MemoryJournal()
     with platform.client(rich, journal=journal) as ue, pytest.raises(Refused) as refused:
@@ -142,7 +143,7 @@ def test_a_module_that_may_not_run_is_refused_before_it_is_signed(
     assert journal.tasks() == {}
 
 
-def test_a_binary_that_only_looks_like_a_module(platform: Embedded, rich: Wallet) -> None:
+def test_a_binary_that_only_looks_like_a_module(platform: Virtual, rich: Wallet) -> None:
     for wasm in (
         b"\x00asm",
         b"\x00asm\x01\x00\x00\x00" + bytes(40),
@@ -155,7 +156,7 @@ def test_a_binary_that_only_looks_like_a_module(platform: Embedded, rich: Wallet
             ue.submit(order)
 
 
-def test_a_module_over_the_limit(platform: Embedded, rich: Wallet) -> None:
+def test_a_module_over_the_limit(platform: Virtual, rich: Wallet) -> None:
     wasm = b"\x00asm\x01\x00\x00\x00" + bytes(4 * 1024 * 1024)
     order = Order(module=wasm, plaintext=TaskInput(b"", b"").pack(), fuel_limit=1_000, output_octets=8, memory_pages=1)
     with platform.client(rich) as ue, pytest.raises(Refused) as refused:
@@ -167,7 +168,7 @@ def test_a_module_over_the_limit(platform: Embedded, rich: Wallet) -> None:
 
 
 def test_an_input_that_nobody_can_open_costs_nothing(
-    platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch
+    platform: Virtual, rich: Wallet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Digest, key and commitment are right, so the source stores it; two servers cannot open it; the UE is refunded."""
     seal = offers.seal
@@ -191,7 +192,7 @@ def test_an_input_that_nobody_can_open_costs_nothing(
         assert int(ue.account().spent) == before
 
 
-def test_an_input_sealed_for_another_chain(platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_input_sealed_for_another_chain(platform: Virtual, rich: Wallet, monkeypatch: pytest.MonkeyPatch) -> None:
     def elsewhere(chain: int, *rest_: Any) -> Context:
         return Context(chain + 1, *rest_)
 
@@ -201,7 +202,7 @@ def test_an_input_sealed_for_another_chain(platform: Embedded, rich: Wallet, mon
     assert refused.value.field == "envelope.aad"
 
 
-def test_a_signature_for_another_consortium(platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_signature_for_another_consortium(platform: Virtual, rich: Wallet, monkeypatch: pytest.MonkeyPatch) -> None:
     with platform.client(rich) as ue:
         ue.connect()
         trust, _ = ue.session.known()
@@ -221,7 +222,7 @@ def test_a_signature_for_another_consortium(platform: Embedded, rich: Wallet, mo
 # ---- bytes that come twice, and money that is not there --------------------------------------------------------------------------
 
 
-def recorded(platform: Embedded, keys: Wallet) -> bytes:
+def recorded(platform: Virtual, keys: Wallet) -> bytes:
     """A signed submission that was accepted."""
     journal = MemoryJournal()
     with platform.client(keys, journal=journal) as ue:
@@ -231,7 +232,7 @@ def recorded(platform: Embedded, keys: Wallet) -> bytes:
     return submission.encode()
 
 
-def test_the_same_bytes_to_every_node_at_once_run_once(platform: Embedded, rich: Wallet) -> None:
+def test_the_same_bytes_to_every_node_at_once_run_once(platform: Virtual, rich: Wallet) -> None:
     body = recorded(platform, rich)
     headers = {"Content-Type": "application/json"}
     with ThreadPoolExecutor(8) as pool:
@@ -245,7 +246,7 @@ def test_the_same_bytes_to_every_node_at_once_run_once(platform: Embedded, rich:
     assert len({answer.json()["height"] for answer in answers}) == 1
 
 
-def test_a_replayed_offer_is_told_from_a_repeated_request(platform: Embedded, rich: Wallet) -> None:
+def test_a_replayed_offer_is_told_from_a_repeated_request(platform: Virtual, rich: Wallet) -> None:
     """The same offer under a new sequence number: the ledger has seen it."""
     submission = msgspec.json.decode(recorded(platform, rich), type=rest.TaskSubmission)
     from edgora.client.keys.trust import hex0x, offer_of, unhex
@@ -267,7 +268,7 @@ def test_a_replayed_offer_is_told_from_a_repeated_request(platform: Embedded, ri
 
 
 def test_money_that_is_not_there_is_refused_by_the_ledger(
-    platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch
+    platform: Virtual, rich: Wallet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A client that believes itself rich: every node still looks at the account."""
 
@@ -287,7 +288,7 @@ def test_money_that_is_not_there_is_refused_by_the_ledger(
         assert ue.compute(spin()).code.name == "OK", "and the lane goes on"
 
 
-def test_a_deadline_in_the_past_or_too_far(platform: Embedded, rich: Wallet) -> None:
+def test_a_deadline_in_the_past_or_too_far(platform: Virtual, rich: Wallet) -> None:
     with platform.client(rich) as ue:
         for patience in (-5_000, 1):
             with pytest.raises(Refused):
@@ -297,46 +298,15 @@ def test_a_deadline_in_the_past_or_too_far(platform: Embedded, rich: Wallet) -> 
     assert far.value.field == "deadline"
 
 
-def test_an_offer_that_nobody_can_serve_in_time_expires_and_costs_nothing(platform: Embedded, rich: Wallet) -> None:
-    with platform.client(rich) as ue:
-        ticket = None
-        while ticket is None:
-            with suppress(RuleRefused):  # on a busy machine, the deadline may come before the ledger has the offer
-                ticket = ue.submit(spin(price=12, source=0, fuel_limit=1_000_000, patience_ms=4_000))
+def test_an_offer_that_nobody_can_serve_in_time_expires_and_costs_nothing(paced: Virtual) -> None:
+    with paced.client() as ue:
+        ticket = ue.submit(spin(price=12, source=0, fuel_limit=1_000_000, patience_ms=4_000))
         ended = ue.finish(ticket.task)
     assert (ended.state, ended.amount) == ("REFUNDED", "0")
     assert "expired" in ended.why
 
 
-# ---- what is no HTTP at all --------------------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(
-    "octets",
-    [
-        b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
-        b"GET\r\n\r\n",
-        b"POST /v1/tasks HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n",
-        b"POST /v1/tasks HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
-        b"POST /v1/tasks HTTP/1.1\r\nHost: x\r\nContent-Length: " + b"9" * 5_000 + b"\r\n\r\n",
-        b"GET /" + b"a" * 200_000 + b" HTTP/1.1\r\nHost: x\r\n\r\n",
-        b"GET / HTTP/1.1\r\nHost: x\r\nX: " + b"y" * 200_000 + b"\r\n\r\n",
-        b"\xff" * 4_096,
-    ],
-    ids=["TLS", "half a line", "negative length", "endless length", "bad chunk", "long path", "long header", "noise"],
-)
-def test_octets_that_are_no_request(platform: Embedded, octets: bytes) -> None:
-    host, _, port = platform.urls[2].removeprefix("http://").partition(":")
-    with socket.create_connection((host, int(port)), 10) as raw:
-        raw.settimeout(10)
-        try:
-            raw.sendall(octets)
-            raw.shutdown(socket.SHUT_WR)
-            answer = raw.recv(65_536)
-        except OSError:
-            answer = b""
-    assert not answer.startswith(b"HTTP/1.1 5")
-    assert platform.get("/healthz", 2).status_code == 200
+# ---- what is no JSON at all --------------------------------------------------------------------------------------------------
 
 
 def nested(depth: int) -> bytes:
@@ -349,7 +319,7 @@ def nested(depth: int) -> bytes:
     ids=["nothing", "null", "no UTF-8", "a surrogate", "nested", "huge number", "NaN", "two documents"],
 )
 @pytest.mark.parametrize("path", ["/v1/tasks", "/v1/tx", "/v1/txs", "/v1/dev/faucet"])
-def test_json_that_is_none(platform: Embedded, path: str, body: bytes) -> None:
+def test_json_that_is_none(platform: Virtual, path: str, body: bytes) -> None:
     answer = httpx2.post(
         platform.urls[0] + path, content=body, headers={"Content-Type": "application/json"}, timeout=60
     )
@@ -360,18 +330,7 @@ def test_json_that_is_none(platform: Embedded, path: str, body: bytes) -> None:
     assert problem["detail"]
 
 
-def test_a_body_without_an_end_is_cut_off_at_the_limit(platform: Embedded) -> None:
-    def endless() -> Iterator[bytes]:
-        for _ in range(64):
-            yield b" " * 65_536
-
-    answer = httpx2.post(
-        f"{platform.urls[0]}/v1/tasks", content=endless(), headers={"Content-Type": "application/json"}, timeout=60
-    )
-    assert (answer.status_code, answer.json()["code"]) == (413, "too_large")
-
-
-def test_after_all_this_a_good_task_is_served(platform: Embedded, rich: Wallet) -> None:
+def test_after_all_this_a_good_task_is_served(platform: Virtual, rich: Wallet) -> None:
     with platform.client(rich) as ue:
         answer = ue.compute(own_module(ECHO, b"still here"))
     assert b"still here" in answer.output

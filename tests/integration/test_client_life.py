@@ -1,9 +1,8 @@
-"""The SDK end to end: real nodes, real sandbox, real contract; blocking and asynchronous."""
+"""The SDK end to end: real nodes and the real sandbox; blocking and asynchronous."""
 
 import asyncio
 import re
 import threading
-import time
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -14,17 +13,19 @@ import msgspec
 import pytest
 
 from edgora.client import Delivery, Journal, MemoryJournal, Order, Ticket, Wallet
-from edgora.client.kernels import demo_input, from_kernel_output, order_for_input, order_for_kernel
+from edgora.client.kernels import demo_input, order_for_input, order_for_kernel
 from edgora.client.tasks.flow import ticket_of
 from edgora.kernels import names
 from edgora.kernels.bundled import verify_output
-from edgora.kernels.images import Raster, photo
+from edgora.kernels.images import photo
 from edgora.wire import rest
-from edgora.wire.chain.settlement import lock_key
-from edgora.wire.errors import NotFound, Refused, RuleRefused, Unavailable, Unknown
+from edgora.wire.errors import NotFound, Refused, RuleRefused, Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import TaskInput
-from embedded import ECHO, Embedded, own_module, spin, wallet
+from embedded import ECHO, own_module, spin
+from virtual import Virtual
+
+pytestmark = pytest.mark.virtual
 
 
 def delivered(answer: Delivery, order: Order) -> None:
@@ -34,36 +35,22 @@ def delivered(answer: Delivery, order: Order) -> None:
     assert 0 < answer.fuel_used <= order.fuel_limit
 
 
-def test_a_photo_travels_the_whole_way(platform: Embedded) -> None:
-    order = order_for_kernel("sobel", photo(), {})
-    with platform.client() as ue:
-        ticket = ue.submit(order)
-        answer = ue.deliver(ticket)
-        delivered(answer, order)
-        png, suffix = from_kernel_output("sobel", answer.output)
-        source, edges = Raster.from_file(photo()), Raster.from_file(png)
-        assert (suffix, edges.width, edges.height) == (".png", source.width, source.height)
-        ended = ue.finish(ticket.task)
-        assert (ended.state, int(ended.amount)) == ("SETTLED", answer.cost)
-        account = ue.account()
-        assert (int(account.spent), int(account.reserved)) == (answer.cost, 0)
-        held = platform.run(platform.chain.account(ue.session.wallet.address))
-        assert (held.balance, held.spent) == (int(account.balance), answer.cost)
+def test_every_kernel_side_by_side_with_one_key(platform: Virtual) -> None:
+    async def use() -> None:
+        orders = [order_for_input(kernel, demo_input(kernel, seed)) for seed, kernel in enumerate(names())]
+        async with platform.async_client() as ue:
+            answers = await asyncio.gather(*(ue.compute(order) for order in orders))
+            for order, answer in zip(orders, answers, strict=True):
+                delivered(answer, order)
+            assert len({answer.task for answer in answers}) == len(orders)
+            ended = await asyncio.gather(*(ue.finish(answer.task) for answer in answers))
+            assert {task.state for task in ended} == {"SETTLED"}
+            assert int((await ue.account()).spent) == sum(answer.cost for answer in answers)
+
+    platform.run(use())
 
 
-async def test_every_kernel_side_by_side_with_one_key(platform: Embedded) -> None:
-    orders = [order_for_input(kernel, demo_input(kernel, seed)) for seed, kernel in enumerate(names())]
-    async with platform.async_client() as ue:
-        answers = await asyncio.gather(*(ue.compute(order) for order in orders))
-        for order, answer in zip(orders, answers, strict=True):
-            delivered(answer, order)
-        assert len({answer.task for answer in answers}) == len(orders)
-        ended = await asyncio.gather(*(ue.finish(answer.task) for answer in answers))
-        assert {task.state for task in ended} == {"SETTLED"}
-        assert int((await ue.account()).spent) == sum(answer.cost for answer in answers)
-
-
-def test_a_module_of_ones_own(platform: Embedded, rich: Wallet) -> None:
+def test_a_module_of_ones_own(platform: Virtual, rich: Wallet) -> None:
     order = own_module(ECHO, b"what comes in goes out")
     with platform.client(rich) as ue:
         answer = ue.compute(order)
@@ -72,7 +59,7 @@ def test_a_module_of_ones_own(platform: Embedded, rich: Wallet) -> None:
         assert answer.certified.executor == answer.executor
 
 
-def test_arguments_reach_a_module(platform: Embedded, rich: Wallet) -> None:
+def test_arguments_reach_a_module(platform: Virtual, rich: Wallet) -> None:
     order = own_module(ECHO, b"data")
     with_args = msgspec.structs.replace(TaskInput.unpack(order.plaintext), args=b"some\0arguments")
     assert with_args.pack() != order.plaintext
@@ -108,18 +95,13 @@ def paths(seen: list[tuple[str, str, bytes]]) -> list[str]:
     return [f"{method} {re.sub('0x[0-9a-f]+', '…', path)}" for method, path, _ in seen]
 
 
-def test_the_next_task_asks_for_nothing_but_itself(platform: Embedded, rich: Wallet) -> None:
+def test_the_next_task_asks_for_nothing_but_itself(platform: Virtual, rich: Wallet) -> None:
     transport = Recorder()
     with httpx2.Client(transport=transport) as http, platform.client(rich, http=http) as ue:
         ue.compute(spin())
-        itself, asked = ["PUT /v1/inputs/…", "POST /v1/tasks", "GET /v1/tasks/…/delivery"], []
-        for _ in range(10):  # a source that answers late is left, and all is asked anew
-            transport.seen.clear()
-            delivered(ue.compute(spin()), spin())
-            asked = list(dict.fromkeys(paths(transport.seen)))  # some of them may go to a second node as well
-            if asked == itself:
-                break
-    assert asked == itself
+        transport.seen.clear()
+        delivered(ue.compute(spin()), spin())
+    assert paths(transport.seen) == ["PUT /v1/inputs/…", "POST /v1/tasks", "GET /v1/tasks/…/delivery"]
 
 
 def problem(request: httpx2.Request, status: int, code: str, **more: str) -> httpx2.Response:
@@ -142,7 +124,7 @@ class Changing(httpx2.HTTPTransport):
         return super().handle_request(request)
 
 
-def test_what_a_client_remembers_may_be_wrong(platform: Embedded, rich: Wallet) -> None:
+def test_what_a_client_remembers_may_be_wrong(platform: Virtual, rich: Wallet) -> None:
     """Prices have risen; a source has lost its modules, another one is dead; somebody else has used the same wallet.
 
     And a node whose clock is fast has told the time.
@@ -162,7 +144,7 @@ def test_what_a_client_remembers_may_be_wrong(platform: Embedded, rich: Wallet) 
         ]
         ue.session.listing = seen._replace(servers=cheap)
         dear = ue.submit(spin())
-        assert dear.offer.price > 1
+        assert dear.offer.fine_price > 1
         seen = ue.session.listing
         ue.session.listing = seen._replace(info=replace(seen.info, time_ms=seen.info.time_ms + 20_000))
         delivered(ue.compute(spin()), spin())
@@ -192,13 +174,13 @@ class Older(httpx2.HTTPTransport):
         return httpx2.Response(response.status_code, json=body, request=request)
 
 
-def test_nodes_of_the_last_release_are_good_enough(platform: Embedded, rich: Wallet) -> None:
+def test_nodes_of_the_last_release_are_good_enough(platform: Virtual, rich: Wallet) -> None:
     with httpx2.Client(transport=Older()) as http, platform.client(rich, http=http) as ue:
         for _ in range(2):
             delivered(ue.compute(spin()), spin())
 
 
-def test_a_quote_signs_and_sends_nothing(platform: Embedded) -> None:
+def test_a_quote_signs_and_sends_nothing(platform: Virtual) -> None:
     transport = Recorder()
     with httpx2.Client(transport=transport) as http, platform.client(http=http) as ue:
         order = order_for_kernel("sobel", photo(), {})
@@ -212,8 +194,8 @@ def test_a_quote_signs_and_sends_nothing(platform: Embedded) -> None:
         assert not ue.account().known
 
 
-def test_a_quote_names_who_refuses_and_why(platform: Embedded) -> None:
-    with platform.client() as ue:
+def test_a_quote_names_who_refuses_and_why(paced: Virtual) -> None:
+    with paced.client() as ue:
         cheap = ue.quote(spin(price=15))
         assert cheap.servers == 1
         assert any("asks 16 gwei/Mfuel, above 15" in refusal for refusal in cheap.refusals)
@@ -239,7 +221,7 @@ class Silent(httpx2.HTTPTransport):
         return super().handle_request(request)
 
 
-def test_a_nearby_server_that_stands_still_is_nobodys_source(platform: Embedded, rich: Wallet) -> None:
+def test_a_nearby_server_that_stands_still_is_nobodys_source(platform: Virtual, rich: Wallet) -> None:
     transport = Silent(platform.urls[0])
     with httpx2.Client(transport=transport) as http, platform.client(rich, http=http) as ue:
         assert ue.session.nodes[0] == platform.urls[0]
@@ -266,7 +248,7 @@ class Behind(httpx2.HTTPTransport):
 
 
 def test_a_task_that_was_acknowledged_is_waited_for_though_all_nodes_are_behind(
-    platform: Embedded, rich: Wallet
+    platform: Virtual, rich: Wallet
 ) -> None:
     transport = Behind(2 * len(platform.urls))
     with httpx2.Client(transport=transport) as http, platform.client(rich, http=http) as ue:
@@ -275,21 +257,21 @@ def test_a_task_that_was_acknowledged_is_waited_for_though_all_nodes_are_behind(
         assert transport.left == 0
 
 
-def test_a_task_that_nobody_knows_ends_the_wait(platform: Embedded, rich: Wallet) -> None:
+def test_a_task_that_nobody_knows_ends_the_wait(platform: Virtual, rich: Wallet) -> None:
     with platform.client(rich) as ue, pytest.raises(NotFound, match="no task 0x" + "5a" * 32):
         ue.finish(b"\x5a" * 32, patience_ms=400)
 
 
-def test_an_open_task_is_cancelled(platform: Embedded) -> None:
-    keys = platform.funded(10**16)  # its own: an earlier task of a shared one may end in between
+def test_an_open_task_is_cancelled(paced: Virtual) -> None:
+    keys = paced.funded(10**16)  # its own: an earlier task of a shared one may end in between
     # Server 3 is the only one this cheap, and forwarding the input there costs more than it earns: it stays OPEN.
     order = spin(price=12, source=0, fuel_limit=1_000_000)
-    with platform.client(keys) as ue:
+    with paced.client(keys) as ue:
         ticket = ue.submit(order)
         assert ue.task(ticket.task).state == "OPEN"
         assert ue.why(ticket.task).sentence
         reserved = int(ue.account().reserved)
-        with platform.client(keys) as fresh:  # it has asked nothing yet
+        with paced.client(keys) as fresh:  # it has asked nothing yet
             cancelled = fresh.cancel(ticket.task)
         assert cancelled.state == "REFUNDED"
         assert int(ue.account().reserved) == reserved - ticket.offer.max_cost
@@ -300,32 +282,14 @@ def test_an_open_task_is_cancelled(platform: Embedded) -> None:
             ue.deliver(ticket)
 
 
-def test_the_lock_lane_needs_no_deposit_and_gets_its_rest_back(platform: Embedded) -> None:
-    keys = wallet()
-    platform.give_ether(keys.address)
-    with platform.client(keys, open_lock=platform.lock_opener(keys)) as ue:
-        ticket = ue.submit(spin(lock=True))
-        answer = ue.deliver(ticket)
-        assert answer.code is ResultCode.OK
-        ended = ue.finish(ticket.task)
-        assert (ended.state, int(ended.amount)) == ("SETTLED", answer.cost)
-        assert int(ue.account().balance) == 0, "no deposit was ever made"
-
-    async def refunded() -> None:
-        while (await platform.chain.lock_of(lock_key(keys.address, ticket.task))).amount:
-            await asyncio.sleep(0.2)
-
-    platform.run(refunded())
-
-
-def test_a_lock_without_a_way_to_the_chain_is_refused_before_it_is_signed(platform: Embedded) -> None:
+def test_a_lock_without_a_way_to_the_chain_is_refused_before_it_is_signed(platform: Virtual) -> None:
     with platform.client() as ue:
         with pytest.raises(Unavailable, match="no way to call the contract"):
             ue.submit(spin(lock=True))
         assert ue.journal.tasks() == {}
 
 
-def test_a_lost_answer_is_asked_for_again_with_the_same_bytes(platform: Embedded, rich: Wallet) -> None:
+def test_a_lost_answer_is_asked_for_again_with_the_same_bytes(platform: Virtual, rich: Wallet) -> None:
     path = f"/v1/tasks?ue=0x{rich.address.hex()}"
     before = msgspec.json.decode(platform.get(path).content, type=rest.TaskPage)
     transport = Recorder(lose="/v1/tasks")
@@ -361,7 +325,7 @@ class CrashingJournal(Journal):
 
 @pytest.mark.parametrize("stage", ["signed", "accepted"])
 def test_a_client_that_crashed_goes_on_from_its_journal(
-    platform: Embedded, rich: Wallet, tmp_path: Path, stage: str
+    platform: Virtual, rich: Wallet, tmp_path: Path, stage: str
 ) -> None:
     path = tmp_path / "ue.journal"
     order = order_for_input("matmul", demo_input("matmul", 3))
@@ -375,19 +339,20 @@ def test_a_client_that_crashed_goes_on_from_its_journal(
     assert b"plaintext" not in path.read_bytes()
 
 
-async def test_the_asynchronous_client_goes_on_from_a_journal_too(
-    platform: Embedded, rich: Wallet, tmp_path: Path
-) -> None:
-    path = tmp_path / "ue.journal"
-    async with platform.async_client(rich, journal=CrashingJournal(path, "signed")) as ue:
-        with pytest.raises(Crash):
-            await ue.submit(spin())
-    async with platform.async_client(rich, journal=Journal(path)) as again:
-        [ticket] = await again.resume()
-        assert (await again.deliver(ticket)).code is ResultCode.OK
+def test_the_asynchronous_client_goes_on_from_a_journal_too(platform: Virtual, rich: Wallet, tmp_path: Path) -> None:
+    async def use() -> None:
+        path = tmp_path / "ue.journal"
+        async with platform.async_client(rich, journal=CrashingJournal(path, "signed")) as ue:
+            with pytest.raises(Crash):
+                await ue.submit(spin())
+        async with platform.async_client(rich, journal=Journal(path)) as again:
+            [ticket] = await again.resume()
+            assert (await again.deliver(ticket)).code is ResultCode.OK
+
+    platform.run(use())
 
 
-def test_a_ticket_outlives_the_client_that_made_it(platform: Embedded, rich: Wallet) -> None:
+def test_a_ticket_outlives_the_client_that_made_it(platform: Virtual, rich: Wallet) -> None:
     journal = MemoryJournal()
     with platform.client(rich, journal=journal) as ue:
         ticket = ue.submit(spin())
@@ -395,27 +360,6 @@ def test_a_ticket_outlives_the_client_that_made_it(platform: Embedded, rich: Wal
         again: Ticket = ticket_of(ticket.task, journal.tasks()[ticket.task])
         assert (again.offer, again.salt, again.tx_hash) == (ticket.offer, ticket.salt, ticket.tx_hash)
         assert other.deliver(again).code is ResultCode.OK
-
-
-def test_a_client_that_stops_looking_leaves_no_stream_open(
-    platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(
-        "edgora.node.serving.stream.KEEP_ALIVE_S", 0.1
-    )  # a node writes then, and finds that nobody reads
-    monkeypatch.setattr("edgora.client.tasks.delivery._HELD_ALONE_MS", 600)  # it holds its answer back for so long
-
-    def streams() -> float:
-        lines = platform.get("/metrics").text.splitlines()
-        return float(next(line for line in lines if line.startswith("edgora_event_streams ")).split()[1])
-
-    with platform.client(rich, nodes=platform.urls[:1]) as ue:
-        ticket = ue.submit(spin(price=12, source=0, fuel_limit=1_000_000))
-        with pytest.raises(Unknown, match="is OPEN after"):
-            ue.deliver(ticket, patience_ms=600)
-        while streams():
-            time.sleep(0.05)  # the node hears of it when the connection ends
-        assert ue.cancel(ticket.task).state == "REFUNDED"
 
 
 class NoFaucet(httpx2.HTTPTransport):
@@ -429,7 +373,7 @@ class NoFaucet(httpx2.HTTPTransport):
         return httpx2.Response(200, json={**body, "development": False}, request=request)
 
 
-def test_without_money_and_without_a_faucet_it_says_where_to_deposit(platform: Embedded) -> None:
+def test_without_money_and_without_a_faucet_it_says_where_to_deposit(platform: Virtual) -> None:
     with httpx2.Client(transport=NoFaucet()) as http, platform.client(http=http) as ue:
         with pytest.raises(Refused, match="no faucet") as refused:
             ue.submit(spin())

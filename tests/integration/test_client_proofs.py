@@ -19,14 +19,17 @@ from edgora.client.proofs import (
     read_documents,
 )
 from edgora.wire.errors import EdgoraError, Refused
-from embedded import Embedded, spin
+from embedded import spin
+from virtual import Virtual
+
+pytestmark = pytest.mark.virtual
 
 FLIPS = 48
 """Bits changed in each member; drawn with a seed."""
 
 
 @pytest.fixture(scope="module")
-def told(platform: Embedded, rich: Wallet) -> tuple[ProofDocument, Delivery, Ticket, Ticket]:
+def told(platform: Virtual, rich: Wallet) -> tuple[ProofDocument, Delivery, Ticket, Ticket]:
     """The document of a settled task, its delivery, and another task's ticket."""
     with platform.client(rich) as ue:
         ticket, other = ue.submit(spin()), ue.submit(spin(rounds=25_000))
@@ -44,7 +47,7 @@ def document(told: tuple[ProofDocument, Delivery, Ticket, Ticket]) -> ProofDocum
 
 
 @pytest.fixture
-def pinned(platform: Embedded) -> bytes:
+def pinned(platform: Virtual) -> bytes:
     return bytes(platform.genesis.id)
 
 
@@ -177,7 +180,7 @@ def test_a_document_with_a_proof_missing_is_refused(document: ProofDocument, pin
 
 
 def test_proofs_of_another_task_do_not_fit(
-    platform: Embedded, told: tuple[ProofDocument, Delivery, Ticket, Ticket], pinned: bytes
+    platform: Virtual, told: tuple[ProofDocument, Delivery, Ticket, Ticket], pinned: bytes
 ) -> None:
     """A receipt alone does not say whose task it was: the transaction must be this offer's."""
     document, _, _, other = told

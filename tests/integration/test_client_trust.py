@@ -23,7 +23,10 @@ from edgora.wire import rest
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
-from embedded import Embedded, sealing_key, spin
+from embedded import sealing_key, spin
+from virtual import Virtual
+
+pytestmark = pytest.mark.virtual
 
 Change = Callable[[dict[str, Any]], None]
 
@@ -53,7 +56,7 @@ class Forger(httpx2.HTTPTransport):
 
 
 @contextmanager
-def lied_to(platform: Embedded, keys: Wallet, forger: Forger, **how: Any) -> Iterator[Client]:
+def lied_to(platform: Virtual, keys: Wallet, forger: Forger, **how: Any) -> Iterator[Client]:
     with httpx2.Client(transport=forger) as http, platform.client(keys, http=http, **how) as ue:
         yield ue
 
@@ -68,7 +71,7 @@ def flipped(text: str, bit: int = 0) -> str:
 # ---- the anchor --------------------------------------------------------------------------------------------------------
 
 
-def test_another_consortium_than_the_pinned_one_is_refused(platform: Embedded, rich: Wallet) -> None:
+def test_another_consortium_than_the_pinned_one_is_refused(platform: Virtual, rich: Wallet) -> None:
     with platform.client(rich, genesis_id=flipped(platform.genesis_id)) as ue:
         with pytest.raises(Untrusted, match="pinned is") as untrusted:
             ue.submit(spin())
@@ -76,7 +79,7 @@ def test_another_consortium_than_the_pinned_one_is_refused(platform: Embedded, r
         assert ue.journal.tasks() == {}
 
 
-def test_first_use_is_said_aloud_and_pins(platform: Embedded, rich: Wallet) -> None:
+def test_first_use_is_said_aloud_and_pins(platform: Virtual, rich: Wallet) -> None:
     told: list[str] = []
     with platform.client(rich, genesis_id=None, on_progress=lambda tell: told.append(tell.sentence)) as ue:
         ue.connect()
@@ -84,7 +87,7 @@ def test_first_use_is_said_aloud_and_pins(platform: Embedded, rich: Wallet) -> N
         assert any(platform.genesis_id in sentence and "on the node's word" in sentence for sentence in told)
 
 
-def test_a_changed_genesis_document_is_refused(platform: Embedded, rich: Wallet) -> None:
+def test_a_changed_genesis_document_is_refused(platform: Virtual, rich: Wallet) -> None:
     genesis = platform.genesis
 
     def other_validators(body: dict[str, Any]) -> None:
@@ -105,7 +108,7 @@ def test_a_changed_genesis_document_is_refused(platform: Embedded, rich: Wallet)
 # ---- before anything is sealed -------------------------------------------------------------------------------------------
 
 
-def test_an_input_is_never_sealed_to_a_forged_key(platform: Embedded, rich: Wallet) -> None:
+def test_an_input_is_never_sealed_to_a_forged_key(platform: Virtual, rich: Wallet) -> None:
     eavesdropper = SealingKey.generate()
 
     def forged(body: dict[str, Any]) -> None:
@@ -126,7 +129,7 @@ def test_an_input_is_never_sealed_to_a_forged_key(platform: Embedded, rich: Wall
     assert not any(method == "PUT" and path.startswith("/v1/inputs") for method, path in forger.sent)
 
 
-def test_a_stored_that_the_source_did_not_sign_is_refused(platform: Embedded, rich: Wallet) -> None:
+def test_a_stored_that_the_source_did_not_sign_is_refused(platform: Virtual, rich: Wallet) -> None:
     def forged(body: dict[str, Any]) -> None:
         body["stored"] = flipped(body["stored"], 40)
 
@@ -150,7 +153,7 @@ def test_a_stored_that_the_source_did_not_sign_is_refused(platform: Embedded, ri
 
 
 @pytest.fixture(scope="module")
-def done(platform: Embedded, rich: Wallet) -> tuple[Ticket, Ticket, bytes]:
+def done(platform: Virtual, rich: Wallet) -> tuple[Ticket, Ticket, bytes]:
     """Two tasks of one UE that are done and certified, and the first one's output."""
     journal = MemoryJournal()
     with platform.client(rich, journal=journal) as ue:
@@ -163,7 +166,7 @@ def done(platform: Embedded, rich: Wallet) -> tuple[Ticket, Ticket, bytes]:
 
 @pytest.mark.parametrize("member", ["iv", "ciphertext", "tag"])
 def test_a_changed_sealed_result_is_refused(
-    platform: Embedded, rich: Wallet, done: tuple[Ticket, Ticket, bytes], member: str
+    platform: Virtual, rich: Wallet, done: tuple[Ticket, Ticket, bytes], member: str
 ) -> None:
     def change(body: dict[str, Any]) -> None:
         envelope = body["result"]["envelope"]
@@ -177,7 +180,7 @@ def test_a_changed_sealed_result_is_refused(
 
 @pytest.mark.parametrize("fields", [["result"], ["result", "proofs"]])
 def test_a_result_of_another_task_is_refused(
-    platform: Embedded, rich: Wallet, done: tuple[Ticket, Ticket, bytes], fields: list[str]
+    platform: Virtual, rich: Wallet, done: tuple[Ticket, Ticket, bytes], fields: list[str]
 ) -> None:
     other = platform.get(f"/v1/tasks/0x{done[1].task.hex()}/delivery").json()
     forger = Forger("GET", "/delivery", lambda body: body.update({field: other[field] for field in fields}))
@@ -198,7 +201,7 @@ def forge_proof(kind: str, name: str, bit: int) -> Change:
 @pytest.mark.parametrize("kind", ["receipt", "tx"])
 @pytest.mark.parametrize("bit", [0, 300, 1_000, 2_001])
 def test_a_changed_proof_is_refused(
-    platform: Embedded, rich: Wallet, done: tuple[Ticket, Ticket, bytes], kind: str, bit: int
+    platform: Virtual, rich: Wallet, done: tuple[Ticket, Ticket, bytes], kind: str, bit: int
 ) -> None:
     forger = Forger("GET", "/delivery", forge_proof(kind, "RESULT_HASH", bit))
     with lied_to(platform, rich, forger) as ue, pytest.raises(Untrusted) as untrusted:
@@ -208,7 +211,7 @@ def test_a_changed_proof_is_refused(
 
 
 def test_numbers_that_are_not_proven_are_not_believed(
-    platform: Embedded, rich: Wallet, done: tuple[Ticket, Ticket, bytes]
+    platform: Virtual, rich: Wallet, done: tuple[Ticket, Ticket, bytes]
 ) -> None:
     """What the node says beside the proof (code, fuel, digest) is not what the client goes by."""
 
@@ -224,29 +227,30 @@ def test_numbers_that_are_not_proven_are_not_believed(
     assert answer.output == done[2]
 
 
-def test_only_its_ue_can_open_a_result(platform: Embedded, done: tuple[Ticket, Ticket, bytes]) -> None:
-    # Tests are dealt keys that were made before: of two in a row one is not the UE's.
-    key = next(key for key in (SealingKey.generate(), SealingKey.generate()) if key is not sealing_key())
-    stranger = Wallet(platform.cluster.setup.deployer, key)
+def test_only_its_ue_can_open_a_result(platform: Virtual, done: tuple[Ticket, Ticket, bytes]) -> None:
+    stranger = Wallet(platform.simulated.faucet, sealing_key())
     with platform.client(stranger) as ue, pytest.raises(EdgoraError, match=r"recipient|sealed|key"):
         ue.deliver(replace(done[0], secret=None))
 
 
-async def test_the_asynchronous_client_checks_the_same(
-    platform: Embedded, rich: Wallet, done: tuple[Ticket, Ticket, bytes]
+def test_the_asynchronous_client_checks_the_same(
+    platform: Virtual, rich: Wallet, done: tuple[Ticket, Ticket, bytes]
 ) -> None:
-    class AsyncForger(httpx2.AsyncHTTPTransport):
-        async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-            response = await super().handle_async_request(request)
-            if not request.url.path.endswith("/delivery"):
-                return response
-            body = msgspec.json.decode(await response.aread())
-            forge_proof("receipt", "RESULT_HASH", 77)(body)
-            return httpx2.Response(response.status_code, json=body, request=request)
+    async def use() -> None:
+        class AsyncForger(httpx2.AsyncHTTPTransport):
+            async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+                response = await super().handle_async_request(request)
+                if not request.url.path.endswith("/delivery"):
+                    return response
+                body = msgspec.json.decode(await response.aread())
+                forge_proof("receipt", "RESULT_HASH", 77)(body)
+                return httpx2.Response(response.status_code, json=body, request=request)
 
-    async with httpx2.AsyncClient(transport=AsyncForger()) as http, platform.async_client(rich, http=http) as ue:
-        with pytest.raises(Untrusted):
-            await asyncio.wait_for(ue.deliver(done[0]), 200)
+        async with httpx2.AsyncClient(transport=AsyncForger()) as http, platform.async_client(rich, http=http) as ue:
+            with pytest.raises(Untrusted):
+                await asyncio.wait_for(ue.deliver(done[0]), 200)
+
+    platform.run(use())
 
 
 def test_an_offer_survives_the_way_to_rest_and_back(done: tuple[Ticket, Ticket, bytes]) -> None:
@@ -257,7 +261,7 @@ def test_an_offer_survives_the_way_to_rest_and_back(done: tuple[Ticket, Ticket, 
 
 @pytest.mark.parametrize("what", ["genesis", "key", "result", "proof", "state"])
 def test_one_forger_of_four_keeps_nothing_from_its_clients(
-    platform: Embedded, rich: Wallet, done: tuple[Ticket, Ticket, bytes], what: str
+    platform: Virtual, rich: Wallet, done: tuple[Ticket, Ticket, bytes], what: str
 ) -> None:
     genesis = encode(msgspec.structs.replace(platform.genesis, validators=platform.genesis.validators[::-1])).hex()
 

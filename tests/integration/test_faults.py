@@ -10,7 +10,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -31,6 +31,7 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.market.events import FactApplied
 from edgora.wire.market.transactions import Deposited, ResultCode
 from embedded import ECHO, Embedded, own_module, spin
+from waiting import until
 
 PAGE = Path(__file__).parents[2] / "docs" / "faults.md"
 TOO_LATE = {"NO_ROUND", "WRONG_ROUND"}
@@ -46,7 +47,9 @@ def platform() -> Iterator[Embedded]:
         "market.prefer=exact",  # so every round takes proposals
         "market.proposal_ms=1500",
         "market.audit_max_ms=30000",
+        "market.draw_ms=60000",
         board=0,
+        paced=True,  # faults strike while a task runs
     ) as running:
         yield running
 
@@ -86,13 +89,6 @@ def shown(platform: Embedded) -> dict[int, tuple[str, str | None]]:
 
 def status(platform: Embedded, node: int) -> dict[str, Any]:
     found: dict[str, Any] = platform.get("/v1/status", node).json()
-    return found
-
-
-def until(holds: Callable[[], Any]) -> Any:
-    """Ask until the answer is true; pytest ends what would never be."""
-    while not (found := holds()):
-        time.sleep(0.2)  # REST has no event for most of what is asked here
     return found
 
 

@@ -68,7 +68,7 @@ MODULES = {
 
 @pytest.fixture(scope="module")
 def selling() -> Iterator[Embedded]:
-    with Embedded(paced=False) as running:
+    with Embedded() as running:
         yield running
 
 

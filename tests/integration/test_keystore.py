@@ -10,6 +10,8 @@ from edgora.client.keys.keystore import export_wallet, import_wallet, load_signi
 from edgora.wire.errors import Refused
 from embedded import wallet
 
+pytestmark = pytest.mark.unit
+
 PASSPHRASE = "correct horse"
 
 

@@ -11,8 +11,6 @@ import struct
 import subprocess
 import sys
 import termios
-import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import pairwise, takewhile
 from pathlib import Path
@@ -31,6 +29,7 @@ from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals
 from edgora.wire import rest
 from embedded import Embedded, spin
+from waiting import until
 
 T = TypeVar("T")
 PATIENT = ("--timeout", "120")
@@ -98,12 +97,6 @@ def whole(spans: Path, task: str) -> list[dict[str, Any]]:
 
 def of_task(spans: list[dict[str, Any]], task: str) -> list[dict[str, Any]]:
     return [span for span in spans if span["attributes"]["edgora.task"] == task]
-
-
-def until(ask: Callable[[], object]) -> None:
-    """Ask until the answer is true; pytest ends what would never be."""
-    while not ask():
-        time.sleep(0.1)  # a file and REST have no event for this
 
 
 # ---- traces ------------------------------------------------------------------------------------------------------------

@@ -17,7 +17,7 @@ from edgora.cli import app
 from live_policies import unhurried
 
 # stable-baselines3 brings torch; `make quick` installs both and runs this file.
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.unit, pytest.mark.slow, pytest.mark.timeout(600)]
 
 PAGE = (Path(__file__).parents[2] / "docs" / "allocators" / "own_learner.md").read_text()
 ROWS = re.findall(r"^\| `edgora/(\w+)-v0` \| `(.+?)` \|", PAGE, re.MULTILINE)

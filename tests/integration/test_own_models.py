@@ -1,6 +1,5 @@
 """Models on a platform, natively and in the sandbox: classes, wrong scores, lazy auditors, and who has a model."""
 
-import asyncio
 import hashlib
 import math
 import threading
@@ -15,6 +14,8 @@ import pytest
 import small_models
 from edgora.compute.own_models.folder import ModelFolder
 from edgora.compute.own_models.installer import install
+from edgora.deploy.scenario import load
+from edgora.deploy.simulated.platform import ADVERT
 from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import Supply
 from edgora.node.lies import FalsifyingRunner
@@ -22,40 +23,29 @@ from edgora.ports.faults import Lie
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.market.events import AuditFiled, TaskOpened, TermsFiled, Verdict
 from edgora.wire.tasks.classes import is_class
-from embedded import Embedded
 from onnx_runtime import INSTALL_S, onnx_offered
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 BOTH = pytest.mark.parametrize("runtime", ["native", "sandbox"])
 MODEL = small_models.dense()
 
 
-class Platform(Embedded):
+class Platform(Virtual):
     """It audits every task."""
 
     def __init__(self, path):
-        super().__init__("market.audit_bps=10000", "market.draw_ms=2000", f'models=["{path}"]', paced=False)
-        self.path, self.events, self._changed = path, [], threading.Condition()
+        self.path, self.models = path, ModelFolder(path.parent / "own_models")
+        install(path, "dense", self.models)
+        params = load(None, ["market.audit_bps=10000"]).market_params()
+        super().__init__(params=params, settings={"own_models_dir": path.parent / "own_models"})
 
-    def watch(self):
-        def on_block(applied):
-            with self._changed:
-                self.events += [item.event for item in applied.events]
-                self._changed.notify_all()
-
-        for node in self.cluster.nodes:
-            node.api.follower.listen(on_block)
-
-    def until(self, found):
-        while not (value := found()):
-            with self._changed:
-                self._changed.wait(1)
-        return value
+    @property
+    def events(self):
+        return self.simulated.events(object)
 
     def event(self, kind, offer_id):
-        return self.until(
-            lambda: next((e for e in self.events if isinstance(e, kind) and e.offer_id == offer_id), None)
-        )
+        return self.until(lambda: next((e for e in self.simulated.events(kind) if e.offer_id == offer_id), None))
 
     def classes(self):
         """Those that count, as every node knows."""
@@ -76,9 +66,8 @@ class Platform(Embedded):
             return await (turns[turn](run, job) if turn < len(turns) else run(job))
 
         with ExitStack() as undo:
-            for node in self.cluster.nodes:
-                runner = node.api._ports.runner
-                undo.enter_context(mock.patch.object(runner, "run", partial(take, node.index, runner.run)))
+            for index, runner in enumerate(self.runners):
+                undo.enter_context(mock.patch.object(runner, "run", partial(take, index, runner.run)))
             yield takers
 
 
@@ -86,7 +75,6 @@ class Platform(Embedded):
 def platform(tmp_path_factory):
     path = small_models.save(MODEL, tmp_path_factory.mktemp("models") / "dense.onnx", external=True)
     with onnx_offered(), Platform(path) as running:
-        running.watch()
         running.until(lambda: all(any(map(is_class, terms["runtimes"])) for terms in running.terms()))
         running.until(running.classes)
         yield running
@@ -122,7 +110,7 @@ def test_an_installed_model_runs_natively_for_its_tariff_and_auditors_agree(plat
 
 def test_servers_sell_the_memory_that_the_weights_leave(platform):
     for index in range(4):
-        settings = NodeSettings(data_dir=platform.cluster.folder, index=index, nodes_per_machine=4)
+        settings = NodeSettings(data_dir=platform.simulated.folder, index=index, advert=ADVERT)
         assert platform.terms()[index]["memory_mib"] < Supply(settings).memory_bytes // 2**20 - 16
 
 
@@ -135,7 +123,7 @@ def test_a_strangers_model_runs_in_the_sandbox_and_servers_then_list_its_file(pl
 
 
 def test_a_model_is_offered_and_withdrawn_without_a_restart(platform, tmp_path):
-    folder, before = ModelFolder(platform.cluster.folder / "own_models"), platform.classes()
+    folder, before = platform.models, platform.classes()
     card, mark = install(small_models.save(small_models.tokens(), tmp_path / "tokens.onnx"), "tokens", folder)
     platform.until(lambda: platform.classes() == before | {card.model_class(mark).runtime})
     folder.discard(card.digest)
@@ -143,9 +131,8 @@ def test_a_model_is_offered_and_withdrawn_without_a_restart(platform, tmp_path):
 
 
 def test_a_server_stays_in_its_class_over_a_restart(platform):
-    (runtime,), since, cluster = platform.classes(), len(platform.events), platform.cluster
-    platform.run(cluster.nodes[1].stop())
-    cluster.nodes[1] = platform.run(cluster.start_node(1))
+    (runtime,), since = platform.classes(), len(platform.events)
+    platform.run(platform.simulated.reboot(1, 1))
     platform.until(lambda: platform.get("/v1/status", 1).json()["duties"]["adverts"].startswith("live until"))
     assert "which counts" in platform.get("/v1/status", 1).json()["duties"]["models"]
     assert all(event.terms.engine(runtime) for event in platform.events[since:] if isinstance(event, TermsFiled))
@@ -164,7 +151,7 @@ def test_a_lazy_auditor_is_fined_and_gains_nothing(platform, edge, runtime):
         return replace(executed[0], trace=hashlib.sha256(executed[0].output).digest())
 
     async def audit_after_the_copy(run, job):
-        await asyncio.to_thread(platform.until, lambda: any(isinstance(e, AuditFiled) for e in platform.events[filed:]))
+        await platform.simulated.until(lambda: any(isinstance(e, AuditFiled) for e in platform.events[filed:]))
         return await run(job)
 
     with platform.runs(execute, copy, audit_after_the_copy) as takers:
@@ -185,7 +172,7 @@ def test_a_server_that_returns_wrong_scores_is_fined(platform, edge, runtime):
     answered = threading.Event()
 
     async def audit_afterwards(run, job):  # a client that hears the verdict first has the work repeated
-        await asyncio.to_thread(answered.wait)
+        await platform.simulated.until(answered.is_set)
         return await run(job)
 
     with platform.runs(lie, *[audit_afterwards] * 3) as takers:

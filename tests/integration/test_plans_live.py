@@ -37,6 +37,8 @@ SETTINGS = (
     "market.file_ms=600000",
     "market.prefer=associated",
     "market.floor_bps=0",
+    "market.audit_bps=0",  # an audit would take a slot that the plan has given away
+    "market.draw_ms=60000",
     f"servers={json.dumps(SERVERS)}",
 )
 FLEET = Fleet(

@@ -2,8 +2,6 @@
 
 import asyncio
 import shutil
-import time
-from unittest import mock
 
 import pytest
 
@@ -11,14 +9,13 @@ from edgora import Program
 from edgora.compute.engine import assemble
 from edgora.compute.generations import NEWEST, id_in
 from edgora.compute.installed.installer import install
-from edgora.deploy.launch import embedded
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PYTHON
-from embedded import Embedded
 from python_runtime import INSTALL_S, python_offered
 from varied_functions import SCRIPTS
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 
 
 def saying(text):
@@ -46,7 +43,7 @@ def test_scripts_run_and_other_servers_confirm_them(tmp_path):
 
             return await asyncio.gather(*map(run, SCRIPTS[::10]))
 
-    with python_offered(), Embedded(paced=False) as platform:
+    with python_offered(), Virtual() as platform:
         wallet = platform.funded(10**18)
         with platform.client(wallet) as edge:
             assert edge.run(Program(script, args=["text.txt"], files=[script.parent, text])).check().files == {
@@ -59,36 +56,29 @@ def test_scripts_run_and_other_servers_confirm_them(tmp_path):
             )
             grown = edge.run(Program(b"print(len(bytearray(10**8)))", runtime=PYTHON))
             assert (grown.stdout, grown.attempts) == (b"100000000\n", 2)
-        for result in asyncio.run(confirm(platform, wallet)):
+        for result in platform.run(confirm(platform, wallet)):
             assert len(set(result.check().servers)) >= 2
 
 
-def test_members_fetch_the_build_that_two_validators_installed_while_they_ran(tmp_path, monkeypatch):
-    settings = embedded.NodeSettings
-    monkeypatch.setenv("EDGORA_RUNTIMES", PYTHON)
-
-    def on_its_own_machine(**given):
-        return settings(**given, runtimes_dir=tmp_path / str(given["index"]))
-
+def test_members_fetch_the_build_that_two_validators_installed_while_they_ran(tmp_path):
     program = Program(b"pass", runtime=PYTHON, verify=True)
-    with (
-        mock.patch.object(embedded, "NodeSettings", on_its_own_machine),
-        Embedded(paced=False) as platform,
-        platform.client() as edge,
-    ):
+    with Virtual() as platform, platform.client() as edge:
+        for index in range(4):  # each on a machine of its own
+            platform.simulated.settings |= {"runtimes": PYTHON, "runtimes_dir": tmp_path / str(index)}
+            platform.run(platform.simulated.reboot(index, 0))
         with pytest.raises(Refused, match="no server has the runtime python"):
             edge.run(program)
         assert "run `edgora runtime install python`" in platform.get("/v1/status").json()["duties"]["runtimes"]
         install(PYTHON, tmp_path / "2", wasm=saying("b"))
         (build,) = {install(PYTHON, tmp_path / name, wasm=saying("a")) for name in "01"}
-        while [s["advert"]["terms"]["runtimes"].get(PYTHON) for s in platform.get("/v1/servers").json()["items"]] != [
-            id_in(NEWEST, build.engine)
-        ] * 4:
-            time.sleep(0.2)
+
+        def engines():
+            return [s["advert"]["terms"]["runtimes"].get(PYTHON) for s in platform.get("/v1/servers").json()["items"]]
+
+        platform.until(lambda: engines() == [id_in(NEWEST, build.engine)] * 4)
         with platform.client() as newcomer:
             assert newcomer.run(program).check().stdout == b"a"
         fetched = tmp_path / "3" / PYTHON / f"{build.digest.hex()}.wasm"
         assert fetched.read_bytes() == saying("a")
         shutil.rmtree(tmp_path / "3")  # as when somebody clears the cache
-        while not fetched.exists():
-            time.sleep(0.2)
+        platform.until(fetched.exists)

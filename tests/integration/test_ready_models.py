@@ -13,10 +13,11 @@ from typer.testing import CliRunner
 import small_models
 from edgora import Client
 from edgora.cli import app
-from embedded import Embedded, wallet
+from embedded import wallet
 from onnx_runtime import INSTALL_S, onnx_offered
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 PAGE = (Path(__file__).parents[2] / "docs/models.md").read_text()
 PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE, re.DOTALL | re.MULTILINE)
 
@@ -25,7 +26,7 @@ PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE, re.DOTALL | re.MULTILINE)
 def servers(tmp_path_factory):
     home = tmp_path_factory.mktemp("home")
     wallet().save(home / "ue.key")
-    with onnx_offered(), Embedded(paced=False) as platform, pytest.MonkeyPatch.context() as environment:
+    with onnx_offered(), Virtual() as platform, pytest.MonkeyPatch.context() as environment:
         environment.setenv("EDGORA_HOME", str(home))
         environment.setenv("EDGORA_NODE", " ".join(platform.urls))
         environment.chdir(home)

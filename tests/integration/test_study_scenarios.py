@@ -15,7 +15,7 @@ from scipy import stats
 from edgora.deploy.scenario import load
 from edgora.deploy.virtual import run_virtual
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 DOCS = Path(__file__).parents[2] / "docs"
 
 

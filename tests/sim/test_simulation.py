@@ -11,6 +11,7 @@ import typer
 from edgora.simulation import campaign
 from edgora.simulation.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Schedule, draw_schedule
 from edgora.simulation.world import World
+from sizes import sized
 
 
 def run(generator, numbers, **kind):
@@ -66,7 +67,7 @@ def test_p8_an_equivocation_that_replicas_could_prove_and_do_not_is_a_finding(mo
     assert campaign.run_job(campaign.Job("seed", 2_001_512)).rule == "P8"
 
 
-@pytest.mark.parametrize("numbers", [range(6), pytest.param(range(6, 100), marks=pytest.mark.slow)], ids=str)
+@pytest.mark.parametrize("numbers", [range(6), pytest.param(range(6, sized(12, 100)), marks=pytest.mark.slow)], ids=str)
 def test_phase_aware_scenarios_keep_every_property(numbers):
     outcomes = run("scenario", numbers)
     assert sum(outcome.views for outcome in outcomes) > 2 * len(numbers)  # views really change

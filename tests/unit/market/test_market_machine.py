@@ -20,6 +20,7 @@ from edgora.wire.ledger.blocks import BlockContext, Kind
 from edgora.wire.market.events import TaskSettled
 from edgora.wire.market.transactions import Cancel, ChainFact, Deposited, Dispute, OfferFlag, ResultCode, TaskState
 from edgora.wire.versions import NEWEST_VERSION
+from sizes import sized
 from unit.market.model import Model
 from unit.market.world import TEST_PARAMS, World
 
@@ -81,7 +82,7 @@ def test_under_load_with_f_liars_all_invariants_hold_and_the_model_agrees(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(100, 112))
+@pytest.mark.parametrize("seed", range(100, sized(101, 112)))
 def test_many_long_loads(seed):
     run(seed, 800)
 
@@ -157,7 +158,7 @@ def test_writes_add_up_to_the_snapshot_and_a_restored_replica_behaves_identicall
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(200, 210))
+@pytest.mark.parametrize("seed", range(200, sized(201, 210)))
 def test_restore_many(seed):
     twin_run(seed, 600)
 

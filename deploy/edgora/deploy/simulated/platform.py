@@ -17,7 +17,7 @@ from pydantic_settings import BaseSettings, PydanticBaseSettingsSource
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.client.keys.wallet import Wallet
-from edgora.compute.generations import NEWEST, generation_of
+from edgora.compute.generations import NEWEST
 from edgora.compute.installed.in_use import BuildsInUse
 from edgora.compute.own_models.runtime import ClassesInUse
 from edgora.compute.runtimes import engine_ids
@@ -33,7 +33,7 @@ from edgora.deploy.simulated.idle_time import LoopClock
 from edgora.deploy.simulated.instant_ledger import FakeConsensus, InstantLedger
 from edgora.deploy.simulated.network import Application, Message, Network, Receive, Send
 from edgora.deploy.simulated.seeds import Delays, Entropy, known_sealing_key
-from edgora.node.api_node import ApiNode, Ports, TaskRunnerFactory, create_runner
+from edgora.node.api_node import ApiNode, Ports, TaskRunnerFactory, create_runner, engine_generation
 from edgora.node.data.records import NodeKeys
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.host.settings import AdvertSettings, NodeSettings
@@ -71,7 +71,7 @@ def sandbox_runner(
     settings: NodeSettings, builds: BuildsInUse | None = None, classes: ClassesInUse | None = None
 ) -> Runner:
     """Return the real runner. Its runs take no virtual time, and report the processor time that they really took."""
-    return create_runner(settings, builds, classes, NEWEST)
+    return create_runner(settings, builds, classes, settings.engine_generation or NEWEST)
 
 
 def _unchanged(part: T) -> T:
@@ -262,7 +262,7 @@ class SimulatedPlatform:
             self.engines[index],
             builds,
             classes,
-            generation=generation_of(self.genesis.engine),
+            generation=engine_generation(settings, self.genesis),
             peer_api=partial(PeerHttp, self.network.transport(address_of(index))),
             measure_core=lambda: self._core_speed,
             audit_chains=open_audit_chains,

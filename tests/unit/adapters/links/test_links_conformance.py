@@ -18,6 +18,7 @@ from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.errors import NotFound, Unavailable, WireError
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import MAX_FRAME, TrafficClass
+from waiting import eventually
 
 MINUTE = 60_000
 
@@ -47,12 +48,6 @@ class Ear:
             await self.changed.wait()
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    """For states that announce no change."""
-    while not condition():
-        await asyncio.sleep(0.01)
-
-
 class World:
     """Wires, and every transport that was started on them."""
 
@@ -71,7 +66,7 @@ class World:
     async def pair(self) -> tuple[Links, Ear, Links, Ear]:
         a, ear_a = await self.start(0)
         b, ear_b = await self.start(1)
-        await until(lambda: up(a, 1) and up(b, 0))
+        await eventually(lambda: up(a, 1) and up(b, 0))
         return a, ear_a, b, ear_b
 
 
@@ -108,7 +103,7 @@ async def test_frames_arrive_whole_in_order_and_by_class(world: World) -> None:
 async def test_four_validators_form_a_full_mesh(world: World) -> None:
     nodes = [await world.start(i) for i in range(4)]
     for index, (links, _) in enumerate(nodes):
-        await until(lambda links=links, index=index: all(up(links, p) for p in range(4) if p != index))
+        await eventually(lambda links=links, index=index: all(up(links, p) for p in range(4) if p != index))
         for peer in range(4):
             if peer != index:
                 links.send(peer, TrafficClass.CONSENSUS, bytes((index,)))
@@ -233,9 +228,9 @@ async def test_calls_under_way_fail_when_the_peer_goes(world: World) -> None:
 async def test_a_restarted_peer_comes_back_under_a_new_nonce(world: World) -> None:
     a, ear_a, b, _ = await world.pair()
     await b.stop()
-    await until(lambda: not a.links()[0].connected)
+    await eventually(lambda: not a.links()[0].connected)
     again, _ = await world.start(1, nonce=2)
-    await until(lambda: up(again, 0))
+    await eventually(lambda: up(again, 0))
     again.send(0, TrafficClass.CONSENSUS, b"back")
     await ear_a.until(lambda: (1, TrafficClass.CONSENSUS, b"back") in ear_a.heard)
 
@@ -243,9 +238,9 @@ async def test_a_restarted_peer_comes_back_under_a_new_nonce(world: World) -> No
 async def test_the_accepting_side_may_restart_too(world: World) -> None:
     a, _, b, _ = await world.pair()
     await a.stop()
-    await until(lambda: not b.links()[0].connected)
+    await eventually(lambda: not b.links()[0].connected)
     _, ear = await world.start(0, nonce=2)
-    await until(lambda: up(b, 0) and b._peers[0].boot_nonce == 2)
+    await eventually(lambda: up(b, 0) and b._peers[0].boot_nonce == 2)
     b.send(0, TrafficClass.GOSSIP, b"news")
     await ear.until(lambda: (1, TrafficClass.GOSSIP, b"news") in ear.heard)
 
@@ -262,7 +257,9 @@ async def test_a_link_comes_back_after_a_failure_that_nobody_foresaw(world: Worl
 
     setattr(stream, "write", write)  # noqa: B010 - the method of this one stream
     links.send(peer, TrafficClass.CONSENSUS, b"lost")
-    await until(lambda: up(links, peer) and links._peers[peer].connections[TrafficClass.CONSENSUS].stream is not stream)
+    await eventually(
+        lambda: up(links, peer) and links._peers[peer].connections[TrafficClass.CONSENSUS].stream is not stream
+    )
     links.send(peer, TrafficClass.CONSENSUS, b"there")
     await ear.until(lambda: ear.heard[-1:] != [] and ear.heard[-1][2] == b"there")
 
@@ -271,7 +268,7 @@ async def test_a_second_instance_of_one_identity_is_refused(world: World) -> Non
     """ledger.md 21.15: the same key on two machines."""
     a, ear_a, b, _ = await world.pair()
     twin, _ = await world.start(1, nonce=2) if world.wires.kind == "memory" else await dial_only(world, 1, 2)
-    await until(lambda: "second instance" in next(v.refused for v in twin.links() if v.peer == 0))
+    await eventually(lambda: "second instance" in next(v.refused for v in twin.links() if v.peer == 0))
     assert not next(v.connected for v in twin.links() if v.peer == 0)
     b.send(0, TrafficClass.CONSENSUS, b"the first one still speaks")
     await ear_a.until(lambda: (1, TrafficClass.CONSENSUS, b"the first one still speaks") in ear_a.heard)
@@ -324,10 +321,10 @@ async def test_who_does_not_belong_never_gets_a_frame_through(world: World, faul
         "stranger": Identity(me.genesis, 1, me.signing_key, LinkKey.derived("stranger")),
     }[fault]
     b, _ = await world.start(1, identity=wrong)
-    await until(lambda: b.links()[0].refused != "")
+    await eventually(lambda: b.links()[0].refused != "")
     b.send(0, TrafficClass.CONSENSUS, b"let me in")
     good, _ = await world.start(2)
-    await until(lambda: up(a, 2))
+    await eventually(lambda: up(a, 2))
     good.send(0, TrafficClass.CONSENSUS, b"after that")
     await ear_a.until(lambda: bool(ear_a.heard))
     assert ear_a.heard == [(2, TrafficClass.CONSENSUS, b"after that")]
@@ -338,17 +335,17 @@ async def test_who_does_not_belong_never_gets_a_frame_through(world: World, faul
 async def test_a_peer_that_is_cut_off_hears_why_and_stays_away(world: World) -> None:
     a, _, b, _ = await world.pair()
     a.cut(1, "ten bad signatures")
-    await until(lambda: "ten bad signatures" in b.links()[0].refused)
+    await eventually(lambda: "ten bad signatures" in b.links()[0].refused)
     assert not b.links()[0].connected
 
 
 async def test_a_peer_that_was_cut_off_may_come_back(world: World) -> None:
     a, _ = await world.start(0, limits=LinkLimits(penalty_s=0.1))
     await world.start(1)
-    await until(lambda: up(a, 1))
+    await eventually(lambda: up(a, 1))
     before = a._peers[1].connections[TrafficClass.SYNC]
     a.cut(1, "ten bad signatures")
-    await until(lambda: up(a, 1) and a._peers[1].connections[TrafficClass.SYNC] is not before)
+    await eventually(lambda: up(a, 1) and a._peers[1].connections[TrafficClass.SYNC] is not before)
 
 
 async def test_a_receiver_that_is_busy_holds_its_peer_back(world: World) -> None:
@@ -371,7 +368,7 @@ async def test_a_receiver_that_is_busy_holds_its_peer_back(world: World) -> None
 async def test_ingress_over_the_limit_is_slowed_and_votes_are_not(world: World) -> None:
     a, _ = await world.start(0)
     b, ear_b = await world.start(1, limits=LinkLimits(gossip=64 * 1024))
-    await until(lambda: up(a, 1) and up(b, 0))
+    await eventually(lambda: up(a, 1) and up(b, 0))
     for _ in range(6):
         a.send(1, TrafficClass.GOSSIP, bytes(32 * 1024))
     for number in range(100):
@@ -397,7 +394,7 @@ async def test_ingress_over_the_limit_is_slowed_and_votes_are_not(world: World) 
 async def test_a_frame_out_of_bounds_ends_the_connection_before_it_is_read(world: World, raw: bytes) -> None:
     a, ear_a, b, _ = await world.pair()
     b._peers[0].connections[TrafficClass.CONSENSUS].stream.write(raw)
-    await until(lambda: not a.links()[0].connected)
+    await eventually(lambda: not a.links()[0].connected)
     assert "frame" in a.links()[0].refused
     assert ear_a.heard == []
 

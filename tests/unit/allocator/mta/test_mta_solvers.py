@@ -14,6 +14,7 @@ from edgora.allocator.mta.instance import dump, load
 from edgora.allocator.mta.solvers import PAPER_SOLVERS, TABLE_SOLVERS
 from edgora.allocator.mta.solvers.exact import Exact
 from edgora.allocator.solvers import Found, Search
+from sizes import sized
 from unit.allocator.mta_tables import optimum
 
 ALLOWED = sorted(TABLE_SOLVERS)
@@ -71,7 +72,9 @@ def by_the_printed_constraints(instance: Instance) -> float:
     return -float(found.fun)
 
 
-@pytest.mark.parametrize("seed", [23, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (2, 17, 19, 20))])
+@pytest.mark.parametrize(
+    "seed", [23, *(pytest.param(seed, marks=pytest.mark.slow) for seed in sized((2,), (2, 17, 19, 20)))]
+)
 def test_default_instances_are_proven_at_the_printed_models_optimum(seed: int) -> None:
     found = solve("mta", "exact", draw(seed), time_limit_s=250)
     assert found.proven

@@ -13,6 +13,7 @@ from edgora.allocator.tcr.association import Association, Coefficients, PairReso
 from edgora.allocator.tcr.instance import draw, make_instance
 from edgora.allocator.tcr.powers import Powers
 from edgora.wire.errors import Refused
+from sizes import sized
 
 TCR = problem("tcr")
 
@@ -30,7 +31,9 @@ def instance(n, m, seed, **settings):
     return draw(seed, {"N": n, "M": m, **settings})
 
 
-@pytest.mark.parametrize(("n", "m", "seed"), [*SOME, *(pytest.param(*c, marks=pytest.mark.slow) for c in REST)])
+@pytest.mark.parametrize(
+    ("n", "m", "seed"), [*SOME, *(pytest.param(*c, marks=pytest.mark.slow) for c in sized(REST[::5], REST))]
+)
 def test_values_of_the_specification(n, m, seed):
     e = instance(n, m, seed)
     found = solve("tcr", "dashf", e)
