@@ -1,6 +1,6 @@
 """For all tests: nothing is judged by how long it takes, and every run sees the same few examples.
 
-`--hypothesis-profile=random` looks at more, which nobody has seen; `make test-all` does.
+`--hypothesis-profile=random` looks at more, which nobody has seen; `make test-full` does.
 """
 
 import gc
@@ -29,15 +29,8 @@ gc.disable()
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Workers take files in this order. Tests of whole processes often wait, so each runs beside tests that only compute."""
-    files = dict.fromkeys(item.path for item in items)
-    processes = [path for path in files if "e2e" in path.parts]
-    platforms = [path for path in files if "integration" in path.parts]
-    order = [path for path in files if path not in {*processes, *platforms}]
-    for place, path in enumerate(processes):
-        order.insert(20 * place, path)
-    rank = {path: place for place, path in enumerate([*platforms, *order])}
-    items.sort(key=lambda item: rank[item.path])
+    """Workers take files in this order. The long ones come first, so that all end at about the same time."""
+    items.sort(key=lambda item: ("e2e" not in item.path.parts, "integration" not in item.path.parts))
 
 
 def pytest_collection_finish() -> None:

@@ -14,6 +14,8 @@ import pytest
 from api.test_api_storage import module
 from edgora.wire.encoding.hashing import keccak
 
+pytestmark = pytest.mark.slow
+
 MIB = 2**20
 TESTS = Path(__file__).parent.parent
 

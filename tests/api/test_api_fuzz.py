@@ -21,10 +21,12 @@ from schemathesis.specs.openapi.checks import (
 from api.world import Platform
 from edgora.deploy.simulated.idle_time import IdleTimeLoop
 
+pytestmark = pytest.mark.slow
+
 STREAMS = "/v1/events"
 """Never ends by itself; tests/api/test_api_stream.py has it."""
 EXAMPLES = settings().max_examples // 10
-"""Of each operation: 3 in `make test`, 10 in `make test-all`."""
+"""Of each operation: 3 in `make test-slow`, 10 in `make test-full`."""
 CHECKS = [not_a_server_error, status_code_conformance, content_type_conformance, response_schema_conformance]
 Send = Callable[[requests.PreparedRequest], httpx2.Response]
 

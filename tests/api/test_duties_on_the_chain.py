@@ -24,7 +24,7 @@ from edgora.wire.market.gas import PricedParams
 from edgora.wire.market.terms import LongAdvert
 from edgora.wire.market.transactions import TaskState
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
 
 
 async def test_registration_follows_the_genesis_order_and_adverts_commit_a_tip(platform: Platform) -> None:

@@ -30,7 +30,7 @@ from edgora.wire.market.transactions import Admit, Dispute, ResultCode
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import TaskInput
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
 ORDER = Order(
     module=WASM, plaintext=TaskInput(b"", b"hello" * 200).pack(), fuel_limit=10**7, output_octets=4_096, memory_pages=16
 )

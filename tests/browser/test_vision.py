@@ -1,4 +1,4 @@
-"""`edgora demo --serve --scenario vision` with its real models, seen from a phone. `make test-ready-models` runs it."""
+"""`edgora demo --serve --scenario vision` with its real models, seen from a phone."""
 
 import json
 import subprocess
@@ -16,7 +16,11 @@ from browser.test_board_tryit import saved, send
 from edgora.client.models.sources import ready_folder
 from unit.client.test_js_models import check_tokens
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.needs("minutes for four servers to install three real models"),
+    pytest.mark.browser,
+    pytest.mark.timeout(900),
+]
 
 PHOTOS = Path(__file__).parents[1] / "photos"
 

@@ -1,4 +1,4 @@
-"""Hardhat's node, a second Ethereum client behind JSON-RPC, where `make test-chains` has installed it."""
+"""Hardhat's node, a second Ethereum client behind JSON-RPC, where `make test-slow` has installed it."""
 
 import os
 import subprocess

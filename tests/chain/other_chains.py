@@ -1,4 +1,4 @@
-"""Chains with other rules than a plain anvil's, for `make test-chains`."""
+"""Chains with other rules than a plain anvil's, for `make test-slow`."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,6 +1,6 @@
 """One suite for every implementation of `ports.chain.Chain`, on anvil over JSON-RPC and on py-evm in this process.
 
-`make test-chains` runs it under the rules of `chain.other_chains` too.
+`make test-slow` runs it under the rules of `chain.other_chains` too.
 """
 
 import asyncio

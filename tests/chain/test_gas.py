@@ -11,6 +11,8 @@ from edgora.gas.limits import GOALS, PAPER_GAS, ratios
 from edgora.gas.measure import BUDGETS, gas_json, measure_on_fresh_anvil
 from edgora.wire.chain.settlement import MAX_GAS, Line, LockLine, Payload, Section, ServerRow, payload_gas
 
+pytestmark = pytest.mark.slow
+
 
 def test_reviewed_table_is_within_its_limits() -> None:
     table = gas_table()

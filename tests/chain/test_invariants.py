@@ -5,6 +5,7 @@ every word of state is compared, so a call that should not have moved something 
 """
 
 import hypothesis.strategies as st
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
@@ -28,6 +29,8 @@ from edgora.wire.chain.settlement import (
 )
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Vote
+
+pytestmark = pytest.mark.slow
 
 UES = [SigningKey.derived(f"machine ue {index}") for index in range(3)]
 SERVERS = [SigningKey.derived(f"validator {index}") for index in range(4)]

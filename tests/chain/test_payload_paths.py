@@ -32,6 +32,8 @@ from edgora.wire.chain.settlement import (
 )
 from edgora.wire.encoding.hashing import keccak
 
+pytestmark = pytest.mark.slow
+
 PLAIN = Path(__file__).parents[2] / "contracts" / "test" / "PlainPayload.sol"
 SERVERS = 4
 

@@ -20,6 +20,8 @@ from edgora.wire.chain.settlement import (
 )
 from edgora.wire.encoding.hashing import keccak
 
+pytestmark = pytest.mark.slow
+
 EDGE_CAPS = (0, 1, 10**18, 2**64, 2**96 - 1)
 
 

@@ -13,6 +13,7 @@ from edgora.cli import app
 @pytest.mark.slow
 @pytest.mark.timeout(900)  # Zig builds its C library on first use
 @pytest.mark.skipif(find_anvil() is None or find_spec("ziglang") is None, reason="it needs anvil and the extra `zig`")
+@pytest.mark.needs("Zig, and minutes in which it builds its C library")
 def test_three_programs_and_a_file_are_measured() -> None:
     done = CliRunner().invoke(app, ["bench", "programs", "--quick", "--json"])
     assert done.exit_code == 0, done.output

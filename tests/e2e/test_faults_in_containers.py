@@ -16,7 +16,11 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from waiting import eventually
 
-pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
+pytestmark = [
+    pytest.mark.needs("minutes for containers that are killed and come back"),
+    pytest.mark.docker,
+    CONTAINER_TIMEOUT,
+]
 
 HEADER = {"X-Edgora-Board": "1"}
 MONEY = 10**15

@@ -16,6 +16,7 @@ from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.kernels.images import photo
 
 pytestmark = [
+    pytest.mark.needs("minutes for hosts on a lossy network"),
     pytest.mark.slow,
     pytest.mark.timeout(600),
     pytest.mark.skipif(bool(missing()), reason=missing()),

@@ -9,7 +9,11 @@ import pytest
 from e2e.stack import CONTAINER_TIMEOUT, Stack
 from waiting import eventually
 
-pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
+pytestmark = [
+    pytest.mark.needs("minutes for containers that are killed and come back"),
+    pytest.mark.docker,
+    CONTAINER_TIMEOUT,
+]
 
 
 def jobs(stack: Stack, *words: str) -> dict[str, Any]:

@@ -13,6 +13,7 @@ from e2e.test_faults_in_containers import act
 from edgora.kernels.images import photo
 
 pytestmark = [
+    pytest.mark.needs("minutes for containers that are killed and come back"),
     pytest.mark.docker,
     CONTAINER_TIMEOUT,
     pytest.mark.skipif(chromium.found() is None, reason="no Chromium is found"),

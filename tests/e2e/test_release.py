@@ -119,6 +119,7 @@ def test_a_folder_with_files_is_left_alone(tmp_path: Path) -> None:
 
 
 @pytest.mark.docker
+@pytest.mark.needs("minutes to build, save and load all images again")
 def test_images_load_under_the_digests_that_are_written_down(engine: None, tmp_path: Path) -> None:
     out = release(tmp_path)
     listed = dict(line.split() for line in (out / "images.txt").read_text().splitlines())

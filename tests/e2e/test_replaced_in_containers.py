@@ -14,7 +14,11 @@ from edgora.client.kernels import order_for_kernel
 from edgora.wire import rest
 from waiting import eventually
 
-pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
+pytestmark = [
+    pytest.mark.needs("minutes for containers that are killed and come back"),
+    pytest.mark.docker,
+    CONTAINER_TIMEOUT,
+]
 
 LOST, NEW = 2, 4
 MARK = "<!-- executed by tests/e2e/test_replaced_in_containers.py -->\n```sh\n"

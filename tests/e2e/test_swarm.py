@@ -16,7 +16,11 @@ from edgora.adapters.net.loopback import free_port
 from edgora.kernels.images import photo
 from waiting import eventually
 
-pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
+pytestmark = [
+    pytest.mark.needs("an engine that may become a swarm, and minutes for a second stack"),
+    pytest.mark.docker,
+    CONTAINER_TIMEOUT,
+]
 
 NAME = f"edgora-swarm-{os.getpid()}"
 LABELS = [f"edgora.node{i}" for i in NODES]

@@ -15,9 +15,10 @@ from helm.kubelet import MEMBERS, QUORUM, Kubelet, running_kubelet
 from waiting import until
 
 pytestmark = [
+    pytest.mark.needs("a control plane of Kubernetes, a download of 700 MB"),
     pytest.mark.slow,
     pytest.mark.timeout(300),
-    pytest.mark.skipif(not PROGRAMS.exists(), reason="`make test-kubernetes` installs the control plane"),
+    pytest.mark.skipif(not PROGRAMS.exists(), reason="`make test-full` installs the control plane"),
 ]
 
 ROOT = Path(__file__).parents[2]

@@ -14,7 +14,7 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.wire.market.transactions import OfferFlag
 from embedded import Embedded, spin
 
-# `make test-chains` installs Hardhat.
+# `make test-slow` installs Hardhat.
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not HARDHAT.exists(), reason="no Hardhat")]
 JS = Path(__file__).parents[2] / "clients/edgora/js/index.js"
 GAS_WEI = 10**9

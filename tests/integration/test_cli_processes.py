@@ -50,7 +50,19 @@ def test_a_submission_that_was_killed_is_fetched(
 ) -> None:
     out = tmp_path / "value.json"
     with platform.runs_held():
-        said = killed_after(platform, home, r"task  0x", "submit", "--kernel", "spin", "--out", str(out), "--json")
+        said = killed_after(
+            platform,
+            home,
+            r"task  0x",
+            "submit",
+            "--kernel",
+            "spin",
+            "--arg",
+            "rounds=5000000",
+            "--out",
+            str(out),
+            "--json",
+        )
     task = re.search(r"0x[0-9a-f]{64}", said.split("task  ")[-1])
     assert task is not None
     assert not out.exists()

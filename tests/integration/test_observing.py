@@ -106,8 +106,8 @@ def test_one_trace_from_client_to_chain(platform: Embedded, traced: Traced) -> N
     mine = traced.spans
     shown = msgspec.json.decode(platform.get(f"/v1/tasks/{traced.task}").content, type=rest.Task)
     assert {span["context"]["trace_id"] for span in mine} == {"0x" + shown.trace_id}
-    solved = {"allocator.solve"}  # on a busy machine the round closes first
-    assert {span["name"] for span in mine} | solved == {stage.value for stage in Stage} - {"audit"}, "every stage"
+    perhaps = {"allocator.solve", "audit"}  # on a busy machine the round closes first; audits are drawn
+    assert {span["name"] for span in mine} | perhaps == {stage.value for stage in Stage}, "every stage"
     services = {
         span["name"]: (
             span["resource"]["attributes"]["service.name"],

@@ -16,7 +16,7 @@ from edgora.allocator import registry
 from edgora.cli import app
 from live_policies import unhurried
 
-# stable-baselines3 brings torch; `make quick` installs both and runs this file.
+# stable-baselines3 brings torch; `make test-slow` installs both and runs this file.
 pytestmark = [pytest.mark.unit, pytest.mark.slow, pytest.mark.timeout(600)]
 
 PAGE = (Path(__file__).parents[2] / "docs" / "allocators" / "own_learner.md").read_text()
@@ -39,7 +39,7 @@ def replaced(text: str, old: str, new: str) -> str:
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """Where the reader works; the reader's modules are imported from there, and anew."""
-    pytest.importorskip("stable_baselines3", reason="make quick installs stable-baselines3")
+    pytest.importorskip("stable_baselines3", reason="make test-slow installs stable-baselines3")
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     yield tmp_path

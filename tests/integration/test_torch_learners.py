@@ -25,7 +25,7 @@ from edgora.allocator.privacy.trained import load
 from edgora.cli import app
 from edgora.wire.errors import Refused
 
-# `make quick` installs torch and runs this file.
+# `make test-slow` installs torch and runs this file.
 pytestmark = [pytest.mark.unit, pytest.mark.slow, pytest.mark.timeout(600)]
 
 PROGRAMS = {"ddqn": "edgora.allocator.baas.dqn_torch", "DRLO": "edgora.allocator.privacy.drlo_torch"}
@@ -35,7 +35,7 @@ SIZES = {"ddqn": {"U": 4, "M": 2, "slots": 10}, "DRLO": {"N": 2, "M": 2, "slots"
 @pytest.fixture(autouse=True)
 def torch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     """The researcher works in `tmp_path`; `mine` is imported from there, and anew."""
-    module = pytest.importorskip("torch", reason="make quick installs torch")
+    module = pytest.importorskip("torch", reason="make test-slow installs torch")
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     handler = signal.getsignal(signal.SIGINT)

@@ -19,6 +19,8 @@ from edgora.compat.names import NAMES
 from released import missing, reference
 from released.signatures import calls_of, commands, difference, routes, sources
 
+pytestmark = pytest.mark.slow
+
 SOURCES = sources()
 each_release = pytest.mark.parametrize("offered", missing.OFFERED.values(), ids=missing.OFFERED)
 

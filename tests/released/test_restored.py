@@ -23,7 +23,7 @@ PATHS = [(module, path) for module in withdrawn.NAMES for path in withdrawn.path
 )
 def test_a_program_of_the_first_release_sees_the_same_values(name):
     if name.startswith("torch"):
-        pytest.importorskip("torch", reason="make quick installs torch")
+        pytest.importorskip("torch", reason="make test-slow installs torch")
     released = json.loads(VALUES.read_text())[name]
     assert flattened(PARTS[name]()) == [
         pytest.approx(value, rel=1e-4, abs=1e-5) if isinstance(value, float) else value for value in released
@@ -49,7 +49,7 @@ def test_a_goal_is_measured_with_a_learner_and_its_options(monkeypatch):
     assert learning.value > idle.value
 
 
-@pytest.mark.slow
+@pytest.mark.realtime
 @pytest.mark.timeout(400)  # the allocator may have to be compiled first
 def test_a_node_of_the_first_releases_arguments_serves_a_task(monkeypatch):
     from edgora.deploy.launch import embedded

@@ -16,6 +16,8 @@ from edgora.deploy.cheats.search import Plan, parse_case, search
 from edgora.deploy.cheats.trial import Outcome, trials_of
 from edgora.wire.versions import NEWEST_VERSION
 
+pytestmark = pytest.mark.slow
+
 
 def case_of(text: str):
     return parse_case(f"honest/{text}")[1]

@@ -8,6 +8,8 @@ from edgora.simulation.performance.simulator import Measurement, PerformanceSett
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import MarketParams
 
+pytestmark = pytest.mark.slow
+
 PRICES = CpuCosts(
     message=40,
     step=40,

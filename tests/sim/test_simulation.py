@@ -13,6 +13,8 @@ from edgora.simulation.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Schedu
 from edgora.simulation.world import World
 from sizes import sized
 
+pytestmark = pytest.mark.slow
+
 
 def run(generator, numbers, **kind):
     """Outcomes of schedules; the assertion message is the command that repeats the first failure."""

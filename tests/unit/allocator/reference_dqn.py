@@ -1,4 +1,4 @@
-"""stable-baselines3's DQN with DRLO's options, on DRLO's environment. `make test-all` installs what this needs."""
+"""stable-baselines3's DQN with DRLO's options, on DRLO's environment. `make test-slow` installs what this needs."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any

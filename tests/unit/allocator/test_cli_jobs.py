@@ -18,6 +18,8 @@ from typer.testing import CliRunner
 from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 
+pytestmark = pytest.mark.slow
+
 PAGE = (Path(__file__).parents[3] / "docs" / "allocators" / "jobs.md").read_text()
 [BLOCK] = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
 COMMANDS = [shlex.split(line, comments=True)[1:] for line in BLOCK.splitlines()]

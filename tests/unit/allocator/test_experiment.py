@@ -17,6 +17,8 @@ from edgora.allocator.experiment import Piece, ProblemWork, Results, SweepGrid, 
 from edgora.cli import app
 from edgora.wire.errors import Unavailable
 
+pytestmark = pytest.mark.slow
+
 
 def edgora(*arguments: object) -> click.testing.Result:
     result = CliRunner().invoke(app, [str(argument) for argument in arguments])
@@ -150,7 +152,7 @@ def told(pieces: Sequence[Piece]) -> list[object]:
 @pytest.mark.parametrize("on", ["local:2", pytest.param("ray", marks=pytest.mark.ray)])
 def test_other_processes_find_the_same_also_after_they_were_cut_off(on: str, tmp_path: Path) -> None:
     if on == "ray" and find_spec("ray") is None:
-        pytest.skip("make test-ray installs Ray")
+        pytest.skip("make test-slow installs Ray")
     plan = SweepGrid({"n": 4}, {"m": [5, 9], "solver": ["greedy", "qlearning"]}, range(4))
     work, moments = ProblemWork("mta"), []
 

@@ -1,6 +1,6 @@
 """Our learners beside references that the product does not need: stable-baselines3 and TensorBoard's own reader.
 
-What the reference learned is kept in `reference_dqn.npz`; `make test-all` learns it again.
+What the reference learned is kept in `reference_dqn.npz`; `make test-slow` learns it again.
 """
 
 import json
@@ -29,7 +29,7 @@ HIDDEN = [24, 16]
 
 @pytest.fixture
 def reference() -> Any:
-    return pytest.importorskip("unit.allocator.reference_dqn", reason="make test-all installs stable-baselines3")
+    return pytest.importorskip("unit.allocator.reference_dqn", reason="make test-slow installs stable-baselines3")
 
 
 def first_weights() -> dict[str, np.ndarray]:
@@ -74,6 +74,7 @@ def test_the_kept_weights_are_the_references(reference: Any, tmp_path: Path, mon
 
 
 @pytest.mark.slow
+@pytest.mark.needs("minutes to train six networks")
 def test_drlo_reaches_what_the_reference_reaches(reference: Any, tmp_path: Path) -> None:
     """On the same budget of slots and updates, by exact evaluation: at least the reference's score less its spread."""
     instance, hidden, slots = draw(0, {}), [64, 48], 6_000

@@ -24,6 +24,8 @@ from sizes import sized
 from unit.market.model import Model
 from unit.market.world import TEST_PARAMS, World
 
+pytestmark = pytest.mark.slow
+
 
 def step(world, load, rng, *, most_ms=400):
     """One block of what everybody would send now, at most one transaction a lane."""

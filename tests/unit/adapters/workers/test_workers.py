@@ -24,7 +24,7 @@ from worker_tasks import doubled, told
 def ray() -> Iterator[Workers]:
     """A cluster of our own on 127.0.0.1."""
     if find_spec("ray") is None:  # to import it is up to `open_workers`, which first tells it where to listen
-        pytest.skip("make test-ray installs Ray")
+        pytest.skip("make test-slow installs Ray")
     with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory(prefix="ray", dir="/tmp") as folder:
         patch.setenv("RAY_TMPDIR", folder)  # paths of sockets must be short
         with open_workers("ray") as found:

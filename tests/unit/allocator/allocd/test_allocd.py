@@ -45,6 +45,8 @@ from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.market.transactions import LiveServer, OpenTask, RoundInstance
 from edgora.wire.market.work import GrantsInstance, WorkParams
 
+pytestmark = pytest.mark.slow
+
 NOW = 1_800_000_000_000
 
 

@@ -31,6 +31,8 @@ from edgora.deploy.launch.supervise import allocator_children
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import Conflict, NotFound, Refused, TooMany
 
+pytestmark = pytest.mark.slow
+
 SMALL = {"U": 4, "M": 2, "copies": 4, "batch": 32, "log_slots": 20}
 LONG = {"kind": "train", "problem": "baas", "algo": "pair-q", "seed": 3, "settings": {**SMALL, "slots": 1200}}
 ENDLESS = {**LONG, "settings": {**SMALL, "slots": 4_000_000}}

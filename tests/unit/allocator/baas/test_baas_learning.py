@@ -33,6 +33,8 @@ from edgora.allocator.learn.network import Perceptron
 from edgora.allocator.learn.problem import Progress, Trained, ignore_progress, never_stop
 from edgora.wire.errors import NotFound, Refused
 
+pytestmark = pytest.mark.slow
+
 UNSEEN = range(2000, 2006)
 SMALL = {"U": 6, "M": 3, "horizon": 20}
 TINY: dict[str, dict[str, object]] = {

@@ -164,7 +164,7 @@ def test_the_scenarios_policies_are_there() -> None:
         assert isinstance(answer, Allocation), answer
 
 
-@pytest.mark.slow
+@pytest.mark.realtime
 @pytest.mark.timeout(300)
 def test_the_scenario_runs_and_a_round_is_won_by_baas() -> None:
     # On a busy machine, plans take longer than the scenario's rounds wait for them.

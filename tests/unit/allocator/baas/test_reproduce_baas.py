@@ -7,6 +7,9 @@ import pytest
 
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.allocator.reproduce.item import Setting, items, reproduce
+from sizes import sized
+
+ITEMS = [item for item in items("baas") if item != "baas.table3"]
 
 
 @pytest.mark.skipif(find_anvil() is None, reason="no anvil")
@@ -25,7 +28,7 @@ def test_table_iii_in_dollars(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("item", [item for item in items("baas") if item != "baas.table3"])
+@pytest.mark.parametrize("item", sized(ITEMS[:1], ITEMS))  # `make quick` runs them all
 def test_every_item_runs_quickly(item: str, tmp_path: Path) -> None:
     made = reproduce(item, tmp_path, Setting(quick=True), lambda _: None)
     assert made.quick

@@ -17,6 +17,8 @@ from edgora.allocator.dpe.solvers import Gucaa
 from edgora.allocator.solvers import Search
 from edgora.wire.errors import Refused
 
+pytestmark = pytest.mark.slow
+
 ROUNDINGS = ("hungarian", "random", "secondary", "rank1", "greedy")
 
 

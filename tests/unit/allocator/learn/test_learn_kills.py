@@ -9,6 +9,8 @@ import pytest
 
 from edgora.allocator import registry
 
+pytestmark = pytest.mark.slow
+
 SMALL = {"U": 5, "M": 3, "horizon": 20, "slots": 96, "copies": 8, "log_slots": 24}
 FLAT = {**SMALL, "warm_slots": 24, "batch": 16, "hidden": [8], "updates_per_slot": 0.5, "library": "numpy"}
 RUNS: dict[str, dict[str, dict[str, object]]] = {

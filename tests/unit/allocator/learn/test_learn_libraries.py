@@ -13,6 +13,8 @@ from edgora.allocator.learn.network import read, write
 from edgora.cli import app
 from edgora.wire.errors import Refused
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def without_torch(monkeypatch: pytest.MonkeyPatch) -> None:

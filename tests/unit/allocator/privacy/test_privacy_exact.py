@@ -26,6 +26,8 @@ from edgora.allocator.privacy.qlearning import default_floor, min_cost_policy
 from edgora.allocator.privacy.slot import State
 from edgora.wire.errors import Refused
 
+pytestmark = pytest.mark.slow
+
 SMALL = Params(C=20.0, B=40.0, D1_lo=10.0, D1_hi=30.0, grid=10.0)
 
 

@@ -25,6 +25,8 @@ from edgora.allocator.privacy.trained import SHIPPED
 from edgora.allocator.solvers import Found, Search
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 
+pytestmark = pytest.mark.slow
+
 TINY: dict[str, dict[str, object]] = {
     "RLO": {"slots": 300},
     "RL-privacy": {"slots": 200, "past_slots": 150},

@@ -15,6 +15,8 @@ from edgora.allocator.tcr.powers import Powers
 from edgora.wire.errors import Refused
 from sizes import sized
 
+pytestmark = pytest.mark.slow
+
 TCR = problem("tcr")
 
 DASHF_MIXED = {

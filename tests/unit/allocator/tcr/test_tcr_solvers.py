@@ -23,6 +23,8 @@ from edgora.allocator.tcr.solution import decision as of_solution
 from edgora.allocator.tcr.terms import PHI
 from edgora.wire.errors import Refused
 
+pytestmark = pytest.mark.slow
+
 TCR = registry.problem("tcr")
 
 

@@ -10,6 +10,8 @@ from edgora.deploy.benchmarks.retention import idle_days, load_with_tasks
 from edgora.node.view.proofs import Proofs
 from edgora.wire.errors import NotFound
 
+pytestmark = pytest.mark.slow
+
 
 def proofs_of(writer: LedgerWriter, offer_id: bytes) -> set[str]:
     return {proof.name for proof in Proofs(writer.follower).of_task("0x" + offer_id.hex()).items}
