@@ -160,6 +160,34 @@ async def test_a_source_cannot_pass_a_task_to_another_server_by_withholding_it(w
         assert [event.executor for event in platform.events(events.TaskAssigned)] == [2, 2]
 
 
+async def test_a_silent_link_leaves_time_for_another_server_if_the_user_is_away():
+    def not_to_2(handler):
+        async def answer(caller, data):
+            if caller == 2:
+                await asyncio.Event().wait()
+            return await handler(caller, data)
+
+        return answer
+
+    platform = SimulatedPlatform(adverts=[DEAR, ADVERT, CHEAP])
+    platform.hooks[0] = Hooks(answers=not_to_2)
+    async with platform:
+        ticket = await platform.user().submit(replace(ORDER, source=0, fuel_limit=10**9))
+        assert await ended(platform, ticket.task) is None
+        assert [event.executor for event in platform.events(events.TaskAssigned)] == [2, 2, 1]
+
+
+async def test_a_long_poll_ends_when_the_executor_needs_the_input():
+    platform = SimulatedPlatform(adverts=[DEAR, ADVERT, CHEAP])
+    platform.hooks[0] = answering(false_context)
+    async with platform:
+        ticket = await platform.user().submit(replace(ORDER, source=0, fuel_limit=10**9))
+        async with asyncio.timeout(5):
+            reply = await platform.clients[1].get(f"/v1/tasks/{hex0x(ticket.task)}/delivery?timeout_ms=10000")
+        task = reply.json()["task"]
+        assert (task["state"], task["executor"], task["reason"]["code"]) == ("ASSIGNED", 2, "UNAVAILABLE")
+
+
 @pytest.mark.parametrize("lie", [{"signature": bytes(65)}, {"server": 3}])
 async def test_a_holder_with_a_false_confirmation_is_passed_over(lie):
     async def false_confirmation(_, answer):

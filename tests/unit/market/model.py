@@ -286,7 +286,7 @@ class Model:
         if task.timed is not None:  # the invariants check what a slow or cancelled run is charged
             task.fuel = self.market.task(event.offer_id).charged_fuel
         server.credit += task.fuel
-        self._counts(task.executor, task.offer.desired_ms, max(1, task.done_ms - task.assigned_ms))
+        self._counts(task.executor, task.offer.desired_ms, _measured_ms(task))
 
     def on_TaskEnded(self, event: TaskEnded, now) -> None:
         task, cause = self.tasks[event.offer_id], event.reason.code
@@ -299,7 +299,7 @@ class Model:
             S.UNPAYABLE: S.CERTIFIED,
         }[event.state]
         assert task.state == legal, f"{task.state.name} -> {S(event.state).name}"
-        desired, measured = task.offer.desired_ms, max(1, task.done_ms - task.assigned_ms)
+        desired, measured = task.offer.desired_ms, _measured_ms(task)
         if (event.state == S.LATE and cause not in {"DEADLINE_SHORT", "STANDSTILL"}) or cause in {
             "WALL",
             "STOP_REFUTED",
@@ -432,3 +432,8 @@ class Model:
             yield f"batch {view.record.id}: pays {paid}, due is {due}"
         if keccak(view.record.payload) == keccak(b""):
             yield f"batch {view.record.id} is empty"
+
+
+def _measured_ms(task: ModelTask) -> int:
+    least = task.offer.desired_ms if task.fetched_again and not task.reopened else 1
+    return max(least, task.done_ms - task.assigned_ms)

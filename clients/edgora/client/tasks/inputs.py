@@ -143,7 +143,7 @@ def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
                 yield from upload_files(session, files, url)
                 if order := session.task_modules.get(offer.module_digest):
                     session.stored_modules.discard((url, module_name(order)))
-                    yield from upload_module_to(session, order, url, is_retry=False)
+                    yield from upload_module_to(session, order, url, is_retry=True)
                 session.direct_uploads.add((state.id, executor))
                 yield Tell(
                     "brought",

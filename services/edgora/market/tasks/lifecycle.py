@@ -432,9 +432,12 @@ def payment_shares(execution: Execution, task: Task) -> tuple[Wei, Wei]:
 
 
 def measured_ms(task: Task) -> int:
-    """The milliseconds from the assignment until the result was done, at least 1."""
+    """The milliseconds from the assignment until the result was done, at least 1.
+
+    A second fetch renews the assignment, which must not make a server look quicker than was desired.
+    """
     assert task.result is not None
-    return max(1, task.result.done_ms - task.assigned_ms)
+    return max(1, task.offer.desired_ms * task.is_fetched_again, task.result.done_ms - task.assigned_ms)
 
 
 def certify(execution: Execution, task: Task) -> None:

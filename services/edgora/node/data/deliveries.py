@@ -74,13 +74,17 @@ class Deliveries:
         """Return a task with its proofs and, if available, its result.
 
         Waits until the result is certified, with its confirmations if the offer asks for them, or until the task ends
-        without a result or the timeout expires.
+        without a result, its executor needs the input from the UE, or the timeout expires.
         """
         archive = self._follower.archive
         record = archive.task(offer_id)
+        assigned_ms = record.assigned_ms
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_ms / 1000):
                 while not self._is_certified(record) and not self._ended_without_result(record):
+                    lacks_input = record.reason is not None and record.reason.code == "UNAVAILABLE"
+                    if lacks_input and record.state == TaskState.ASSIGNED and record.assigned_ms != assigned_ms:
+                        break
                     if record.result:
                         await self._follower.wait_for_block()  # filed already; a later block certifies it
                     else:

@@ -54,7 +54,7 @@ FETCH_ATTEMPTS = 4
 """The number of attempts to fetch a task's input and module."""
 FETCH_RETRY_S = 0.5
 WITHHELD_FETCH_ATTEMPTS = 24
-"""The number of attempts if the source has withheld the input before.
+"""The number of attempts if the source withheld the input from an earlier executor.
 
 The extra attempts give the UE time to notice and to upload the input to this server.
 """
@@ -253,14 +253,17 @@ class Runs:
         is_first_fetch = not (duty.reopened or duty.input_withheld or duty.offer.source == self._member.index)
         return is_first_fetch and self._member.market.rules.second_fetches
 
-    def _fetch_ends_ms(self, duty: RunDuty) -> int:
-        """A source may send at any rate, and a server that has filed nothing in time is the late one."""
-        deadline_ms, slack_ms = duty.offer.deadline_ms, self._member.market.params.slack_ms
-        latest_ms = min(duty.file_by_ms - FILE_LEAD_MS, deadline_ms)
-        half_spare_ms = (deadline_ms - duty.assigned_ms - duty.expected_ms - slack_ms) // 2
-        if self._may_fetch_again(duty) and half_spare_ms > max(0, duty.expected_ms - duty.promised_ms) + slack_ms:
-            return min(latest_ms, duty.assigned_ms + half_spare_ms)  # the other half is for the UE to bring it
-        return latest_ms
+    def _asks_again(self, duty: RunDuty, work: _Work, failures: int) -> bool:
+        """Whether a fetch that has failed so often is tried once more. A transfer that is under way is never cut short."""
+        now_ms = self._member.ledger_ms()
+        if (
+            duty.input_withheld and not duty.reopened
+        ):  # half of the spare time is for the UE, and half for another server
+            latest_start_ms = duty.offer.deadline_ms - duty.expected_ms - self._member.market.params.slack_ms
+            return 2 * now_ms < duty.assigned_ms + latest_start_ms
+        if self._may_fetch_again(duty) and now_ms - work.began_ms > 1000 * FETCH_ATTEMPTS * FETCH_RETRY_S:
+            return False
+        return failures < (WITHHELD_FETCH_ATTEMPTS if duty.input_withheld else FETCH_ATTEMPTS)
 
     def _set_progress(self, duty: RunDuty, code: str, *numbers: int) -> None:
         self.progress[duty.offer_id] = Reason(code, duty.offer_id.hex(), numbers)
@@ -277,9 +280,11 @@ class Runs:
             ):  # our next advert takes the task from us, and it keeps its retry
                 await asyncio.sleep(self._seconds_until(duty.file_by_ms - FILE_LEAD_MS))
             return RunOutcome(ResultCode.UNAVAILABLE, detail=f"this server does not have the engine {duty.engine}")
+        # A source may send at any rate, and a server that has filed nothing in time is the late one.
+        latest_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms)
         missing = ResultCode.NO_KEY if self._may_fetch_again(duty) else ResultCode.UNAVAILABLE
         try:
-            async with asyncio.timeout(self._seconds_until(self._fetch_ends_ms(duty))) as work.fetch_timeout:
+            async with asyncio.timeout(self._seconds_until(latest_ms)) as work.fetch_timeout:
                 if not work.control.cancelled:
                     if offer.source != self._member.index:
                         await self._pacing.transfer(offer.source, offer.input_octets + offer.file_bytes)
@@ -299,13 +304,15 @@ class Runs:
         offer = duty.offer
         self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets + offer.file_bytes)  # bytes fetched, in all
         work.advance(0, offer.file_bytes or offer.input_octets)
-        attempts = WITHHELD_FETCH_ATTEMPTS if duty.input_withheld else FETCH_ATTEMPTS
-        for _ in range(attempts - 1):
+        failures = 0
+        while True:
             try:
                 return await self._fetch(duty, work, pins)
             except Unavailable:
-                await asyncio.sleep(FETCH_RETRY_S)
-        return await self._fetch(duty, work, pins)
+                failures += 1
+                if not self._asks_again(duty, work, failures):
+                    raise
+            await asyncio.sleep(FETCH_RETRY_S)
 
     async def _fetched_or_brought(
         self, duty: RunDuty, area: StorageArea, key: bytes, fetch: Callable[[], Awaitable[T]]

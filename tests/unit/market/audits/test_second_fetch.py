@@ -23,7 +23,7 @@ def complain(w):
     return code_name(w.file(w.id, code=ResultCode.NO_KEY, fuel_used=0).code)
 
 
-def test_the_executor_keeps_the_task_and_gains_no_fee_by_its_complaint():
+def test_the_executor_keeps_the_task_and_gains_neither_fee_nor_reputation_by_its_complaint():
     w = starved()
     before = w.server(w.first.executor)
     assert complain(w) == "OK"
@@ -33,6 +33,7 @@ def test_the_executor_keeps_the_task_and_gains_no_fee_by_its_complaint():
     assert w.finish(w.id).state == TaskState.FINAL
     (final,) = [event for event in w.events if isinstance(event, TaskFinal)]
     assert from_u96(final.source_share) == from_u96(final.amount) * w.market.params.lambda_bps // 10_000 > 0
+    assert w.server(w.first.executor).actual_ms == w.first.offer.desired_ms
 
 
 def test_after_a_second_complaint_another_server_gets_one_try():
