@@ -3,10 +3,12 @@
 import functools
 import inspect
 import pickle
+import random
 import re
 import secrets
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
@@ -14,10 +16,11 @@ from importlib import resources
 from typing import Any, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
-from edgora.client.functions.capture import PROTOCOL, Capture
+from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
-from edgora.client.functions.values import decode, malformed
+from edgora.client.functions.surroundings import check_paths, looks_for_files
+from edgora.client.functions.values import Sent, decode, malformed
 from edgora.client.limits import LIMITS
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
@@ -28,7 +31,7 @@ from edgora.wire.units import ceil_div
 
 __all__ = ["Batch", "Function", "Outcome", "RemoteTraceback", "fix_shown", "single_call"]
 
-_PARTS = ("arrays", "classes", "errors", "objects", "values")
+_PARTS = ("arrays", "classes", "errors", "instances", "objects", "values")
 _MAX_INLINE_BYTES = 64 * 1024
 """A function that is larger, with its constants, travels as a file: once, and not with each task."""
 _CAPTURE_PATH = ".edgora/function"
@@ -79,8 +82,7 @@ class Batch(NamedTuple):
 
     program: Program
     calls: int
-    classes: Mapping[int, type]
-    packages: frozenset[str]
+    sent: Sent
 
     def outcomes(self, result: Result) -> list[Outcome]:
         """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
@@ -97,7 +99,7 @@ class Batch(NamedTuple):
         start = middle - int.from_bytes(stdout[-8:-4])
         if start < 0:
             raise malformed("it ends too early; did the function call os._exit?")
-        match decode(stdout[middle:end], stdout[start:middle], self.classes, self.packages):
+        match decode(stdout[middle:end], stdout[start:middle], self.sent):
             case [list(values), list(errors), list(printed)] if min(1, self.calls) <= len(values) <= self.calls:
                 outcomes = list(map(Outcome, values))
             case _:
@@ -105,7 +107,8 @@ class Batch(NamedTuple):
         for index in errors:
             match outcomes[index].value if type(index) is int and 0 <= index < len(outcomes) else None:
                 case list([Exception() as error, str(text)]):
-                    error.__cause__ = RemoteTraceback("on the server:\n" + _CONTROL.sub("\ufffd", text.rstrip()))
+                    cause = RemoteTraceback("on the server:\n" + _CONTROL.sub("\ufffd", text.rstrip()))
+                    object.__setattr__(error, "__cause__", cause)  # it may be frozen
                     outcomes[index] = Outcome(None, error)
                 case _:
                     raise malformed("a failed call has no exception")
@@ -134,9 +137,12 @@ class Function:
 
     packages: Packages to send besides those that the function is seen to use.
     files: Files and folders that it may read, as for a `Program`.
+    is_called_once: Whether `encode` is called once, and at once.
     """
 
-    def __init__(self, function: object, packages: str | Iterable[str] = (), files: Files = ()) -> None:
+    def __init__(
+        self, function: object, packages: str | Iterable[str] = (), files: Files = (), *, is_called_once: bool = False
+    ) -> None:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
             raise Refused(detail, field="function", fix="pass the function itself, and then its arguments")
@@ -148,13 +154,25 @@ class Function:
             detail = f"{self.name} is a generator, which cannot come back"
             raise Refused(detail, field="function", fix="return a list of what it yields")
         self._files = listed_files(files)
-        capture = Capture(Packages(packages))
-        stream = capture.whole(function, self.name)
+        self._is_called_once = is_called_once
+        first = capture(function, self.name, Packages(packages))
+        self._check_paths(first, ())
+        if not is_called_once:
+            _refuse_used_up(first)
+        first.keep_objects(may_change=not is_called_once)
+        stream = first.stream
         self._as_file = [LocalFile.pack({_CAPTURE_PATH: stream})] if len(stream) > _MAX_INLINE_BYTES else []
-        self._stages = [_Stage(capture, _CAPTURE_PATH if self._as_file else stream, capture.packages.uploads())]
+        self._stages = [_Stage(first, _CAPTURE_PATH if self._as_file else stream, first.packages.uploads())]
+        self._looks_for_files = looks_for_files(first.mentions, first.libraries)
+        self._functions = dict(first.functions)
         self._lock = threading.Lock()
-        texts = (self.name, *(source.text for source in capture.sources))
+        texts = (self.name, *(source.text for source in first.sources))
         self._code = sha256("\0".join(texts).encode()).hexdigest()
+
+    def _check_paths(self, captured: Capture, arguments: Iterable[object]) -> None:
+        if looks_for_files(captured.mentions, captured.libraries):
+            texts = {argument for argument in arguments if type(argument) is str}
+            check_paths(texts | captured.texts | captured.mentions.paths, self._files, self.name)
 
     @functools.cached_property
     def fingerprint(self) -> str:
@@ -167,18 +185,27 @@ class Function:
         Another process gets the same bytes if it encodes the same calls in the same order.
         """
         call, label = (args, dict(kwargs or {})), f"an argument of {self.name}"
-        if _SCALARS.issuperset(map(type, (*args, *call[1].values()))):
+        arguments = *args, *call[1].values()
+        if _SCALARS.issuperset(map(type, arguments)) and not self._looks_for_files:
             return pickle.dumps(call, PROTOCOL)
         with self._lock:
-            last = self._stages[-1].capture
-            item = Capture(last.packages.copy(), last, is_item=True)
-            stream = item.whole(call, label)
-            if item.classes or item.packages.modules != last.packages.modules:
-                capture = Capture(item.packages, last)
-                classes = capture.whole(tuple(item.classes.values()), label)
-                self._stages.append(_Stage(capture, classes, item.packages.uploads()))
-                stream = Capture(item.packages, capture, is_item=True).whole(call, label)
-            return b"\0" + len(self._stages).to_bytes(4) + stream
+            last, whole = self._stages[-1].capture, list(call)
+            item = capture(whole, label, last, is_item=not self._is_called_once)
+            self._check_paths(item, arguments)
+            if self._is_called_once:  # in a stage, so that the result can refer to the arguments
+                item = capture(whole, label, self._add_stage(item), is_item=True)
+            elif item.classes or item.packages.modules != last.packages.modules:
+                stage = capture(tuple(item.classes.values()), label, last, named=item.mentions)
+                stage.packages = item.packages
+                item = capture(whole, label, self._add_stage(stage), is_item=True)
+            self._functions |= item.functions
+            return b"\0" + len(self._stages).to_bytes(4) + item.stream
+
+    def _add_stage(self, stage: Capture) -> Capture:
+        stage.keep_objects(may_change=not self._is_called_once)
+        self._functions |= stage.functions
+        self._stages.append(_Stage(stage, stage.stream, stage.packages.uploads()))
+        return stage
 
     def batch(
         self,
@@ -192,7 +219,7 @@ class Function:
         """Return the task that makes these calls. `limits` are those of a `Program`.
 
         stop_after_fuel, stop_after_bytes: The task leaves the remaining calls out once it has used or written so much.
-        salt: What its random numbers follow from, besides the calls. None gives each task its own.
+        salt: What its random numbers follow from, besides the calls. None gives each task its own, and today's date.
         """
         stages = self._stages[: max((int.from_bytes(item[1:5]) for item in items if not item[0]), default=1)]
         main, parts = _guest()
@@ -213,9 +240,19 @@ class Function:
         program.attach([*stages[-1].uploads, *self._as_file])
         program.start_fuel = import_fuel(stages[-1].uploads)
         program.salt = secrets.randbits(64) if salt is None else salt
+        program.time_ms = time.time_ns() // 10**6 if salt is None else None
         program.lineage = f"{self._code}/{len(items).bit_length()}"
         classes = {key: kind for stage in stages for key, kind in stage.capture.classes.items()}
-        return Batch(program, len(items), classes, frozenset(packages))
+        objects = [stream.by_number for stream in stages[-1].capture.streams]
+        return Batch(program, len(items), Sent(classes, self._functions, objects, frozenset(packages)))
+
+
+def _refuse_used_up(function: Capture) -> None:
+    """Every task of a map begins with the same copy, and would repeat the numbers of the others."""
+    for label, value in function.used_up:
+        if not (isinstance(value, random.Random) and function.mentions.has_name("seed", "setstate")):
+            detail = f"{label} holds a {type(value).__name__}, which would give the same values in each task"
+            raise Refused(detail, field="function", fix="make it inside the function, as by random.Random(item)")
 
 
 @functools.cache
@@ -242,7 +279,7 @@ def single_call(function: Callable[..., Any], args: tuple[Any, ...], keywords: M
     kwargs = {name: value for name, value in keywords.items() if name not in options}
     if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
         _check_arguments(function, args, kwargs, options)
-    captured = Function(function, options.pop("packages", ()), options.pop("files", ()))
+    captured = Function(function, options.pop("packages", ()), options.pop("files", ()), is_called_once=True)
     return captured.batch([captured.encode(args, kwargs)], **options)
 
 

@@ -6,31 +6,46 @@ numpy and open a client, as long as the function does not use them. Libraries ar
 Equal values give equal bytes in every process, which is how a restarted program finds its tasks in the journal.
 """
 
+import abc
+import copyreg
 import functools
+import inspect
 import io
-import os
 import pickle
+import random
+import re
 import sys
-import typing
 from collections import deque
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, is_dataclass
 from datetime import date
 from enum import Enum
 from importlib import import_module
 from importlib.util import resolve_name
-from pathlib import Path, PurePath, PurePosixPath
-from types import BuiltinFunctionType, FunctionType, MappingProxyType, MethodType, ModuleType
+from pathlib import Path, PurePath
+from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, UnionType
 from typing import Any
 
-from edgora.client.functions.classes import is_data_class, portable_annotations, reduce_class
-from edgora.client.functions.guest import arrays, calls, classes
-from edgora.client.functions.imports import Import, Uses, check_import, check_name, not_installed, origin_of
+from edgora.client.functions.classes import (
+    is_data_class,
+    optional_methods,
+    portable_annotations,
+    reduce_class,
+    registrations,
+)
+from edgora.client.functions.guest import calls, classes
+from edgora.client.functions.guest.instances import fields_of
+from edgora.client.functions.imports import Import, Mentions, Uses, check_import, check_name, not_installed, origin_of
 from edgora.client.functions.packages import Packages
-from edgora.client.functions.sources import Source, definition_of
+from edgora.client.functions.reducers import Call, by_name, needs_taking_apart, reduce_instance, reduce_known
+from edgora.client.functions.settings import assigned_settings, known_settings, seeds_random
+from edgora.client.functions.sharing import SentObjects
+from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize
+from edgora.client.functions.surroundings import check_surroundings, warn
 from edgora.wire.errors import Refused
 
-__all__ = ["PROTOCOL", "Capture"]
+__all__ = ["PROTOCOL", "Capture", "capture"]
 
 PROTOCOL = 5
 _CACHED = type(functools.cache(print))
@@ -38,8 +53,12 @@ _SIMPLE = (type(None), int, float, str, bytes, FunctionType)
 """Global variables that go with their function. Others follow later: they might lead to a class that is half made."""
 _IMPORTED = "_edgora"
 """A variable that nobody reads. A module is sent under this name so that the guest has it in `sys.modules`."""
-_OF_THE_PROCESS = ((os, "environ"), (sys, "stdin"), (sys, "stdout"), (sys, "stderr"))
-"""These mean the task's own. A copy of the environment would give the user's secrets away."""
+_READ_ANNOTATIONS = ("type", "annotation", "return_annotation", "__annotations__", "get_type_hints", "get_annotations")
+_CALL_NOTHING = frozenset(("builtins", "abc", "typing", "enum"))
+"""A base class from any other library may call methods that the user's code never names."""
+_WORD = re.compile(r"\w+")
+_IMMUTABLE_TYPE = 1 << 8
+"""In `__flags__` of a class that is written in C."""
 
 
 class _Home:
@@ -59,49 +78,161 @@ class _Sent:
     homes: dict[int, _Home] = field(default_factory=dict)
     variables: set[tuple[int, str]] = field(default_factory=set)
     modules: dict[str, ModuleType] = field(default_factory=dict)
-    """The user's modules that the code holds as objects. Of each it gets the `attributes` that it names anywhere."""
-    attributes: set[str] = field(default_factory=set)
+    """The user's modules that the code holds as objects. Of each it gets the attributes that it names anywhere."""
+    aliases: set[tuple[str, str]] = field(default_factory=set)
+    """Each of these modules with each word by which the code names it."""
+    mentions: Mentions = field(default_factory=Mentions)
+    libraries: set[str] = field(default_factory=set)
+    """Their top-level modules, also those of the standard library."""
+    definitions: list[tuple[Any, _Home]] = field(default_factory=list)
+    """The functions and classes that went as source."""
+    extras: set[object] = field(default_factory=set)
+    """A name for each setting, registration and the like that has followed them."""
+    left_out: dict[str, Refused] = field(default_factory=dict)
+    """The names of the methods that stayed at home, and why."""
+    streams: list[SentObjects] = field(default_factory=list)
     origins: dict[str, str] = field(default_factory=dict)
 
     def copy(self) -> "_Sent":
         return _Sent(*(each.copy() for each in vars(self).values()))
 
 
-class Capture(pickle.Pickler):
-    """Makes one stream for `guest.calls.Loader.whole`.
+def capture(
+    value: object, label: str, earlier: "Capture | Packages", *, is_item: bool = False, named: Mentions | None = None
+) -> "Capture":
+    """Raises Refused, naming `label` or a global variable, for what cannot be sent or cannot run.
 
-    earlier: A capture that the guest has loaded before. This one refers to what that has sent.
+    earlier: A capture that the guest has loaded before, to which this one refers; or else the packages that the user named.
     is_item: Whether the guest forgets this one's objects when it loads the next item.
+    named: What code that follows later mentions.
     """
+    try:
+        return Capture(earlier, is_item=is_item).whole(value, label)
+    except Refused as error:
+        refusal = error
+    named = Mentions() if named is None else named.copy()
+    while True:  # the cause may be a method that is never called: send only those that the code names
+        sparing = Capture(earlier, is_item=is_item, spares=(named, refusal)).whole(value, label)
+        named.add(sparing.mentions)
+        if not any(map(named.may_reach, sparing.spared)):
+            return sparing
 
-    def __init__(self, packages: Packages, earlier: "Capture | None" = None, *, is_item: bool = False) -> None:
+
+class Capture(pickle.Pickler):
+    """Makes one stream for `guest.calls.Loader.whole`. `spares` has the names of the only methods to send, and why."""
+
+    def __init__(
+        self, earlier: "Capture | Packages", *, is_item: bool, spares: tuple[Mentions, Refused] | None = None
+    ) -> None:
         self._stream = io.BytesIO()
         super().__init__(self._stream, PROTOCOL)
-        self.packages = packages
+        self.packages: Packages = (earlier.packages if isinstance(earlier, Capture) else earlier).copy()
         self.classes: dict[int, type] = {}
         """The classes that may come back, by their numbers."""
+        self.functions: dict[str, FunctionType] = {}
+        """The same for functions, by what the guest calls them."""
         self.sources: list[Source] = []
-        self._sent: _Sent = earlier._sent.copy() if earlier else _Sent()  # noqa: SLF001 - of this class
-        self._earlier_keys, self._is_item = len(self._sent.keys), is_item
+        self.spared: set[str] = set()
+        self.texts: set[str] = set()
+        """The paths in the data, and the texts in variables and defaults, which may be paths."""
+        self.used_up: list[tuple[str, object]] = []
+        """The random generators and iterators, each with the label of what holds it."""
+        self._sent: _Sent = earlier._sent.copy() if isinstance(earlier, Capture) else _Sent()  # noqa: SLF001 - of this class
+        self.mentions, self.libraries, self.streams = self._sent.mentions, self._sent.libraries, self._sent.streams
+        self._earlier_keys, self._is_item, self._spares = len(self._sent.keys), is_item, spares
         self._pending: deque[tuple[object, str, object]] = deque()
         self._frozen: dict[int, tuple[object, tuple[object, ...]]] = {}
+        self._unchanged: set[int] = set()
+        self._is_taken_apart: dict[type, bool] = {}
         self._user = ""
 
-    def whole(self, value: object, label: str) -> bytes:
-        """Raises Refused, naming `label` or a global variable, for what cannot be sent or cannot run."""
+    @property
+    def stream(self) -> bytes:
+        return self._stream.getvalue()
+
+    def whole(self, value: object, label: str) -> "Capture":
+        self._dump_with_variables(value, label)
+        while self.sources or not self._is_item:
+            extras = {name: extra for name, extra in self._extras() if name not in self._sent.extras}
+            self._sent.extras.update(extras)
+            for name, extra in extras.items():
+                if isinstance(name, str) or self._can_send(extra):  # a setting must go
+                    self._dump_with_variables((calls.same, _IMPORTED, extra), name if isinstance(name, str) else label)
+            if not extras:
+                self._check(label)
+                break
+        self.dump(None)
+        return self
+
+    def keep_objects(self, *, may_change: bool) -> None:
+        """Let later captures and results refer to the objects of this one."""
+        self.streams.append(SentObjects(self.memo.copy().values(), may_change=may_change))
+        self.clear_memo()
+
+    def _dump_with_variables(self, value: object, label: str) -> None:
         self._dump(value, label)
         while self._pending or self._add_attributes():
             variable = self._pending.popleft()
             self._dump(variable, label if variable[1] == _IMPORTED else f"the variable {variable[1]} of {label}")
-        self.dump(None)
-        self.clear_memo()
-        return self._stream.getvalue()
+
+    def _can_send(self, value: object) -> bool:
+        """Whether a value can go along without another package."""
+        trial = Capture(self, is_item=False, spares=self._spares)
+        try:
+            trial._dump_with_variables(value, "")
+        except Refused:
+            return False
+        return trial.packages.modules == self.packages.modules
+
+    def _check(self, label: str) -> None:
+        for name, refusal in self._sent.left_out.items():
+            if name not in self.spared and self.mentions.may_reach(name):
+                raise refusal
+        check_surroundings(self.mentions, self.libraries, label)
+        draws = "random" in self.libraries and not self.mentions.has_name("seed", "Random")
+        if draws and any(seeds_random(home.variables) for home in self._sent.homes.values()):
+            warn(f"{label} does not get the seed that your script gave to random; seed it inside the function")
+
+    def _extras(self) -> Iterator[tuple[object, Call]]:
+        """Yield what the code can see though it does not name it. A setting has a text as its name."""
+        sent, libraries = self._sent, self.libraries | self.packages.modules
+        yield from known_settings(libraries)
+        for variables in (vars(sys.modules["__main__"]), *(home.variables for home in sent.homes.values())):
+            yield from assigned_settings(variables, libraries)
+        kinds = {id(kind): kind for kind, _ in sent.definitions if isinstance(kind, type)}
+        for base, kind in registrations() if kinds else ():
+            if (id(base) in kinds or not self._is_own(base.__module__)) and (
+                id(kind) in kinds or (id(base) in kinds and not self._is_own(kind.__module__))
+            ):
+                yield (id(base), id(kind)), Call(abc.ABCMeta.register, (base, kind))
+        for kind in kinds.values() if "__subclasses__" in self.mentions.attributes else ():
+            subclasses = Call(classes.order_subclasses, (kind, type.__subclasses__(kind)))
+            yield f"a subclass of {kind.__module__}.{kind.__qualname__}", subclasses
+        if self.packages.modules or self.mentions.has_name(*_READ_ANNOTATIONS):
+            for target, home in sent.definitions:
+                yield from self._annotations(target, home)
+        for name, module in sent.modules.items() if self.mentions.has_name("getattr", "hasattr") else ():
+            public = sorted(variable for variable in vars(module) if not variable.startswith("_"))
+            yield f"the module {name}", Call(classes.guard_module, (module, public))
+
+    def _annotations(self, target: Any, home: _Home) -> Iterator[tuple[object, Call]]:
+        hints = {name: each.type for name, each in vars(target).get("__dataclass_fields__", {}).items()}
+        hints |= inspect.get_annotations(target)
+        for name, portable in portable_annotations(hints).items():
+            if portable is not hints[name]:
+                yield (id(target), name), Call(classes.annotate, (target, {name: hints[name]}))
+            for word in _WORD.findall(portable) if isinstance(portable, str) else ():
+                is_type = callable(home.variables.get(word)) or isinstance(
+                    home.variables.get(word), ModuleType | UnionType
+                )
+                if is_type and (id(home), word) not in self._sent.variables:  # for `typing.get_type_hints`
+                    yield (id(home), word), Call(setattr, (home, word, home.variables[word]))
 
     def _dump(self, value: object, label: str) -> None:
         self._user = label
         try:
             self.dump(value)
-        except (pickle.PicklingError, TypeError, AttributeError, ValueError, RecursionError) as error:
+        except (pickle.PicklingError, TypeError, AttributeError, ValueError, RuntimeError) as error:
             fix = "make it inside the function, or pass plain data"
             raise Refused(f"{label} cannot be sent: {error}", field="function", fix=fix) from None
 
@@ -110,7 +241,12 @@ class Capture(pickle.Pickler):
         return self._sent.keys.setdefault(id(value), (key, value))[0]
 
     def persistent_id(self, value: Any) -> Any:
-        """Sort a set. Pickle has no other hook for one."""
+        """Refer to an object that was sent before, or sort a set. Pickle has no other hook for these."""
+        if type(value) in _SIMPLE:
+            return None
+        for stream, objects in enumerate(self.streams):
+            if (number := objects.number_of(value, self._unchanged)) is not None:
+                return stream, number
         if type(value) not in {set, frozenset} or not any(map(_is_hashed_by_chance, value)):
             return None
         if isinstance(value, frozenset):
@@ -140,31 +276,45 @@ class Capture(pickle.Pickler):
         if kind is _Home:
             path = {"__path__": ()} if "__path__" in value.variables else {}
             attributes = {"__package__": value.variables.get("__package__"), **path}
-            return calls.module, (self._key(value), value.name, attributes)
-        if kind.__module__.startswith("numpy") and (array := _reduce_array(value)) is not None:
-            return array
-        if isinstance(value, PurePath) and kind.__module__.startswith("pathlib"):
-            return Path if isinstance(value, Path) else PurePosixPath, (value.as_posix(),)
+            is_listed = getattr(sys.modules.get(value.name), "__dict__", value.variables) is value.variables
+            return calls.module, (self._key(value), value.name, attributes, is_listed)
+        if isinstance(value, Path):
+            self.texts.add(value.as_posix())
+        if (reduced := reduce_known(value)) is not None:
+            return reduced
+        if issubclass(kind, random.Random | Iterator):
+            self.used_up.append((self._user, value))
         if kind is _CACHED and not self._is_importable(value):
             return classes.cached, (value.__wrapped__, value.cache_parameters())
-        if kind in {classmethod, staticmethod}:
-            return kind, (value.__func__,)
-        if kind is property:
-            return property, (value.fget, value.fset, value.fdel, value.__doc__)
-        if kind is functools.cached_property:
-            return classes.cached_property, (value.func, value.attrname)
-        if kind is MappingProxyType:
-            return classes.read_only, (dict(value),)
-        if kind is typing.TypeVar:
-            return kind, (value.__name__,)
         if kind in {MethodType, BuiltinFunctionType}:
             return self._method(value)
-        for module, name in _OF_THE_PROCESS:
-            if value is getattr(module, name):
-                return getattr, (module, name)
-        if not self._is_own(kind.__module__):
-            self._need(kind.__module__, kind.__name__)
-        return NotImplemented
+        if self._is_own(kind.__module__):
+            return self._own_instance(value)
+        self._need(kind.__module__, kind.__name__)
+        if kind is object:  # a library may take it for "no value"
+            return next(filter(None, (by_name(value, module) for module in self._library_modules())), NotImplemented)
+        is_marker = kind.__new__ is object.__new__ and not fields_of(value)
+        return (is_marker and by_name(value, kind.__module__)) or self._as_it_reduces(value)
+
+    def _library_modules(self) -> list[str]:
+        libraries = (self.libraries | self.packages.modules) - {"sys"}
+        return sorted(name for name in list(sys.modules) if name.partition(".")[0] in libraries)
+
+    def _own_instance(self, value: Any) -> Any:
+        kind = type(value)
+        if kind not in self._is_taken_apart:
+            self._is_taken_apart[kind] = needs_taking_apart(kind)
+        if self._is_taken_apart[kind]:
+            return reduce_instance(value)
+        return self._as_it_reduces(value)
+
+    def _as_it_reduces(self, value: Any) -> Any:
+        kind = type(value)
+        if kind.__reduce__ is object.__reduce__ or kind in copyreg.dispatch_table:
+            return NotImplemented
+        reduced = value.__reduce_ex__(PROTOCOL)
+        is_own_name = isinstance(reduced, str) and self._is_own(getattr(value, "__module__", None) or "builtins")
+        return reduce_instance(value) if is_own_name else reduced  # the guest's module has no such name yet
 
     def _method(self, method: Any) -> Any:
         owner = method.__self__
@@ -174,6 +324,7 @@ class Capture(pickle.Pickler):
         # `random.randint` is a method of a hidden generator. A copy of that would give each task the same numbers.
         module = type(owner).__module__
         name: str = method.__name__
+        self.mentions.attributes.add(name)
         if not self._is_own(module) and getattr(sys.modules.get(module), name, None) is method:
             return getattr, (sys.modules[module], name)
         if isinstance(method, MethodType) and getattr(owner, method.__name__, None) != method:  # private, or a lambda
@@ -204,8 +355,9 @@ class Capture(pickle.Pickler):
         return False
 
     def _need(self, module: str, name: str = "", uses: Uses | None = None) -> None:
-        if module == "builtins":
+        if module == "builtins" or module.startswith(calls.GUEST):
             return
+        self.libraries.add(module.partition(".")[0])
         if self._origin(module) != "standard":
             self.packages.add_module(module, self._user)
         elif name or module != "threading" or uses:  # a function that holds `threading` is judged by what it reads
@@ -215,14 +367,31 @@ class Capture(pickle.Pickler):
     def _home(self, variables: dict[str, Any]) -> _Home:
         return self._sent.homes.setdefault(id(variables), _Home(variables))
 
+    def _is_new_variable(self, home: _Home, name: str) -> bool:
+        if (id(home), name) in self._sent.variables:
+            return False
+        self._sent.variables.add((id(home), name))
+        value = home.variables[name]
+        if isinstance(value, ModuleType):
+            self._sent.aliases.add((value.__name__, name))
+        elif type(value) is str and name != "__file__":
+            self.texts.add(value)
+        return True
+
     def _send_later(self, home: _Home, name: str) -> None:
-        if (id(home), name) not in self._sent.variables:
-            self._sent.variables.add((id(home), name))
+        if self._is_new_variable(home, name):
             self._pending.append((home, name, home.variables[name]))
 
     def _add_attributes(self) -> bool:
+        mentions = self.mentions
         for module in self._sent.modules.values():
-            for name in sorted(self._sent.attributes.intersection(vars(module))):
+            named = (
+                mentions.attributes | mentions.texts if mentions.has_name("getattr", "hasattr") else mentions.attributes
+            )
+            aliases = {alias for name, alias in self._sent.aliases if name == module.__name__}
+            if self._spares and aliases and aliases.isdisjoint(mentions.names):
+                named = {attribute for owner, attribute in mentions.members if owner in {*aliases, ""}}
+            for name in sorted(named.intersection(vars(module))):
                 if not name.endswith("__") or name in {"__file__", "__version__", "__doc__"}:
                     self._send_later(self._home(vars(module)), name)
         return bool(self._pending)
@@ -234,6 +403,7 @@ class Capture(pickle.Pickler):
             raise not_installed(module, self._user)
         if self._origin(module) == "standard":
             check_import(statement, uses, self._user)
+            self.libraries.add(module.partition(".")[0])
             self.packages.add_data_of(module, self._user)
             return
         if not self._is_own(module):
@@ -244,6 +414,7 @@ class Capture(pickle.Pickler):
             if not hasattr(imported, name) and hasattr(imported, "__path__"):
                 import_module(f"{module}.{name}")
         while module:
+            self._sent.aliases.add((module, module.rpartition(".")[2]))
             self._pending.append((home, _IMPORTED, sys.modules[module]))
             module = module.rpartition(".")[0]
 
@@ -267,32 +438,25 @@ class Capture(pickle.Pickler):
             return NotImplemented
         if function.__code__.co_qualname == "singledispatch.<locals>.wrapper":
             return classes.dispatcher, (dict(vars(function)["registry"]),)
+        module = sys.modules.get(function.__globals__.get("__name__") or "__main__")
+        is_librarys = module is not None and vars(module) is function.__globals__ and not self._is_own(module.__name__)
+        if is_librarys and (reduced := by_name(function, function.__globals__["__name__"])):
+            return reduced
         definition, key = definition_of(function), self._key(function)
-        self.sources.append(definition.source)
-        home: Any = self._home(function.__globals__)
+        source = definition.source
+        self.sources.append(source)
+        home: Any = module
         variables = {}
-        if self._is_own(home.name):
+        if not is_librarys:  # or it is the wrapper that a library's decorator made
+            home = self._home(function.__globals__)
             outer, self._user = self._user, function.__qualname__
-            self._sent.attributes |= definition.uses.attributes
-            for statement in definition.uses.imports:
-                with suppress(*((Refused, ImportError) if statement.is_optional else ())):
-                    self._import(statement, home, definition.uses)
-            for path in definition.uses.paths:
-                if path.partition(".")[0] in definition.variables:
-                    self._follow(path, home, definition.uses)
-            for name in filter(home.variables.__contains__, definition.variables):
-                value = home.variables[name]
-                is_module = isinstance(value, ModuleType)
-                if is_module and not self._is_own(value.__name__):
-                    self._need(value.__name__, "", definition.uses)
-                if not is_module and type(value) not in _SIMPLE:
-                    self._send_later(home, name)
-                elif (id(home), name) not in self._sent.variables:
-                    self._sent.variables.add((id(home), name))
-                    variables[name] = value
+            variables = self._variables(definition, home)
             self._user = outer
-        else:  # the wrapper that a library's decorator made
-            home = sys.modules[home.name]
+            self._sent.definitions.append((function, home))
+            self.functions[f"{function.__module__}:{function.__qualname__}" if self._is_item else str(key)] = function
+            self.texts.update(each for each in function.__defaults__ or () if type(each) is str)
+            if "sys.maxsize" in definition.uses.paths and home.variables.get("sys", sys) is sys:
+                source = with_callers_maxsize(source)
         cells, contents = {}, {}
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             cells[name] = self._key(cell)
@@ -301,35 +465,66 @@ class Capture(pickle.Pickler):
         names = ("__name__", "__qualname__", "__module__", "__doc__", "__defaults__", "__kwdefaults__")
         attributes = {name: getattr(function, name) for name in names} | vars(function)
         attributes["__annotations__"] = portable_annotations(function.__annotations__)
-        arguments = key, home, tuple(definition.source), cells
+        arguments = key, home, tuple(source), cells
         return calls.function, arguments, (variables, contents, attributes), None, None, calls.fill
 
+    def _variables(self, definition: Definition, home: _Home) -> dict[str, Any]:
+        """Provide for all that a function reads, and return the variables that go with it at once."""
+        uses, variables, names = definition.uses, {}, definition.variables
+        self.mentions.add(uses.mentions)
+        for statement in uses.imports:
+            with suppress(*((Refused, ImportError) if statement.is_optional else ())):
+                self._import(statement, home, uses)
+        for path in uses.paths:
+            if path.partition(".")[0] in names:
+                self._follow(path, home, uses)
+        if "globals" in names or "eval" in names:
+            words = {word for text in uses.mentions.texts for word in _WORD.findall(text)}
+            names += tuple(sorted(word for word in words if not word.startswith("__")))
+        for name in filter(home.variables.__contains__, names):
+            value = home.variables[name]
+            is_module = isinstance(value, ModuleType)
+            if is_module and not self._is_own(value.__name__):
+                self._need(value.__name__, "", uses)
+            if not is_module and type(value) not in _SIMPLE:
+                self._send_later(home, name)
+            elif self._is_new_variable(home, name):
+                variables[name] = value
+        return variables
+
     def _class(self, kind: type) -> Any:
+        module = sys.modules.get(kind.__module__)
         if self._is_own(kind.__module__):
-            key = self._key(kind)
-            self.classes[key] = kind
-            module = sys.modules.get(kind.__module__)
-            return reduce_class(kind, key, self._home(vars(module) if module else {"__name__": kind.__module__}))
-        if self._is_importable(kind) and is_data_class(kind):
+            home = self._home(vars(module) if module else {"__name__": kind.__module__})
+            self._sent.definitions.append((kind, home))
+        elif self._is_importable(kind):
+            if not is_data_class(kind):
+                return NotImplemented
             self.classes[self._key(kind)] = kind
             return classes.imported, (self._key(kind), kind.__module__, kind.__qualname__)
-        return NotImplemented
+        elif (reduced := by_name(kind, kind.__module__) or by_name(kind, "types")) or kind.__flags__ & _IMMUTABLE_TYPE:
+            return reduced or NotImplemented
+        else:  # a library has made it for the user
+            home = self._home({"__name__": kind.__module__})
+        self.classes[self._key(kind)] = kind
+        return reduce_class(kind, self._key(kind), home, self._spared_methods(kind))
+
+    def _spared_methods(self, kind: type) -> list[str]:
+        is_called_back = any(
+            not self._is_own(base.__module__) and base.__module__ not in _CALL_NOTHING for base in kind.__mro__
+        )
+        if self._spares is None or is_called_back:
+            return []
+        named, refusal = self._spares
+        spared = [
+            name for name in optional_methods(kind) if not (named.may_reach(name) or self.mentions.may_reach(name))
+        ]
+        self.spared.update(spared)
+        self._sent.left_out |= dict.fromkeys(spared, refusal)
+        return spared
 
 
 def _is_hashed_by_chance(value: object) -> bool:
     """Whether a set of such values has another order in each process, and can be sorted by their text."""
     kinds = str, bytes, tuple, frozenset, Enum, PurePath, date, type(None)
     return isinstance(value, kinds) or is_dataclass(value)
-
-
-def _reduce_array(value: Any) -> Any:
-    numpy = sys.modules["numpy"]
-    if isinstance(value, numpy.generic):
-        plain = value.item()
-        return None if isinstance(plain, numpy.generic) else (calls.same, (plain,))
-    if type(value) not in {numpy.ndarray, numpy.memmap}:
-        return None
-    if value.dtype.hasobject or value.dtype.names:
-        raise TypeError(f"an array of {value.dtype} is not a plain buffer; use .tolist()")
-    dtype = value.dtype.newbyteorder("<")
-    return arrays.Array, (dtype.str, value.shape, value.astype(dtype, copy=False).tobytes())

@@ -4,16 +4,21 @@ What the standard library generated for a dataclass, an enum or a named tuple ha
 guest's library generates it anew.
 """
 
+import abc
 import dataclasses
+import functools
 import inspect
+import sys
 import typing
-from enum import Enum
+from collections.abc import Collection
+from enum import Enum, Flag
 from types import FunctionType, GetSetDescriptorType, MemberDescriptorType
 from typing import Any
 
 from edgora.client.functions.guest import classes as guest
+from edgora.client.functions.guest.instances import content_of
 
-__all__ = ["is_data_class", "portable_annotations", "reduce_class"]
+__all__ = ["is_data_class", "optional_methods", "portable_annotations", "reduce_class", "registrations"]
 
 _BOOKKEEPING = frozenset(
     (
@@ -48,16 +53,40 @@ def _hint_text(hint: object) -> str:
     return hint.__qualname__ if isinstance(hint, type) else str(hint)
 
 
-def reduce_class(kind: Any, key: int, home: object) -> tuple[Any, ...]:
-    """Return the class in the form of `__reduce__`."""
+def optional_methods(kind: type) -> list[str]:
+    """Return the methods that only run if some code names them."""
+    kinds = FunctionType, classmethod, staticmethod, property, functools.cached_property
+    methods = (name for name, held in vars(kind).items() if isinstance(held, kinds) and not _is_generated(name, held))
+    return [name for name in methods if not name.endswith("_")]
+
+
+def registrations() -> list[tuple[type, type]]:
+    """Return each abstract base class with each class that was registered with it."""
+    return _registrations(abc.get_cache_token())
+
+
+@functools.lru_cache(maxsize=1)
+def _registrations(_token: object) -> list[tuple[type, type]]:
+    kinds: list[type] = [object]
+    for kind in kinds:
+        kinds += (each for each in type.__subclasses__(kind) if each.__base__ is kind)
+    registry = sys.modules["_abc"]._get_dump  # noqa: SLF001 - nothing public lists them
+    bases = (kind for kind in kinds if isinstance(kind, abc.ABCMeta) and "_abc_impl" in vars(kind))
+    pairs = [(base, kind) for base in bases for held in registry(base)[0] if (kind := held()) is not None]
+    return sorted(pairs, key=lambda pair: list(map(type.__repr__, pair)))
+
+
+def reduce_class(kind: Any, key: int, home: object, left_out: Collection[str]) -> tuple[Any, ...]:
+    """Return the class in the form of `__reduce__`. The methods in `left_out` raise an error there."""
     named, annotations = (key, home, kind.__qualname__), portable_annotations(inspect.get_annotations(kind))
     if typing.is_typeddict(kind):
-        return guest.typed_dict, (*named, annotations)
+        return guest.typed_dict, (*named, annotations, kind.__total__, sorted(kind.__optional_keys__))
     attributes = {name: value for name, value in vars(kind).items() if not _is_generated(name, value)}
+    attributes |= {name: guest.LeftOut(name) for name in left_out} | {"__name__": kind.__name__}
     members = {}
     if _is_named_tuple(kind):
         make: Any = guest.named_tuple
-        arguments: tuple[Any, ...] = (kind._fields, tuple(kind._field_defaults.values()))
+        arguments: tuple[Any, ...] = (kind._fields, kind.__new__.__defaults__)
         attributes = {name: attributes[name] for name in attributes if name not in {*kind._fields, *_OF_NAMED_TUPLES}}
     else:
         body = {"__slots__": vars(kind)["__slots__"]} if "__slots__" in vars(kind) else {}
@@ -65,8 +94,11 @@ def reduce_class(kind: Any, key: int, home: object) -> tuple[Any, ...]:
             body = {name: member._value_ for name, member in kind.__members__.items()}
             attributes = {name: value for name, value in attributes.items() if _is_written_in_enum(name, value, body)}
             for name, member in kind.__members__.items():
+                if content_of(member) not in (None, member._value_):
+                    raise TypeError(f"{kind.__name__}.{name} is another {type(content_of(member)).__name__} than its value")
                 members[name] = {field: held for field, held in vars(member).items() if not field.endswith("_")}
-        make, arguments = guest.empty, (vars(kind).get("__orig_bases__", kind.__bases__), type(kind), body)
+        options = {"boundary": vars(kind)["_boundary_"]} if issubclass(kind, Flag) else {}
+        make, arguments = guest.empty, (vars(kind).get("__orig_bases__", kind.__bases__), type(kind), body, options)
     if annotations:
         attributes["__annotations__"] = annotations
     return make, (*named, *arguments), (attributes, members, _dataclass(kind)), None, None, guest.fill
@@ -87,7 +119,8 @@ def _is_generated(name: str, value: object) -> bool:
 def _is_written_in_enum(name: str, value: object, members: dict[str, Any]) -> bool:
     if name in members or name in {"__new__", "__new_member__", "_new_member_"}:
         return False
-    return not name.startswith("_") or isinstance(value, FunctionType | classmethod | staticmethod | property)
+    is_reserved = name.startswith("_") and name.endswith("_") and name != "__doc__"
+    return not is_reserved or isinstance(value, FunctionType | classmethod | staticmethod | property)
 
 
 def _dataclass(kind: Any) -> tuple[dict[str, bool], list[Any]] | None:

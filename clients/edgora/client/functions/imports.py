@@ -1,10 +1,12 @@
 """What a piece of code imports, where each module comes from, and what cannot run in a task."""
 
 import ast
+import re
 import site
 import sys
 import sysconfig
 from collections.abc import Iterator
+from dataclasses import dataclass, field
 from functools import cache
 from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
@@ -13,12 +15,23 @@ from typing import Literal, NamedTuple
 
 from edgora.wire.errors import Refused
 
-__all__ = ["Import", "Uses", "check_import", "check_name", "not_installed", "origin_of", "spec_of", "uses_of"]
+__all__ = [
+    "Import",
+    "Mentions",
+    "Uses",
+    "check_import",
+    "check_name",
+    "not_installed",
+    "origin_of",
+    "spec_of",
+    "uses_of",
+]
 
 _THREADS = "a task has one thread", "let `map` spread the work"
 _PROCESSES = "a task cannot start a process", "let `map` spread the work"
 _NETWORK = "a task has no network", "fetch the data first, and pass it as an argument or by files="
 _MISSING = "the servers' Python lacks this C extension", "do that part at home"
+_REMOVED = "the servers' Python 3.14 no longer has it", "use a package instead"
 _CANNOT_RUN = {
     name: why
     for why, names in {
@@ -31,11 +44,14 @@ _CANNOT_RUN = {
         "xmlrpc.client xmlrpc.server asyncio.open_connection asyncio.start_server "
         "requests httpx httpx2 aiohttp urllib3",
         _MISSING: "bz2 lzma compression.zstd ctypes mmap curses readline tkinter turtle fcntl grp pwd tty termios "
-        "resource syslog",
+        "resource syslog hashlib.pbkdf2_hmac hashlib.scrypt _hashlib.pbkdf2_hmac _hashlib.scrypt _bz2 _lzma",
+        _REMOVED: "aifc asynchat asyncore audioop cgi cgitb chunk crypt distutils imghdr imp lib2to3 mailcap nntplib "
+        "pipes smtpd sndhdr sunau telnetlib uu xdrlib",
     }.items()
     for name in names.split()
 }
 _NEEDS_NO_THREAD = frozenset(("threading.Lock", "threading.RLock", "threading.local"))
+_TAKES_A_PATH = re.compile(r"((os|os\.path|path|glob|pathlib)\.)?(Path|join|i?glob|walk|exists|isfile|isdir)")
 _FORGIVING = frozenset(("ImportError", "ModuleNotFoundError", "Exception", "BaseException"))
 
 
@@ -47,33 +63,92 @@ class Import(NamedTuple):
     """Whether the code goes on if the import fails."""
 
 
+@dataclass
+class Mentions:
+    """The words in some code, from which it is guessed what the code may look at."""
+
+    attributes: set[str] = field(default_factory=set)
+    members: set[tuple[str, str]] = field(default_factory=set)
+    """Each attribute with the word before its dot."""
+    names: set[str] = field(default_factory=set)
+    """The variables and attributes that are used whole, without a further dot."""
+    calls: set[tuple[str, int]] = field(default_factory=set)
+    """The last word of what is called, with the number of arguments."""
+    texts: set[str] = field(default_factory=set)
+    paths: set[str] = field(default_factory=set)
+    """The texts that are given to functions which take a path."""
+
+    def add(self, other: "Mentions") -> None:
+        for name, words in vars(other).items():
+            getattr(self, name).update(words)
+
+    def copy(self) -> "Mentions":
+        return Mentions(*(words.copy() for words in vars(self).values()))
+
+    def has_name(self, *names: str) -> bool:
+        return any(not words.isdisjoint(names) for words in (self.attributes, self.names, dict(self.members).keys()))
+
+    def may_reach(self, attribute: str) -> bool:
+        """A private name is written without its class, and `getattr` may be given the start of a name."""
+        private = attribute[attribute.find("__") :] if "__" in attribute else attribute
+        starts = (attribute[: end + 1] for end, letter in enumerate(attribute) if end and letter == "_")
+        return not (self.attributes.isdisjoint((attribute, private)) and self.texts.isdisjoint((attribute, *starts)))
+
+
 class Uses(NamedTuple):
     imports: tuple[Import, ...]
     paths: tuple[str, ...]
     """Each longest dotted name that is read, such as "os.path.join". What the code itself imports has its full name."""
-    attributes: frozenset[str]
+    mentions: Mentions
 
 
 def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
     """may_skip_functions: Whether the functions in it may never be called, so that their imports are optional."""
-    imports, paths, attributes, aliases = [], [], set[str](), dict[str, str]()
+    imports, paths, mentions, aliases = [], [], Mentions(), dict[str, str]()
+    before_a_dot: set[ast.AST] = set()
     for node, is_optional in _walk(tree, may_skip_functions):
+        _note_words(node, mentions, before_a_dot)
         if isinstance(node, ast.Import):
             imports += [Import(alias.name, (), is_optional) for alias in node.names]
             aliases |= {alias.asname: alias.name for alias in node.names if alias.asname}
         elif isinstance(node, ast.ImportFrom):
             names = tuple(alias.name for alias in node.names)
             imports.append(Import("." * node.level + (node.module or ""), names, is_optional))
-            attributes.update(names)
         elif isinstance(node, ast.Attribute):
-            attributes.add(node.attr)
             path = [node.attr]
             while isinstance(node := node.value, ast.Attribute):
                 path.append(node.attr)
             if isinstance(node, ast.Name):
                 paths.append((node.id, *reversed(path)))
     dotted = dict.fromkeys(".".join((aliases.get(first, first), *rest)) for first, *rest in paths)
-    return Uses(tuple(imports), tuple(dotted), frozenset(attributes))
+    return Uses(tuple(imports), tuple(dotted), mentions)
+
+
+def _last_word(node: ast.AST) -> str:
+    return node.id if isinstance(node, ast.Name) else node.attr if isinstance(node, ast.Attribute) else ""
+
+
+def _note_words(node: ast.AST, mentions: Mentions, before_a_dot: set[ast.AST]) -> None:
+    if node not in before_a_dot and (word := _last_word(node)):
+        mentions.names.add(word)
+    match node:
+        case ast.Attribute(value, attribute):
+            before_a_dot.add(value)
+            mentions.attributes.add(attribute)
+            mentions.members.add((_last_word(value), attribute))
+        case ast.ImportFrom(module, names):
+            mentions.attributes.update(alias.name for alias in names)
+            mentions.members.update(((module or "").rpartition(".")[2], alias.name) for alias in names)
+        case ast.alias(name, str()):
+            mentions.names.add(name.rpartition(".")[2])
+        case ast.MatchClass():
+            mentions.attributes.update(node.kwd_attrs)
+        case ast.Constant(str(text)):
+            mentions.texts.add(text)
+        case ast.Call(function, args, keywords):
+            mentions.calls.add((_last_word(function), len(args) + len(keywords)))
+            if args and isinstance(args[0], ast.Constant) and _TAKES_A_PATH.fullmatch(ast.unparse(function)):
+                mentions.paths.add(str(args[0].value))
 
 
 def _walk(tree: ast.AST, may_skip_functions: bool) -> Iterator[tuple[ast.AST, bool]]:
@@ -109,6 +184,8 @@ def check_name(path: str, user: str, uses: Uses | None = None) -> None:
     names = path.split(".")
     for count in range(1, len(names) + 1):
         if (found := _CANNOT_RUN.get(".".join(names[:count]))) is not None:
+            if found is _REMOVED and origin_of(names[0]) != "standard":
+                return
             raise Refused(f"{user} uses {path}, but {found[0]}", field="function", fix=found[1])
 
 

@@ -23,8 +23,14 @@ FOLDER = "site-packages"
 _BINARY = (*EXTENSION_SUFFIXES, ".so", ".pyd", ".dll", ".dylib")
 _MAX_UPLOADS = 16
 """Each package is an upload of its own, which other functions can use too. Beyond this many, the rest share one."""
-_STAND_INS = {"sympy": {"ctypes.py": b"from struct import calcsize as sizeof\n\nc_long = 'l'\n"}}
-"""Files that a package gets for what the servers' Python lacks. sympy imports ctypes only for the size of a C long."""
+_STAND_INS = {
+    "sympy": {"ctypes.py": b"from struct import calcsize as sizeof\n\nc_long = 'l'\n"},
+    "networkx": {"bz2.py": b"def BZ2File(*args, **options):\n    import _bz2\n"},
+}
+"""Files that a package gets for what the servers' Python lacks.
+
+sympy imports ctypes only for the size of a C long, and networkx bz2 only to open such files, which then fails.
+"""
 _FUEL_PER_SOURCE_BYTE, _MAX_IMPORT_FUEL = 4_000, 60 * 10**9
 """What compiling and running a module takes. Of a large package only a part is imported: sympy takes half the maximum."""
 _PROBE_TIMEOUT_S = 60

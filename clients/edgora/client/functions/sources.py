@@ -10,6 +10,7 @@ import ast
 import dis
 import inspect
 import linecache
+import sys
 import threading
 import warnings
 from collections.abc import Iterator
@@ -25,13 +26,15 @@ from edgora.client.functions.imports import Uses, uses_of
 from edgora.client.functions.prompts import typed_statements
 from edgora.wire.errors import Refused
 
-__all__ = ["Definition", "Source", "definition_of"]
+__all__ = ["Definition", "Source", "definition_of", "with_callers_maxsize"]
 
 _Node = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 _FILLERS = frozenset(("NOP", "EXTENDED_ARG", "PUSH_NULL"))
 """These depend on the text around a function, as does the choice between LOAD_METHOD and LOAD_ATTR."""
 _JUMPS = frozenset((*dis.hasjrel, *dis.hasjabs))
 _MAX_REMEMBERED = 4096
+_TAKE_A_SIZE = ("field_size_limit", "islice", "read", "split")
+"""These would refuse a larger number than the guest's `sys.maxsize`."""
 
 
 class Source(NamedTuple):
@@ -69,6 +72,23 @@ def definition_of(function: FunctionType) -> Definition:
             with warnings.catch_warnings(action="ignore"):  # Python has warned of this text before
                 _found[key] = _search(function)
         return _found[key]
+
+
+def with_callers_maxsize(source: Source) -> Source:
+    """Write out `sys.maxsize`. Code takes it for a number that is larger than any other, and the guest's has 31 bits."""
+    lines = source.text.encode().split(b"\n")
+    with warnings.catch_warnings(action="ignore"):
+        nodes = list(ast.walk(ast.parse(source.text)))
+    sizes = (
+        call.args for call in nodes if isinstance(call, ast.Call) and ast.unparse(call.func).endswith(_TAKE_A_SIZE)
+    )
+    kept = {argument for arguments in sizes for argument in arguments}
+    found = [node for node in nodes if isinstance(node, ast.Attribute) and ast.unparse(node) == "sys.maxsize"]
+    for node in sorted(found, key=lambda node: -node.col_offset):
+        if node.lineno == node.end_lineno and node not in kept:
+            line = lines[node.lineno - 1]
+            lines[node.lineno - 1] = b"%b(%d)%b" % (line[: node.col_offset], sys.maxsize, line[node.end_col_offset :])
+    return source._replace(text=b"\n".join(lines).decode())
 
 
 def _search(function: FunctionType) -> Definition:

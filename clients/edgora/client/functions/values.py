@@ -1,29 +1,36 @@
 """Builds values from a server's answer, which is JSON and may be hostile.
 
 Nothing in an answer is imported, unpickled or called by its name. It chooses among the types listed here and the
-classes that the caller sent. An instance is allocated and given its fields: no `__init__` or `__setstate__` runs.
+classes and functions that the caller sent as source. An instance is allocated and given its fields: no `__init__` or `__setstate__` runs.
 """
 
+import argparse
 import array
 import builtins
+import ipaddress
 import json
+import random
 import re
+import struct
 import sys
-from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Collection, Mapping
-from datetime import date, datetime, time, timedelta
+import threading
+from collections import ChainMap, Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable, Collection, Mapping, Sequence
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum, Flag
 from fractions import Fraction
 from itertools import accumulate
 from pathlib import Path, PurePosixPath
-from types import MemberDescriptorType, SimpleNamespace
-from typing import Any
+from types import FunctionType, MappingProxyType, MethodType, NoneType, SimpleNamespace
+from typing import Any, NamedTuple
 
+from edgora.client.functions.guest import instances
+from edgora.client.functions.guest.objects import harmless
 from edgora.client.functions.guest.values import MAX_DEPTH
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["RemoteError", "decode", "malformed"]
+__all__ = ["RemoteError", "Sent", "decode", "malformed"]
 
 _MAX_JSON_DEPTH = 3 * MAX_DEPTH + 8
 """A level of a value takes up to three of JSON."""
@@ -32,9 +39,11 @@ _STEPS = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
 _SPARE_STEPS, _STEPS_PER_BYTE = 20_000_000, 16
 """The work that may go into what is not linear: keys with equal hashes, and reducing fractions."""
 _DTYPE = re.compile(r"[<|](?:[biufcSU]\d{1,6}|[mM]8(?:\[\d{0,6}[a-zA-Z]{1,2}\])?)")
-_FACTORIES = {kind.__name__: kind for kind in (int, float, str, bool, list, tuple, dict, set, Counter, deque)}
-_MUTABLE: tuple[Any, ...] = (OrderedDict, list, dict, set)
-_CONTENTS: tuple[Any, ...] = (int, float, str, bytes, tuple, frozenset, *_MUTABLE)
+_STEPS_PER_PATTERN_LETTER = 1000
+_CHANGEABLE = {kind.__name__: kind for kind in (*instances.MUTABLE, Counter)}
+_HARMLESS = harmless()
+_HOLDERS = frozenset(("tuple", "set", "frozenset", "method", "builtins.slice", "collections.ChainMap"))
+"""These keep their fields as they are. All others copy from them."""
 _EXCEPTION_MODULES = frozenset(
     (
         *("builtins", "binascii", "configparser", "_csv", "dataclasses", "decimal", "graphlib", "gzip", "io"),
@@ -56,23 +65,31 @@ class RemoteError(EdgoraError):
     detail, field, fix = "", None, None
 
 
+class Sent(NamedTuple):
+    """What an answer may refer to."""
+
+    classes: Mapping[int, type]
+    functions: Mapping[str, FunctionType]
+    objects: Sequence[Mapping[int, object]]
+    """For each stream, by their numbers."""
+    packages: Collection[str]
+    """Their top-level modules. Their exceptions keep their class."""
+
+
 def malformed(why: object) -> Refused:
     detail = f"the server's answer is not a function's result: {str(why)[:200]}"
     return Refused(detail, field="result", fix="with verify=True, several servers must agree on it")
 
 
-def decode(document: bytes, data: bytes, classes: Mapping[int, type], packages: Collection[str]) -> Any:
-    """Return the value of a JSON document whose binary parts are in `data`. Raises Refused.
-
-    packages: The top-level modules that the caller sent. Their exceptions keep their class.
-    """
+def decode(document: bytes, data: bytes, sent: Sent) -> Any:
+    """Return the value of a JSON document whose binary parts are in `data`. Raises Refused."""
     if not document.isascii():  # json would guess at UTF-16, in which the brackets below are not the ones that it sees
         raise malformed("it is not ASCII")
     unescaped = document.replace(b"\\\\", b"").replace(b'\\"', b"")
     brackets = b"".join(unescaped.split(b'"')[::2]).translate(_STEPS, _NOT_BRACKETS)
     if max(accumulate(memoryview(brackets).cast("b")), default=0) > _MAX_JSON_DEPTH:
         raise malformed(f"it is nested more than {MAX_DEPTH} deep")
-    reader = _Reader(data, classes, packages, _SPARE_STEPS + _STEPS_PER_BYTE * len(document))
+    reader = _Reader(data, sent, _SPARE_STEPS + _STEPS_PER_BYTE * len(document))
     try:
         return json.loads(document.decode(), object_pairs_hook=reader.build)
     except Refused:
@@ -106,6 +123,22 @@ def _uuid(digits: str) -> Any:
     return UUID(_of(str, digits))
 
 
+def _zone_info(key: str) -> Any:
+    from zoneinfo import ZoneInfo
+
+    return ZoneInfo(_of(str, key))
+
+
+def _in_zone(moment: datetime | time, fold: int, zone: Any) -> datetime | time:
+    return moment.replace(fold=fold, tzinfo=zone or moment.tzinfo)
+
+
+def _generator(state: tuple[Any, ...]) -> random.Random:
+    generator = random.Random()  # noqa: S311 - the caller's own
+    generator.setstate(_of(tuple, state) if state[0] == generator.VERSION else ())
+    return generator
+
+
 _FROM_FIELDS: Mapping[str, Callable[..., Any]] = {
     "builtins.bytearray": lambda data: bytearray(_of(bytes, data)),
     "builtins.complex": lambda real, imaginary: complex(_of(float, real), _of(float, imaginary)),
@@ -114,16 +147,31 @@ _FROM_FIELDS: Mapping[str, Callable[..., Any]] = {
     "array.array": lambda code, items: array.array(code, _of(list, items)),
     "collections.Counter": lambda items: Counter(_of(dict, items)),
     "collections.OrderedDict": lambda items: OrderedDict(_of(dict, items)),
-    "collections.defaultdict": lambda factory, items: defaultdict(_FACTORIES.get(factory), _of(dict, items)),
+    "collections.defaultdict": lambda factory, items: defaultdict(factory, _of(dict, items)),
     "collections.deque": lambda items, most: deque(_of(list, items), most),
     "datetime.date": date.fromisoformat,
-    "datetime.datetime": lambda text, fold: datetime.fromisoformat(text).replace(fold=fold),
-    "datetime.time": lambda text, fold: time.fromisoformat(text).replace(fold=fold),
+    "datetime.datetime": lambda text, *rest: _in_zone(datetime.fromisoformat(text), *rest),
+    "datetime.time": lambda text, *rest: _in_zone(time.fromisoformat(text), *rest),
     "datetime.timedelta": timedelta,
     "decimal.Decimal": lambda text: Decimal(_of(str, text)),
     "pathlib.PosixPath": lambda text: Path(_of(str, text)),
     "pathlib.PurePosixPath": lambda text: PurePosixPath(_of(str, text)),
     "types.SimpleNamespace": lambda fields: _with_fields(SimpleNamespace(), fields),
+    "builtins.dict_keys": lambda items: _of(dict, items).keys(),
+    "builtins.dict_values": lambda items: dict(enumerate(_of(list, items))).values(),
+    "builtins.dict_items": lambda items: _of(dict, items).items(),
+    "builtins.mappingproxy": lambda items: MappingProxyType(_of(dict, items)),
+    "argparse.Namespace": lambda fields: _with_fields(argparse.Namespace(), fields),
+    "collections.ChainMap": ChainMap,
+    "datetime.timezone": timezone,
+    "zoneinfo.ZoneInfo": _zone_info,
+    "random.Random": _generator,
+    "_struct.Struct": lambda layout: struct.Struct(_of(str, layout)),
+    "_thread.lock": threading.Lock,
+    "_thread.RLock": threading.RLock,
+    **{f"ipaddress.IPv{n}Address": lambda text: ipaddress.ip_address(_of(str, text)) for n in "46"},
+    **{f"ipaddress.IPv{n}Network": lambda text: ipaddress.ip_network(_of(str, text)) for n in "46"},
+    "method": lambda function, owner: MethodType(_of(FunctionType, function), owner),
     "uuid.UUID": _uuid,
     "ndarray": _ndarray,
 }
@@ -132,9 +180,14 @@ _FROM_FIELDS: Mapping[str, Callable[..., Any]] = {
 class _Reader:
     """Builds each JSON object's value, from the inside out."""
 
-    def __init__(self, data: bytes, classes: Mapping[int, type], packages: Collection[str], steps: int) -> None:
+    def __init__(self, data: bytes, sent: Sent, steps: int) -> None:
         self._data, self._position = data, 0
-        self._classes, self._packages, self._steps = classes, packages, steps
+        self._sent, self._classes, self._steps = sent, sent.classes, steps
+        self._shared: dict[int, Any] = {}
+        self._unfilled: dict[int, bool] = {}
+        """For each shared object that is being read, whether a part of it refers to it."""
+        self._repeated: set[int] = set()
+        self._patterns: set[str | bytes] = set()
 
     def build(self, pairs: list[tuple[str, Any]]) -> Any:
         ((tag, fields),) = pairs
@@ -142,13 +195,30 @@ class _Reader:
             return int(_of(str, fields), 16)
         if tag == "class":
             return self._classes[_of(int, fields)]
+        if tag in {"function", "named"}:
+            return (self._sent.functions if tag == "function" else _HARMLESS)[_of(str, fields)]
+        if tag == "again":
+            return self._again(fields)
         if tag == "bytes":  # each part is used once, so the value is no larger than the answer
             start, self._position = self._position, self._position + _of(int, fields)
             if not start <= self._position <= len(self._data):
                 raise ValueError("bytes beyond its end")
             return self._data[start : self._position]
         _of(list, fields)
+        copied = () if tag in _HOLDERS else fields
+        if self._repeated and not self._repeated.isdisjoint(map(id, (fields, *copied))):
+            raise ValueError("a shared object as the content of another")  # a few bytes would buy a copy of it
         match tag:
+            case "new":
+                return self._new(*fields)
+            case "shared":
+                return self._fill(*fields)
+            case "sentinel":
+                return _of(object, self._sent.objects[fields[0]][fields[1]])
+            case "re.Pattern":
+                self._spend(_STEPS_PER_PATTERN_LETTER * len(fields[0]) * (fields[0] not in self._patterns))
+                self._patterns.add(fields[0])
+                return re.compile(fields[0], _of(int, fields[1]) & ~re.DEBUG.value)
             case "tuple":
                 return tuple(fields)
             case "dict":
@@ -189,17 +259,43 @@ class _Reader:
             return kind(name)
         return kind.__members__[name]
 
-    def _instance(self, key: int, content: Any, fields: dict[str, Any]) -> Any:
+    def _class(self, key: int) -> type:
         kind = self._classes[key]
         if issubclass(kind, Enum | type | BaseException):
             raise TypeError(f"{kind.__name__} has no plain instances")
-        base: Any = next((base for base in _CONTENTS if issubclass(kind, base)), None)
-        if base is None:
-            return _with_fields(object.__new__(kind), fields)
-        instance = base.__new__(kind, _of(dict if base is OrderedDict else base, content))
-        if base in _MUTABLE:
-            base.__init__(instance, content)
-        return _with_fields(instance, fields)
+        return kind
+
+    def _instance(self, key: int, content: Any, fields: dict[str, Any] | None, place: list[int] | None = None) -> Any:
+        kind = self._class(key)
+        _of(instances.base_of(kind) or NoneType, content)
+        if place is not None:  # it equals only itself, so a copy would not do
+            original = self._sent.objects[place[0]].get(place[1])
+            if type(original) is kind and _is_same(instances.fields_of(original), fields, set()):
+                return original
+        return instances.restore(instances.allocate(kind, content), (content, fields and _checked(fields)))
+
+    def _new(self, number: int, name: str | int) -> None:
+        """Make an empty object, to which its own parts may refer."""
+        kind = _CHANGEABLE[name] if isinstance(name, str) else self._class(name)
+        if not instances.is_changeable(kind):
+            raise TypeError(f"a {kind.__name__} cannot be shared")
+        self._shared[_of(int, number)] = instances.allocate(kind)
+        self._unfilled[number] = False
+
+    def _fill(self, number: int, _: None, value: Any) -> Any:
+        empty, is_referred_to = self._shared[number], self._unfilled.pop(number)
+        _of(type(empty), value)
+        if not is_referred_to:
+            self._shared[number] = value
+            return value
+        fields = None if instances.is_own_namespace(value) else instances.fields_of(value)
+        return instances.restore(empty, (instances.content_of(value), fields))
+
+    def _again(self, number: int) -> Any:
+        if _of(int, number) in self._unfilled:
+            self._unfilled[number] = True
+        self._repeated.add(id(self._shared[number]))
+        return self._shared[number]
 
     def _exception(
         self, bases: list[Any], given: list[Any], names: list[str], held: list[Any], notes: list[str]
@@ -213,20 +309,16 @@ class _Reader:
             _of(list, given[1])
         if issubclass(kind, SyntaxError) and len(given) > 1:
             _of(tuple, given[1])
-        error = built_in.__new__(kind, *given)
-        try:
-            built_in.__init__(error, *given)
-        except TypeError:  # a subclass may take other arguments than its base
-            error.args = tuple(given)
-        for note in notes:
-            error.add_note(note)
+        error = instances.exception(kind, built_in, given)
+        if notes:
+            vars(error)["__notes__"] = [_of(str, note) for note in notes]
         return _with_fields(error, dict(zip(map(str.__str__, names), held, strict=True)))
 
     def _exception_class(self, key: int | None, module: str, name: str) -> type[Exception] | None:
         kind: object = None
         if key is not None:
             kind = self._classes[key]
-        elif (top := module.partition(".")[0]) in _EXCEPTION_MODULES or top in self._packages:
+        elif (top := module.partition(".")[0]) in _EXCEPTION_MODULES or top in self._sent.packages:
             kind = getattr(sys.modules.get(module), "__dict__", {}).get(name)
             kind = re.error if (module, name) == ("re", "PatternError") else kind  # its name since Python 3.13
         return kind if isinstance(kind, type) and issubclass(kind, Exception) else None
@@ -247,14 +339,23 @@ def _stand_in(module: str, name: str, base: type[Exception]) -> type[Exception]:
     return _stand_ins[module, name, base]
 
 
-def _with_fields(instance: Any, fields: dict[str, Any]) -> Any:
-    """Store fields past any property or `__setattr__`."""
-    for name, value in _of(dict, fields).items():
+def _checked(fields: dict[str, Any]) -> dict[str, Any]:
+    for name in _of(dict, fields):
         if _of(str, name).endswith("__"):
             raise ValueError(f"the field {name}")
-        slot = getattr(type(instance), name, None)
-        if isinstance(slot, MemberDescriptorType):
-            slot.__set__(instance, value)
-        else:
-            vars(instance)[name] = value
-    return instance
+    return fields
+
+
+def _with_fields(instance: Any, fields: dict[str, Any]) -> Any:
+    return instances.restore(instance, (None, _checked(fields)))
+
+
+def _is_same(sent: Any, got: Any, open_ids: set[int]) -> bool:
+    """Whether a value has come back unchanged, as far as that shows without running the caller's code."""
+    kind = type(sent)
+    if sent is got or kind is not type(got) or id(sent) in open_ids:
+        return sent is got
+    if kind not in {list, tuple, dict}:
+        return kind in {int, float, str, bytes, Decimal, Fraction, date} and bool(sent == got)
+    pairs = zip(sent.items(), got.items(), strict=True) if kind is dict else zip(sent, got, strict=True)
+    return len(sent) == len(got) and all(_is_same(*pair, open_ids | {id(sent)}) for pair in pairs)

@@ -3,6 +3,7 @@
 import os
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping, Sequence, Sized
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
@@ -134,10 +135,11 @@ def _of_a_task(limits: Limits) -> Limits:
 
 def _work_of(what: object, options: dict[str, Any], limits: Limits) -> Work:
     if callable(what):
-        function = Function(what, options.pop("packages", ()), options.pop("files", ()))
         kwargs = options.pop("kwargs", None)
+        with_kwargs = partial(what, **kwargs) if kwargs else what
+        function = Function(with_kwargs, options.pop("packages", ()), options.pop("files", ()))
         refuse_unknown(options, "a function", fix="its own keywords go into kwargs={...}")
-        return FunctionWork(function, kwargs, _of_a_task(limits).keywords(options))
+        return FunctionWork(function, _of_a_task(limits).keywords(options))
     if isinstance(what, ProgramWork):
         return cast("Work", what)
     if isinstance(what, Program | KernelWork):

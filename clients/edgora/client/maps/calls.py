@@ -77,14 +77,14 @@ class CallWork(ProgramWork):
 class FunctionWork(CallWork):
     """Its items are tuples of arguments."""
 
-    def __init__(self, function: Function, kwargs: Mapping[str, Any] | None, limits: Mapping[str, Any]) -> None:
+    def __init__(self, function: Function, limits: Mapping[str, Any]) -> None:
         super().__init__(limits)
         function.batch([], **limits)  # raises Refused for a wrong limit
-        self._function, self._kwargs = function, kwargs
+        self._function = function
         self.name, self.fingerprint = function.name, f"{function.fingerprint} {limits.get('verify', False)}"
 
     def _function_of(self, _item: Any, /) -> Function:
         return self._function
 
     def units(self, index: int, item: Any) -> Iterator[Unit]:
-        return super().units(index, Call(self._function, self._function.encode(item, self._kwargs)))
+        return super().units(index, Call(self._function, self._function.encode(item)))

@@ -126,6 +126,8 @@ class Program:
         self.env = tuple(_variable(name, value) for name, value in (env or {}).items())
         self.salt: int | None = None
         """64 bits that give the program other random numbers, which follow from its input, but no other `fingerprint`."""
+        self.time_ms: int | None = None
+        """The Unix time to which a function sets its clock. It gives no other `fingerprint` either."""
         self.start_fuel = 0
         """What the first attempt gets besides its usual fuel."""
         self.stdin = _open_stdin(stdin)
@@ -196,6 +198,8 @@ class Program:
         env = self.env
         if self.salt is not None:
             env += (f"EDGORA_SALT={0 if keys is None else self.salt:016x}",)
+        if self.time_ms is not None:
+            env += (f"EDGORA_TIME_MS={0 if keys is None else self.time_ms:015d}",)
         if keys is None:
             keys = [b"" if file.public else bytes(_KEY_BYTES) for file in self.files]
         paths = [

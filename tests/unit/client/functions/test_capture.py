@@ -134,6 +134,7 @@ def test_a_call_sees_the_present_value_of_a_constant(monkeypatch) -> None:
     assert call(specimens.case_helpers_and_constants)[0] == [0, 2]
 
 
+@pytest.mark.filterwarnings("ignore:.*API_TOKEN, which is not sent")
 def test_the_callers_environment_and_random_state_stay_at_home(monkeypatch) -> None:
     monkeypatch.setenv("API_TOKEN", "hunter2")
     function = lambda: (environ.get("API_TOKEN"), random())
@@ -219,7 +220,7 @@ def generator():
     yield 1
 
 
-LOCK = threading.Lock()
+ROWS = generator()
 namespace: dict = {}
 exec("def made_by_exec(): return 'from a string'", namespace)
 
@@ -238,7 +239,7 @@ exec("def made_by_exec(): return 'from a string'", namespace)
         (lambda: os.system("ls"), "os.system, but a task cannot start a process"),
         (lambda: asyncio.to_thread(print), "asyncio.to_thread"),
         (imports_nothing_known, "no_such_module, which is not installed here"),
-        (lambda: LOCK, "the variable LOCK of lambda cannot be sent"),
+        (lambda: ROWS, "the variable ROWS of lambda cannot be sent"),
         (lambda: Function, "a task cannot start tasks"),
         (generator, "generator is a generator"),
         (namespace["made_by_exec"], "no source of made_by_exec"),

@@ -92,11 +92,6 @@ def test_each_call_fails_by_itself_and_with_its_own_type() -> None:
     def group():
         raise ExceptionGroup("two", [ValueError(1), OSError(2, "no")])
 
-    def cycle():
-        items = []
-        items.append(items)
-        return b"lost", items
-
     failing = [
         (lambda: 1 / 0, ZeroDivisionError, "division"),
         (lambda: open("absent.csv"), FileNotFoundError, "absent.csv"),  # noqa: SIM115 - it fails
@@ -108,7 +103,7 @@ def test_each_call_fails_by_itself_and_with_its_own_type() -> None:
         (lambda: sys.exit(3), RemoteError, "3"),
         (local_error, KeyError, "object"),
         (group, ExceptionGroup, "2 sub-exceptions"),
-        (cycle, ValueError, "contains itself"),
+        (lambda: (b"lost", nested(300)), ValueError, "nested more than 200"),
         (lambda: map(abs, []), TypeError, "map, which cannot come back: return list"),
     ]
     *failed, last = outcomes(lambda case: case(), [(case,) for case, _, _ in failing] + [(lambda: b"kept",)])
@@ -155,7 +150,7 @@ def batch():
 
 
 def test_an_instance_is_built_without_running_its_code(batch) -> None:
-    (key,) = batch.classes
+    (key,) = batch.sent.classes
     (outcome,) = batch.read(answer(json.dumps({"instance": [key, None, {"dict": [["a"], [1]]}]})))
     assert (type(outcome.value), vars(outcome.value), Guarded.calls) == (Guarded, {"a": 1}, 0)
 
@@ -184,6 +179,11 @@ HOSTILE = {
     "an array of pointers": answer('{"ndarray":["|O",[1],{"bytes":8}]}', bytes(8)),
     "equal hashes": answer(json.dumps({"set": [n * (2**61 - 1) for n in range(20_000)]})),
     "a slow fraction": answer(json.dumps({"fractions.Fraction": [{"int": digit * 1_000_000} for digit in "7b"]})),
+    "a function that was not sent": answer('{"function":"os:system"}'),
+    "a built-in that is not listed": answer('{"named":"eval"}'),
+    "a copy for a few bytes": answer('[{"shared":[0,{"new":[0,"list"]},[1]]},{"tuple":{"again":0}}]'),
+    "a zone outside the database": answer('{"zoneinfo.ZoneInfo":["../../zone"]}'),
+    "a long pattern": answer(json.dumps({"re.Pattern": ["a" * 100_000, 0]})),
     "a million digits": answer("9" * 1_000_000),
 }
 

@@ -20,11 +20,29 @@ _FORMATS = {
 }
 
 
+class _Code(str):
+    """An array's type, such as "<f8". numpy has many other names for it, which must not compare as unequal."""
+
+    __slots__ = ()
+    __hash__ = str.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        if not (isinstance(other, str) and other.startswith(("<", "|"))):
+            raise TypeError(f"without numpy, a dtype can only be compared with a code such as {self!r}")
+        return str.__eq__(self, other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+
 class Array:
     """An array's bytes in C order, with its shape and type. Indexing gives rows or numbers, and writes through."""
 
-    def __init__(self, dtype: str, shape: tuple[int, ...], data: Any) -> None:
-        self.dtype, self.shape, self.ndim, self.size = dtype, shape, len(shape), prod(shape)
+    def __init__(self, dtype: str, shape: tuple[int, ...], data: Any, base: "Array | None" = None) -> None:
+        self._base: Array = self if base is None else base._base  # noqa: SLF001 - of this class
+        self._is_copied = False
+        """Whether a slice with a step was taken. It is a copy, where numpy's would show later changes."""
+        self.dtype, self.shape, self.ndim, self.size = _Code(dtype), shape, len(shape), prod(shape)
         view: Any = memoryview(bytearray(data) if isinstance(data, bytes) else data)
         self.data = view.cast(_FORMATS[dtype]) if dtype in _FORMATS and view.format == "B" else view
         """All elements in one row: as numbers if a memoryview knows their type, else as bytes."""
@@ -38,6 +56,21 @@ class Array:
             raise TypeError("len() of an array without dimensions")
         return self.shape[0]
 
+    def __eq__(self, other: object) -> bool:
+        raise TypeError("without numpy, arrays cannot be compared: compare their elements, or .tolist()")
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __bool__(self) -> bool:
+        if self.size != 1:
+            raise ValueError(f"the truth value of an array with {self.size} elements is ambiguous")
+        return bool(self._numbers()[0])
+
+    def __copy__(self, _memo: object = None) -> "Array":
+        return Array(self.dtype, self.shape, self.tobytes())
+
+    copy = __deepcopy__ = __copy__
+
     def _numbers(self) -> Any:
         if self.dtype not in _FORMATS:
             raise TypeError(f"the elements of a {self.dtype} array can only be read as bytes: use .tobytes()")
@@ -48,22 +81,29 @@ class Array:
             if len(index) > 1 and not isinstance(index[0], int):
                 raise TypeError("without numpy, only the last index of an array may be a slice")
             return self[index[0]][index[1:]] if len(index) > 1 else self[index[0]]
+        if isinstance(index, bool):
+            raise TypeError("without numpy, an array has no masks")
         rows = range(len(self))[index]
         width = len(self.data) // max(1, len(self))
         if isinstance(rows, range):
             if rows.step == 1:
                 data = self.data[rows.start * width : rows.stop * width]
             else:
+                self._base._is_copied = True  # noqa: SLF001 - of this class
                 data = b"".join(self.data[row * width : (row + 1) * width] for row in rows)
-            return Array(self.dtype, (len(rows), *self.shape[1:]), data)
+            return Array(self.dtype, (len(rows), *self.shape[1:]), data, self)
         if self.ndim == 1:
             return self._numbers()[rows]
-        return Array(self.dtype, self.shape[1:], self.data[rows * width : (rows + 1) * width])
+        return Array(self.dtype, self.shape[1:], self.data[rows * width : (rows + 1) * width], self)
 
     def __setitem__(self, index: Any, value: Any) -> None:
         *outer, last = index if isinstance(index, tuple) else (index,)
-        if len(outer) != self.ndim - 1 or not all(isinstance(number, int) for number in (*outer, last)):
+        if len(outer) != self.ndim - 1 or not all(
+            isinstance(number, int) and type(number) is not bool for number in (*outer, last)
+        ):
             raise TypeError("without numpy, an array is written one element at a time")
+        if self._base._is_copied:  # noqa: SLF001 - of this class
+            raise TypeError("without numpy, an array cannot be written once it has a slice with a step: use .copy()")
         (self[tuple(outer)] if outer else self)._numbers()[last] = value  # noqa: SLF001 - a row of this array
 
     def __iter__(self) -> Iterator[Any]:

@@ -16,6 +16,8 @@ OUT_OF_MEMORY = 12
 parts: dict[str, str] = {}
 made: dict[int, Any] = {}
 """The caller's modules, functions, cells, classes and sets, by their numbers. Those of one item are negative."""
+loaders: list[Any] = []
+"""The unpickler of each stream before the items, or else its objects by their numbers."""
 compiled: dict[Any, CodeType] = {}
 when_loaded: list[tuple[Any, str, Any]] = []
 blobs: list[bytes] = []
@@ -33,6 +35,12 @@ def known(key: int) -> Any:
     return made[key]
 
 
+def objects_of(stream: int) -> Any:
+    if type(loaders[stream]) is Loader:
+        loaders[stream] = loaders[stream].memo.copy()
+    return loaders[stream]
+
+
 def same(value: object) -> object:
     return value
 
@@ -42,9 +50,11 @@ def library(name: str) -> ModuleType:
     return sys.modules[name]
 
 
-def module(key: int, name: str, attributes: dict[str, Any]) -> Any:
+def module(key: int, name: str, attributes: dict[str, Any], is_listed: int) -> Any:
     if key not in made:
-        sys.modules[name] = made[key] = ModuleType(name)
+        made[key] = ModuleType(name)
+        if is_listed:
+            sys.modules[name] = made[key]
         # C code that imports, such as strftime, looks for `__builtins__` among its caller's globals.
         vars(made[key]).update(attributes, __builtins__=vars(sys.modules["builtins"]))
     return made[key]
@@ -89,6 +99,8 @@ class Loader(pickle.Unpickler):
 
     def persistent_load(self, pid: Any) -> Any:
         key, members = pid
+        if type(members) is int:
+            return objects_of(key)[members]
         if key is None:
             return frozenset(members)
         made.setdefault(key, set()).update(members)
@@ -115,6 +127,7 @@ def main() -> None:
     sys.dont_write_bytecode = True
     texts, streams, items, stop_ns, stop_bytes = load(sys.stdin.buffer.read())
     parts.update(texts)
+    time.sleep(max(0, int(os.environ.get("EDGORA_TIME_MS", "0")) / 1000 - time.time()))  # only sets the clock forward
     answer, out, err = sys.stdout, io.BytesIO(), io.BytesIO()
     sys.stdout = stdout = io.TextIOWrapper(out, "utf-8", "backslashreplace", write_through=True)
     sys.stderr = stderr = io.TextIOWrapper(err, "utf-8", "backslashreplace", write_through=True)
@@ -122,11 +135,10 @@ def main() -> None:
     values, errors, printed, broken, status = [], [], [], None, 0
     size, next_check, stride, to_json = 0, 0, 1, json.JSONEncoder(separators=(",", ":")).encode
     try:
-        call, *_ = [
-            Loader(io.BytesIO(s) if type(s) is bytes else io.BufferedReader(io.FileIO(s))).whole() for s in streams
-        ]
+        loaders.extend(Loader(io.BytesIO(s) if type(s) is bytes else io.BufferedReader(io.FileIO(s))) for s in streams)
+        call, *_ = [loader.whole() for loader in loaders]
         for variable in when_loaded:
-            setattr(*variable)
+            type.__setattr__(*variable)
     except BaseException as error:
         broken = error
     for index, item in enumerate(items):
@@ -141,7 +153,7 @@ def main() -> None:
             if type(value) is int and value.bit_length() < 64:
                 text = str(value)
             else:
-                text = to_json(value if type(value) in PLAIN else part("values").encode(value, 0))
+                text = to_json(value if type(value) in PLAIN else part("values").whole(value))
         except BaseException as error:
             del blobs[mark:]
             text = to_json(part("errors").failure(error))

@@ -28,7 +28,7 @@ def _data(value: object, depth: int) -> Any:
     """An exception must come back even if something in it cannot."""
     mark = len(blobs)
     try:
-        return part("values").encode(value, depth + 1)
+        return part("values").within(None, value, depth + 1)
     except (TypeError, ValueError):
         del blobs[mark:]
         return repr(value)
@@ -43,7 +43,7 @@ def encode(error: BaseException, depth: int) -> dict[str, Any]:
     if isinstance(error, BaseExceptionGroup):
         arguments = (error.message, list(error.exceptions))
     given = [_data(argument, depth) for argument in arguments]
-    state = part("objects").attributes(error) if vars(error) else {}
+    state = part("objects").attributes(error) if vars(error) or hasattr(error, "__slots__") else {}
     held = [_data(value, depth) for value in state.values()]
     notes = list(map(str, getattr(error, "__notes__", ())))
     return {"exception": [names, given, list(state), held, notes]}

@@ -1,0 +1,144 @@
+"""Says how to make an object again where pickle cannot, or would make another. Each answer is as from `__reduce__`."""
+
+import builtins
+import copyreg
+import functools
+import os
+import random
+import struct
+import sys
+import threading
+import types
+import typing
+import weakref
+from collections.abc import Callable, Mapping
+from enum import Enum
+from pathlib import Path, PurePath, PurePosixPath
+from typing import Any, NamedTuple
+
+from edgora.client.functions.guest import arrays, calls, classes, instances
+
+__all__ = ["Call", "by_name", "needs_taking_apart", "reduce_instance", "reduce_known"]
+
+_OF_THE_PROCESS = ((os, "environ"), (sys, "stdin"), (sys, "stdout"), (sys, "stderr"))
+"""These mean the task's own. A copy of the environment would give the user's secrets away."""
+_PICKLE_HOOKS = frozenset(
+    ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
+)
+_MEDDLERS = frozenset(("__new__", "__getattr__", "__getattribute__", "__setattr__"))
+
+
+class Call(NamedTuple):
+    """Is sent in the place of what `function(*arguments)` returns in the guest."""
+
+    function: Any
+    arguments: tuple[Any, ...]
+
+
+def _lock(lock: Any) -> Any:
+    if not repr(lock).startswith("<unlocked"):  # an RLock has no `locked` before Python 3.14
+        raise TypeError("a lock is held")
+    return classes.lock, (type(lock).__name__ == "RLock",)
+
+
+def _type_variable(value: Any) -> Any:
+    make = functools.partial(type(value), covariant=value.__covariant__, contravariant=value.__contravariant__)
+    return make, (value.__name__,)
+
+
+_BY_TYPE: Mapping[Any, Callable[[Any], Any]] = {
+    Call: tuple,
+    classmethod: lambda value: (classmethod, (value.__func__,)),
+    staticmethod: lambda value: (staticmethod, (value.__func__,)),
+    property: lambda value: (property, (value.fget, value.fset, value.fdel, value.__doc__)),
+    functools.cached_property: lambda value: (classes.cached_property, (value.func, value.attrname)),
+    functools.partialmethod: lambda value: (
+        functools.partial(type(value), **value.keywords),
+        (value.func, *value.args),
+    ),
+    types.MappingProxyType: lambda value: (classes.read_only, (dict(value),)),
+    type({}.keys()): lambda view: (dict.keys, (dict.fromkeys(view),)),
+    type({}.values()): lambda view: (dict.values, (dict(enumerate(view)),)),
+    type({}.items()): lambda view: (dict.items, (dict(view),)),
+    typing.TypeVar: _type_variable,
+    typing.ParamSpec: _type_variable,
+    typing.ForwardRef: lambda value: (typing.ForwardRef, (value.__forward_arg__,)),
+    typing.NewType: lambda value: (typing.NewType, (value.__name__, value.__supertype__), vars(value)),
+    struct.Struct: lambda value: (struct.Struct, (value.format,)),
+    random.SystemRandom: lambda _: (random.SystemRandom, ()),
+    weakref.WeakKeyDictionary: lambda value: (type(value), (), None, None, iter(list(value.items()))),
+    weakref.WeakValueDictionary: lambda value: (type(value), (), None, None, iter(list(value.items()))),
+    type(threading.Lock()): _lock,
+    type(threading.RLock()): _lock,
+}
+
+
+def reduce_known(value: Any) -> Any:
+    """Return None unless it is such an object of the standard library, of numpy or of mpmath."""
+    kind = type(value)
+    if kind in _BY_TYPE:
+        return _BY_TYPE[kind](value)
+    library = kind.__module__.partition(".")[0]
+    if library == "numpy":
+        return _reduce_array(value)
+    if library == "pathlib" and isinstance(value, PurePath):
+        is_foreign = kind.__name__ == "PureWindowsPath"
+        return Path if isinstance(value, Path) else kind if is_foreign else PurePosixPath, (value.as_posix(),)
+    if library == "itertools" and kind.__name__ not in {"count", "repeat"}:
+        raise TypeError(f"the servers' Python cannot take up an itertools.{kind.__name__}")
+    if library == "mpmath" and kind.__name__ not in {"mpf", "mpc", "matrix"}:  # a context, or a constant such as pi
+        return by_name(value, library)
+    for module, name in _OF_THE_PROCESS:
+        if value is getattr(module, name):
+            return getattr, (module, name)
+    return None
+
+
+def by_name(value: object, module: str) -> Any:
+    """Return None unless a library's module, or its top package, has this very object as a variable."""
+    for owner in filter(None, map(sys.modules.get, (module.partition(".")[0], module))):
+        for name, held in list(vars(owner).items()):
+            if held is value and name != "_":  # a prompt keeps its last result there
+                return getattr, (owner, name)
+    return None
+
+
+def _reduce_array(value: Any) -> Any:
+    numpy = sys.modules["numpy"]
+    if isinstance(value, numpy.generic):
+        plain = value.item()
+        if value.dtype.kind in "mM" and isinstance(plain, int | None):
+            raise TypeError(f"{value!r} has no equal among Python's times")
+        return None if isinstance(plain, numpy.generic) else (calls.same, (plain,))
+    if type(value) not in {numpy.ndarray, numpy.memmap}:
+        return None
+    if value.dtype.hasobject or value.dtype.names:
+        raise TypeError(f"an array of {value.dtype} is not a plain buffer; use .tolist()")
+    dtype = value.dtype.newbyteorder("<")
+    return arrays.Array, (dtype.str, value.shape, value.astype(dtype, copy=False).tobytes())
+
+
+def needs_taking_apart(kind: type) -> bool:
+    """Whether pickle would run code of this class that its author has not written for pickle."""
+    written = {
+        name
+        for base in kind.__mro__
+        if base.__module__.partition(".")[0] not in sys.stdlib_module_names
+        for name, held in vars(base).items()
+        if getattr(held, "__module__", None) != "collections"  # what it gives to a named tuple
+    }
+    if written & _PICKLE_HOOKS or issubclass(kind, Enum) or kind in copyreg.dispatch_table:
+        return False
+    if issubclass(kind, BaseException) or instances.base_of(kind):
+        return True
+    return bool(written & _MEDDLERS) and instances.is_plain(kind)
+
+
+def reduce_instance(value: Any) -> Any:
+    kind, content = type(value), instances.content_of(value)
+    fields = None if instances.is_own_namespace(value) else instances.fields_of(value)
+    made: tuple[Any, ...] = instances.allocate, (kind, None if type(content) in instances.MUTABLE else content)
+    if isinstance(value, BaseException):
+        built_in: Any = next(base for base in kind.__mro__ if vars(builtins).get(base.__name__) is base)
+        made = instances.exception, (kind, built_in, built_in.__reduce__(value)[1])
+    return *made, (content, fields), None, None, instances.restore

@@ -1,0 +1,183 @@
+"""A function gives in the servers' sandbox what it gives at home, or it is refused before a task is made."""
+
+import calendar
+import csv
+import decimal
+import importlib.util
+import re
+import reprlib
+import sys
+import time
+from dataclasses import dataclass
+
+import mpmath
+import numpy as np
+import pytest
+
+from edgora import Refused
+from edgora.client.functions.calls import Function, single_call
+from edgora.compute.limits import Limits
+from edgora.compute.sandbox import Sandbox
+from edgora.wire.tasks.inputs import ProgramOutput
+from edgora.wire.tasks.module import module_digest
+from edgora.wire.tasks.runtimes import PYTHON, PYTHON_PAGES
+from python_runtime import INSTALL_S, python_offered
+from unit.client.functions.comparisons import REFUSED, SCRIPTS
+from unit.client.functions.native import content
+
+pytestmark = pytest.mark.timeout(INSTALL_S)
+
+
+@dataclass
+class Held:
+    data: bytes
+
+    @property
+    def size(self):
+        return len(self.data)
+
+    def read(self, offset, count):
+        return self.data[offset : offset + count]
+
+
+@pytest.fixture(scope="module")
+def served():
+    def serves(batch):
+        files = [Held(content(file)) for file in batch.program.files]
+        plaintext, limits = (
+            batch.program.plaintext([bytes(32)] * len(files)),
+            Limits(10**11, PYTHON_PAGES + 2048, 2**22, 3_600_000),
+        )
+        result = sandbox.run(None, plaintext, limits, digest=module_digest(b""), runtime=PYTHON, files=files)
+        assert not result.code, result.log
+        return batch.read(ProgramOutput.unpack(result.output).stdout)
+
+    with python_offered():
+        sandbox = Sandbox()
+        yield serves
+
+
+@pytest.fixture
+def script(tmp_path, monkeypatch):
+    """Runs a text as a module of the user's, and afterwards takes its settings back."""
+
+    def runs(text, name="users_script"):
+        (tmp_path / f"{name}.py").write_text(text)
+        spec = importlib.util.spec_from_file_location(name, tmp_path / f"{name}.py")
+        module = importlib.util.module_from_spec(spec)
+        module.ARGS, module.shown = (), lambda result: result
+        monkeypatch.setitem(sys.modules, name, module)
+        spec.loader.exec_module(module)
+        return module
+
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/a.txt").write_text("a")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(reprlib.aRepr, "maxlist", reprlib.aRepr.maxlist)
+    before = {
+        sys.setrecursionlimit: sys.getrecursionlimit(),
+        sys.set_int_max_str_digits: sys.get_int_max_str_digits(),
+        csv.field_size_limit: csv.field_size_limit(),
+        calendar.setfirstweekday: calendar.firstweekday(),
+    }
+    with decimal.localcontext(), mpmath.workdps(15):
+        yield runs
+    for restore, value in before.items():
+        restore(value)
+
+
+def as_items(function, calls):
+    captured = Function(function)
+    return captured.batch([captured.encode(args) for args in calls])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_a_function_gives_what_it_gives_at_home(served, script, name):
+    user = script(SCRIPTS[name])
+    outcomes = served(single_call(user.f, user.ARGS, {}))
+    if user.ARGS and name != "networkx":  # which takes seconds to import
+        outcomes += served(as_items(user.f, [user.ARGS]))
+    there = [repr(outcome.error or user.shown(outcome.value)) for outcome in outcomes]
+    try:
+        at_home = user.shown(user.f(*user.ARGS))
+    except getattr(user, "BadRow", ()) as error:
+        at_home = error
+    assert set(there) == {repr(at_home)}, [str(outcome.error.__cause__) for outcome in outcomes if outcome.error]
+
+
+@pytest.mark.parametrize("words", REFUSED)
+def test_what_would_give_another_result_is_refused(script, words):
+    user = script(REFUSED[words])
+    with pytest.raises(Refused, match=re.escape(words)):
+        single_call(user.f, user.ARGS, {})
+    with pytest.raises(Refused, match=re.escape(words)):
+        as_items(user.f, [user.ARGS])
+
+
+@pytest.mark.parametrize("words", [words for words in REFUSED if "not sent" in words])
+def test_a_folder_that_is_sent_is_found(served, script, words):
+    user = script(REFUSED[words])
+    assert served(single_call(user.f, user.ARGS, {"files": ["data"]}))[0].unwrap() == user.f(*user.ARGS)
+
+
+@pytest.mark.parametrize("source", ["random.Random(1).random", "itertools.count().__next__"])
+def test_a_generator_goes_with_one_call_but_not_with_a_map(served, script, source):
+    user = script(f"import itertools, random\ndraw = {source}\ndef f(): return draw()")
+    with pytest.raises(Refused, match=r"the variable draw of f .* the same values in each task"):
+        Function(user.f)
+    assert served(single_call(user.f, (), {}))[0].unwrap() == user.f()
+
+
+def test_a_variable_that_changes_between_items_is_sent_as_it_is_then(served, script):
+    user = script("class Box: pass\nBOX = Box()\nBOX.rows = [[0]]\ndef f(box): return BOX and box.rows[0][0]")
+
+    def calls():
+        for user.BOX.rows[0][0] in range(3):
+            yield (user.BOX,)
+
+    assert [outcome.unwrap() for outcome in served(as_items(user.f, calls()))] == [0, 1, 2]
+
+
+def test_of_a_module_goes_what_is_read_of_it(served, script):
+    script("SIZE, DEPTH = 3, 4\ndef clean(text): return text.strip()\ndef loads(): import subprocess", "helpers")
+    user = script(
+        "import helpers, json\ndef f(): return json.loads(helpers.clean(' 1 '))\n"
+        "def g(name): return getattr(helpers, name or 'SIZE', 0)"
+    )
+    assert served(single_call(user.f, (), {}))[0].unwrap() == 1
+    named, absent, unseen = served(as_items(user.g, [("",), ("WIDTH",), ("DEPTH",)]))
+    assert (named.value, absent.value, "DEPTH was not sent" in str(unseen.error)) == (3, 0, True)
+
+
+@pytest.mark.parametrize(
+    "body",
+    ["a[a == 144] = 0", "a[a != 5] = 0", "a[True] = 0", "a[::2][0] = 0", "a.dtype == 'int64'", "bool(a)", "a[False]"],
+)
+def test_an_array_does_not_guess_what_numpy_would_do(served, script, body):
+    (outcome,) = served(single_call(script(f"def f(a): {body}").f, (np.array([5, 144, 7]),), {}))
+    assert re.search("without numpy|ambiguous", str(outcome.error))
+
+
+def test_local_time_is_refused_outside_utc(script, monkeypatch):
+    user = script(
+        "from datetime import *\nf, g = lambda: datetime.fromtimestamp(0), lambda: datetime.fromtimestamp(0, UTC)"
+    )
+    monkeypatch.setattr(time, "timezone", -3600)
+    with pytest.raises(Refused, match="time zone is UTC"):
+        Function(user.f)
+    Function(user.g)
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("import random\nif False: random.seed(1)\ndef f(): return random.random()", "does not get the seed"),
+        ("import os\ndef f(): return os.environ.get('PATH')", "PATH, which is not sent"),
+        ("import datetime\ndef f(): return datetime.date.today()", "time zone is UTC"),
+    ],
+)
+def test_what_may_differ_gets_a_warning(script, monkeypatch, text, words):
+    monkeypatch.setattr(time, "timezone", -3600)
+    with pytest.warns(UserWarning, match=words):
+        Function(script(text).f)
