@@ -327,7 +327,9 @@ class Capture(pickle.Pickler):
         self.mentions.attributes.add(name)
         if not self._is_own(module) and getattr(sys.modules.get(module), name, None) is method:
             return getattr, (sys.modules[module], name)
-        if isinstance(method, MethodType) and getattr(owner, method.__name__, None) != method:  # private, or a lambda
+        # The name may be private or a lambda's, or that of an attribute which the guest sets later.
+        is_by_name = not self._is_own(method.__module__ or "builtins") and getattr(owner, name, None) == method
+        if isinstance(method, MethodType) and not is_by_name:
             return classes.bound, (method.__func__, owner)
         return NotImplemented
 

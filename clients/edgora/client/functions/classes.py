@@ -95,7 +95,9 @@ def reduce_class(kind: Any, key: int, home: object, left_out: Collection[str]) -
             attributes = {name: value for name, value in attributes.items() if _is_written_in_enum(name, value, body)}
             for name, member in kind.__members__.items():
                 if content_of(member) not in (None, member._value_):
-                    raise TypeError(f"{kind.__name__}.{name} is another {type(content_of(member)).__name__} than its value")
+                    raise TypeError(
+                        f"{kind.__name__}.{name} is another {type(content_of(member)).__name__} than its value"
+                    )
                 members[name] = {field: held for field, held in vars(member).items() if not field.endswith("_")}
         options = {"boundary": vars(kind)["_boundary_"]} if issubclass(kind, Flag) else {}
         make, arguments = guest.empty, (vars(kind).get("__orig_bases__", kind.__bases__), type(kind), body, options)

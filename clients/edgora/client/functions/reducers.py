@@ -3,6 +3,7 @@
 import builtins
 import copyreg
 import functools
+import gc
 import os
 import random
 import struct
@@ -43,7 +44,7 @@ def _lock(lock: Any) -> Any:
 
 def _type_variable(value: Any) -> Any:
     make = functools.partial(type(value), covariant=value.__covariant__, contravariant=value.__contravariant__)
-    return make, (value.__name__,)
+    return by_name(value, "typing") or (make, (value.__name__,))
 
 
 _BY_TYPE: Mapping[Any, Callable[[Any], Any]] = {
@@ -56,10 +57,8 @@ _BY_TYPE: Mapping[Any, Callable[[Any], Any]] = {
         functools.partial(type(value), **value.keywords),
         (value.func, *value.args),
     ),
-    types.MappingProxyType: lambda value: (classes.read_only, (dict(value),)),
-    type({}.keys()): lambda view: (dict.keys, (dict.fromkeys(view),)),
-    type({}.values()): lambda view: (dict.values, (dict(enumerate(view)),)),
-    type({}.items()): lambda view: (dict.items, (dict(view),)),
+    types.MappingProxyType: lambda view: (classes.read_only, tuple(gc.get_referents(view))),
+    type({}.items()): lambda view: (dict.items, tuple(gc.get_referents(view))),
     typing.TypeVar: _type_variable,
     typing.ParamSpec: _type_variable,
     typing.ForwardRef: lambda value: (typing.ForwardRef, (value.__forward_arg__,)),
@@ -78,7 +77,7 @@ def reduce_known(value: Any) -> Any:
     kind = type(value)
     if kind in _BY_TYPE:
         return _BY_TYPE[kind](value)
-    library = kind.__module__.partition(".")[0]
+    library = str(kind.__module__).partition(".")[0]
     if library == "numpy":
         return _reduce_array(value)
     if library == "pathlib" and isinstance(value, PurePath):

@@ -232,6 +232,18 @@ def f(counter):
     return counter
 ARGS = Counter(),
 def shown(it): return it.word, it.steps, it.lock.locked(), it.done == it.feed
+# views of a dict
+PRICES = {}
+ITEMS, FIXED = PRICES.items(), types.MappingProxyType(PRICES)
+def f():
+    PRICES["tea"] = 5
+    return ITEMS, FIXED, PRICES.keys(), PRICES.values()
+# a method of one instance
+class Box: pass
+def size(self): return HEADER.size
+BOX, HEADER = Box(), struct.Struct("<IH")
+BOX.size = types.MethodType(size, BOX)
+def f(): return BOX.size()
 # a tree of default dicts
 def tree(): return collections.defaultdict(tree)
 def f(): return tree()["a"]
@@ -317,7 +329,7 @@ _VALUES = (
     *("Window(3)", "Groups()", "Doubled(a=1)", "Recent(2)", "Dotted(a=1)", "Bunch()", "Backwards([1, 2])", "Kelvin(1)"),
     *("Vector(1, 2)", "Quoted('a')", "Day(2024, 2, 29)", "Cents(5)", "Tally('aab')", "Tags([1])", "Proxy('a')"),
     *("Fixed(1)", "Lacking('salt')", "Lines([1])", "Pair(1)", "Side.LEFT", "{Point(1): Point}", "looped()"),
-    *("re.compile('a+', re.I)", "{1: 2}.items()", "{1: 2}.keys()", "types.MappingProxyType({1: 2})", "(int, len, ...)"),
+    *("re.compile('a+', re.I)", "{1: 2}.items()", "types.MappingProxyType({1: 2})", "(int, len, ...)"),
     *("collections.ChainMap({1: 2}, {})", "ipaddress.ip_network('10.0.0.0/8')", "argparse.Namespace(depth=2)"),
     *("datetime.time(1, tzinfo=datetime.timezone(datetime.timedelta(hours=1), 'CET'))", "collections.defaultdict(set)"),
     *("fractions.Fraction(1, 3)", "2**70", "-0.0", "bytearray(2)", "uuid.UUID(int=5)", "range(2**40)"),

@@ -81,7 +81,7 @@ def function(key: int, home: ModuleType, source: Any, cells: dict[str, int]) -> 
         compiled[source] = moved(code, source[4] - code.co_firstlineno)
     code = compiled[source]
     closure = tuple(made.setdefault(cells[name], CellType()) for name in code.co_freevars)
-    return made.setdefault(key, FunctionType(code, vars(home), None, None, closure))
+    return made.setdefault(key, FunctionType(code, vars(home), None, None, closure or None))
 
 
 def fill(target: FunctionType, state: Any) -> None:
