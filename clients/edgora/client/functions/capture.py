@@ -272,7 +272,7 @@ class Capture(pickle.Pickler):
         return self._instance(value)
 
     def _instance(self, value: Any) -> Any:
-        kind = type(value)
+        kind: Any = type(value)
         if kind is _Home:
             path = {"__path__": ()} if "__path__" in value.variables else {}
             attributes = {"__package__": value.variables.get("__package__"), **path}
@@ -309,7 +309,7 @@ class Capture(pickle.Pickler):
         return self._as_it_reduces(value)
 
     def _as_it_reduces(self, value: Any) -> Any:
-        kind = type(value)
+        kind: Any = type(value)
         if kind.__reduce__ is object.__reduce__ or kind in copyreg.dispatch_table:
             return NotImplemented
         reduced = value.__reduce_ex__(PROTOCOL)

@@ -69,7 +69,8 @@ def registrations() -> list[tuple[type, type]]:
 def _registrations(_token: object) -> list[tuple[type, type]]:
     kinds: list[type] = [object]
     for kind in kinds:
-        kinds += (each for each in type.__subclasses__(kind) if each.__base__ is kind)
+        subclasses: list[type] = type.__subclasses__(kind)
+        kinds += (each for each in subclasses if each.__base__ is kind)
     registry = sys.modules["_abc"]._get_dump  # noqa: SLF001 - nothing public lists them
     bases = (kind for kind in kinds if isinstance(kind, abc.ABCMeta) and "_abc_impl" in vars(kind))
     pairs = [(base, kind) for base in bases for held in registry(base)[0] if (kind := held()) is not None]

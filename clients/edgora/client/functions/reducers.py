@@ -43,7 +43,8 @@ def _lock(lock: Any) -> Any:
 
 
 def _type_variable(value: Any) -> Any:
-    make = functools.partial(type(value), covariant=value.__covariant__, contravariant=value.__contravariant__)
+    kind: Any = type(value)
+    make = functools.partial(kind, covariant=value.__covariant__, contravariant=value.__contravariant__)
     return by_name(value, "typing") or (make, (value.__name__,))
 
 
@@ -54,7 +55,7 @@ _BY_TYPE: Mapping[Any, Callable[[Any], Any]] = {
     property: lambda value: (property, (value.fget, value.fset, value.fdel, value.__doc__)),
     functools.cached_property: lambda value: (classes.cached_property, (value.func, value.attrname)),
     functools.partialmethod: lambda value: (
-        functools.partial(type(value), **value.keywords),
+        functools.partial(functools.partialmethod, **value.keywords),
         (value.func, *value.args),
     ),
     types.MappingProxyType: lambda view: (classes.read_only, tuple(gc.get_referents(view))),
@@ -67,6 +68,7 @@ _BY_TYPE: Mapping[Any, Callable[[Any], Any]] = {
     random.SystemRandom: lambda _: (random.SystemRandom, ()),
     weakref.WeakKeyDictionary: lambda value: (type(value), (), None, None, iter(list(value.items()))),
     weakref.WeakValueDictionary: lambda value: (type(value), (), None, None, iter(list(value.items()))),
+    threading.Condition: lambda value: (classes.condition, (vars(value)["_lock"],)),
     type(threading.Lock()): _lock,
     type(threading.RLock()): _lock,
 }
@@ -83,6 +85,8 @@ def reduce_known(value: Any) -> Any:
     if library == "pathlib" and isinstance(value, PurePath):
         is_foreign = kind.__name__ == "PureWindowsPath"
         return Path if isinstance(value, Path) else kind if is_foreign else PurePosixPath, (value.as_posix(),)
+    if library == "queue":
+        raise TypeError("a queue is for threads, and a task has one")
     if library == "itertools" and kind.__name__ not in {"count", "repeat"}:
         raise TypeError(f"the servers' Python cannot take up an itertools.{kind.__name__}")
     if library == "mpmath" and kind.__name__ not in {"mpf", "mpc", "matrix"}:  # a context, or a constant such as pi

@@ -117,6 +117,10 @@ def _subclasses(kind: Any) -> list[type]:
     return sorted(type.__subclasses__(kind), key=lambda each: ranks.get(each, len(ranks)))
 
 
+def condition(held: Any) -> Any:
+    return library("threading").Condition(held)
+
+
 def lock(is_reentrant: bool) -> Any:
     return library("_thread").RLock() if is_reentrant else library("_thread").allocate_lock()
 

@@ -47,7 +47,7 @@ def is_plain(kind: type) -> bool:
     )
 
 
-def is_changeable(kind: type) -> bool:
+def is_changeable(kind: Any) -> bool:
     """Whether an instance can be filled after others refer to it. A hash of its fields would be taken too early."""
     return base_of(kind) in {None, *MUTABLE} and kind.__hash__ in {None, object.__hash__}
 

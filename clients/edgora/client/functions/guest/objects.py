@@ -116,7 +116,8 @@ def _standard(value: Any, depth: int) -> Any:
 
 
 def _instance(value: Any, depth: int) -> Any:
-    instances, kind = part("instances"), type(value)
+    instances = part("instances")
+    kind: Any = type(value)
     fields = None if instances.is_own_namespace(value) else attributes(value)
     place = _place_of(value) if kind.__eq__ is object.__eq__ else None
     return {"instance": [key_of(kind), *each((instances.content_of(value), fields), depth), place]}
