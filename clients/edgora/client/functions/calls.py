@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
 from importlib import resources
-from typing import Any, NamedTuple, TextIO
+from typing import Any, Literal, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
@@ -137,11 +137,16 @@ class Function:
 
     packages: Packages to send besides those that the function is seen to use.
     files: Files and folders that it may read, as for a `Program`.
-    is_called_once: Whether `encode` is called once, and at once.
+    calls: How often `encode` is called. "one" and "some" promise that the first time is at once.
     """
 
     def __init__(
-        self, function: object, packages: str | Iterable[str] = (), files: Files = (), *, is_called_once: bool = False
+        self,
+        function: object,
+        packages: str | Iterable[str] = (),
+        files: Files = (),
+        *,
+        calls: Literal["one", "some", "many"] = "many",
     ) -> None:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
@@ -154,17 +159,20 @@ class Function:
             detail = f"{self.name} is a generator, which cannot come back"
             raise Refused(detail, field="function", fix="return a list of what it yields")
         self._files = listed_files(files)
-        self._is_called_once = is_called_once
+        self._calls, self._is_called_once, self._has_encoded = calls, calls == "one", False
         first = capture(function, self.name, Packages(packages))
         self._check_paths(first, ())
-        if not is_called_once:
+        first.keep_objects()
+        if calls == "many":
             _refuse_used_up(first)
-        first.keep_objects(may_change=not is_called_once)
+            first.streams[0].watch()
+        self.identities = tuple(first.identities)
+        """With the `fingerprint`, these tell whether another `Function` may stand in for this one."""
         stream = first.stream
         self._as_file = [LocalFile.pack({_CAPTURE_PATH: stream})] if len(stream) > _MAX_INLINE_BYTES else []
         self._stages = [_Stage(first, _CAPTURE_PATH if self._as_file else stream, first.packages.uploads())]
         self._looks_for_files = looks_for_files(first.mentions, first.libraries)
-        self._functions = dict(first.functions)
+        self._functions, self._factories = dict(first.functions), set(first.mentions.factories)
         self._lock = threading.Lock()
         texts = (self.name, *(source.text for source in first.sources))
         self._code = sha256("\0".join(texts).encode()).hexdigest()
@@ -172,7 +180,7 @@ class Function:
     def _check_paths(self, captured: Capture, arguments: Iterable[object]) -> None:
         if looks_for_files(captured.mentions, captured.libraries):
             texts = {argument for argument in arguments if type(argument) is str}
-            check_paths(texts | captured.texts | captured.mentions.paths, self._files, self.name)
+            check_paths(captured.mentions, texts | captured.texts, self._files, self.name)
 
     @functools.cached_property
     def fingerprint(self) -> str:
@@ -185,6 +193,13 @@ class Function:
         Another process gets the same bytes if it encodes the same calls in the same order.
         """
         call, label = (args, dict(kwargs or {})), f"an argument of {self.name}"
+        if self._calls == "some":
+            with self._lock:
+                if self._has_encoded:
+                    _refuse_used_up(self._stages[0].capture)
+                else:
+                    self._stages[0].capture.streams[0].watch()
+                self._has_encoded = True
         arguments = *args, *call[1].values()
         if _SCALARS.issuperset(map(type, arguments)) and not self._looks_for_files:
             return pickle.dumps(call, PROTOCOL)
@@ -199,10 +214,13 @@ class Function:
                 stage.packages = item.packages
                 item = capture(whole, label, self._add_stage(stage), is_item=True)
             self._functions |= item.functions
+            self._factories |= item.mentions.factories
             return b"\0" + len(self._stages).to_bytes(4) + item.stream
 
     def _add_stage(self, stage: Capture) -> Capture:
-        stage.keep_objects(may_change=not self._is_called_once)
+        objects = stage.keep_objects()
+        if not self._is_called_once:
+            objects.watch()
         self._functions |= stage.functions
         self._stages.append(_Stage(stage, stage.stream, stage.packages.uploads()))
         return stage
@@ -243,14 +261,17 @@ class Function:
         program.time_ms = time.time_ns() // 10**6 if salt is None else None
         program.lineage = f"{self._code}/{len(items).bit_length()}"
         classes = {key: kind for stage in stages for key, kind in stage.capture.classes.items()}
-        objects = [stream.by_number for stream in stages[-1].capture.streams]
-        return Batch(program, len(items), Sent(classes, self._functions, objects, frozenset(packages)))
+        return Batch(
+            program,
+            len(items),
+            Sent(classes, self._functions, stages[-1].capture.streams, self._factories, frozenset(packages)),
+        )
 
 
 def _refuse_used_up(function: Capture) -> None:
     """Every task of a map begins with the same copy, and would repeat the numbers of the others."""
     for label, value in function.used_up:
-        if not (isinstance(value, random.Random) and function.mentions.has_name("seed", "setstate")):
+        if not (isinstance(value, random.Random) and function.mentions.has_call("seed", "setstate")):
             detail = f"{label} holds a {type(value).__name__}, which would give the same values in each task"
             raise Refused(detail, field="function", fix="make it inside the function, as by random.Random(item)")
 
@@ -279,7 +300,7 @@ def single_call(function: Callable[..., Any], args: tuple[Any, ...], keywords: M
     kwargs = {name: value for name, value in keywords.items() if name not in options}
     if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
         _check_arguments(function, args, kwargs, options)
-    captured = Function(function, options.pop("packages", ()), options.pop("files", ()), is_called_once=True)
+    captured = Function(function, options.pop("packages", ()), options.pop("files", ()), calls="one")
     return captured.batch([captured.encode(args, kwargs)], **options)
 
 

@@ -15,7 +15,7 @@ import pickle
 import random
 import re
 import sys
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, is_dataclass
@@ -41,7 +41,7 @@ from edgora.client.functions.packages import Packages
 from edgora.client.functions.reducers import Call, by_name, needs_taking_apart, reduce_instance, reduce_known
 from edgora.client.functions.settings import assigned_settings, known_settings, seeds_random
 from edgora.client.functions.sharing import SentObjects
-from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize
+from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize, without_salted_hash
 from edgora.client.functions.surroundings import check_surroundings, warn
 from edgora.wire.errors import Refused
 
@@ -53,7 +53,7 @@ _SIMPLE = (type(None), int, float, str, bytes, FunctionType)
 """Global variables that go with their function. Others follow later: they might lead to a class that is half made."""
 _IMPORTED = "_edgora"
 """A variable that nobody reads. A module is sent under this name so that the guest has it in `sys.modules`."""
-_READ_ANNOTATIONS = ("type", "annotation", "return_annotation", "__annotations__", "get_type_hints", "get_annotations")
+_READ_ANNOTATIONS = ("annotation", "return_annotation", "__annotations__", "get_type_hints", "get_annotations")
 _CALL_NOTHING = frozenset(("builtins", "abc", "typing", "enum"))
 """A base class from any other library may call methods that the user's code never names."""
 _WORD = re.compile(r"\w+")
@@ -90,6 +90,8 @@ class _Sent:
     """A name for each setting, registration and the like that has followed them."""
     left_out: dict[str, Refused] = field(default_factory=dict)
     """The names of the methods that stayed at home, and why."""
+    sets: dict[int, frozenset[object]] = field(default_factory=dict)
+    """The members of each sorted set, by its id."""
     streams: list[SentObjects] = field(default_factory=list)
     origins: dict[str, str] = field(default_factory=dict)
 
@@ -132,6 +134,8 @@ class Capture(pickle.Pickler):
         self.functions: dict[str, FunctionType] = {}
         """The same for functions, by what the guest calls them."""
         self.sources: list[Source] = []
+        self.identities: list[int] = []
+        """The ids of the instances that equal only themselves."""
         self.spared: set[str] = set()
         self.texts: set[str] = set()
         """The paths in the data, and the texts in variables and defaults, which may be paths."""
@@ -142,6 +146,8 @@ class Capture(pickle.Pickler):
         self._earlier_keys, self._is_item, self._spares = len(self._sent.keys), is_item, spares
         self._pending: deque[tuple[object, str, object]] = deque()
         self._frozen: dict[int, tuple[object, tuple[object, ...]]] = {}
+        self._sorted_sets: dict[int, object] = {}
+        self._changed_sets: dict[int, object] = {}
         self._unchanged: set[int] = set()
         self._is_taken_apart: dict[type, bool] = {}
         self._user = ""
@@ -164,10 +170,11 @@ class Capture(pickle.Pickler):
         self.dump(None)
         return self
 
-    def keep_objects(self, *, may_change: bool) -> None:
+    def keep_objects(self) -> SentObjects:
         """Let later captures and results refer to the objects of this one."""
-        self.streams.append(SentObjects(self.memo.copy().values(), may_change=may_change))
+        self.streams.append(SentObjects(self.memo.copy().values(), self._sorted_sets.values()))
         self.clear_memo()
+        return self.streams[-1]
 
     def _dump_with_variables(self, value: object, label: str) -> None:
         self._dump(value, label)
@@ -189,7 +196,7 @@ class Capture(pickle.Pickler):
             if name not in self.spared and self.mentions.may_reach(name):
                 raise refusal
         check_surroundings(self.mentions, self.libraries, label)
-        draws = "random" in self.libraries and not self.mentions.has_name("seed", "Random")
+        draws = "random" in self.libraries and not self.mentions.has_call("seed", "Random")
         if draws and any(seeds_random(home.variables) for home in self._sent.homes.values()):
             warn(f"{label} does not get the seed that your script gave to random; seed it inside the function")
 
@@ -208,8 +215,10 @@ class Capture(pickle.Pickler):
         for kind in kinds.values() if "__subclasses__" in self.mentions.attributes else ():
             subclasses = Call(classes.order_subclasses, (kind, type.__subclasses__(kind)))
             yield f"a subclass of {kind.__module__}.{kind.__qualname__}", subclasses
-        if self.packages.modules or self.mentions.has_name(*_READ_ANNOTATIONS):
-            for target, home in sent.definitions:
+        reads_hints = self.mentions.has_name(*_READ_ANNOTATIONS)
+        reads_fields = self.packages.modules or "type" in self.mentions.attributes
+        for target, home in sent.definitions:
+            if reads_hints or (reads_fields and isinstance(target, type)):
                 yield from self._annotations(target, home)
         for name, module in sent.modules.items() if self.mentions.has_name("getattr", "hasattr") else ():
             public = sorted(variable for variable in vars(module) if not variable.startswith("_"))
@@ -253,7 +262,12 @@ class Capture(pickle.Pickler):
             if id(value) not in self._frozen:  # pickle sends the same tuple only once
                 self._frozen[id(value)] = value, tuple(sorted(value, key=repr))
             return None, self._frozen[id(value)][1]
+        if id(value) in self._sorted_sets:
+            return self._key(value), ()
+        if self._sent.sets.setdefault(id(value), frozenset(value)) != value:  # it has changed since it was sent
+            value = self._changed_sets.setdefault(id(value), set(value))
         is_new = id(value) not in self._sent.keys
+        self._sorted_sets[id(value)] = value
         return self._key(value), sorted(value, key=repr) if is_new else ()
 
     def reducer_override(self, value: Any) -> Any:
@@ -282,7 +296,11 @@ class Capture(pickle.Pickler):
             self.texts.add(value.as_posix())
         if (reduced := reduce_known(value)) is not None:
             return reduced
-        if issubclass(kind, random.Random | Iterator):
+        if kind.__eq__ is object.__eq__ and (kind is object or self._is_own(kind.__module__)):
+            self.identities.append(id(value))
+        if issubclass(kind, defaultdict):
+            self.mentions.factories.add(getattr(value.default_factory, "__name__", ""))
+        if issubclass(kind, random.Random | Iterator) and not issubclass(kind, io.IOBase):
             self.used_up.append((self._user, value))
         if kind is _CACHED and not self._is_importable(value):
             return classes.cached, (value.__wrapped__, value.cache_parameters())
@@ -387,12 +405,10 @@ class Capture(pickle.Pickler):
     def _add_attributes(self) -> bool:
         mentions = self.mentions
         for module in self._sent.modules.values():
-            named = (
-                mentions.attributes | mentions.texts if mentions.has_name("getattr", "hasattr") else mentions.attributes
-            )
             aliases = {alias for name, alias in self._sent.aliases if name == module.__name__}
-            if self._spares and aliases and aliases.isdisjoint(mentions.names):
-                named = {attribute for owner, attribute in mentions.members if owner in {*aliases, ""}}
+            named = {attribute for owner, attribute in mentions.members if owner in {*aliases, ""}}
+            if not (self._spares and aliases and aliases.isdisjoint(mentions.names)):
+                named |= mentions.attributes
             for name in sorted(named.intersection(vars(module))):
                 if not name.endswith("__") or name in {"__file__", "__version__", "__doc__"}:
                     self._send_later(self._home(vars(module)), name)
@@ -445,7 +461,7 @@ class Capture(pickle.Pickler):
         if is_librarys and (reduced := by_name(function, function.__globals__["__name__"])):
             return reduced
         definition, key = definition_of(function), self._key(function)
-        source = definition.source
+        source = without_salted_hash(definition.source)
         self.sources.append(source)
         home: Any = module
         variables = {}
@@ -481,7 +497,7 @@ class Capture(pickle.Pickler):
             if path.partition(".")[0] in names:
                 self._follow(path, home, uses)
         if "globals" in names or "eval" in names:
-            words = {word for text in uses.mentions.texts for word in _WORD.findall(text)}
+            words = {word for text in uses.mentions.evaluated for word in _WORD.findall(text)}
             names += tuple(sorted(word for word in words if not word.startswith("__")))
         for name in filter(home.variables.__contains__, names):
             value = home.variables[name]

@@ -51,7 +51,7 @@ _CANNOT_RUN = {
     for name in names.split()
 }
 _NEEDS_NO_THREAD = frozenset(("threading.Lock", "threading.RLock", "threading.local"))
-_TAKES_A_PATH = re.compile(r"((os|os\.path|path|glob|pathlib)\.)?(Path|join|i?glob|walk|exists|isfile|isdir)")
+_TAKES_A_PATH = re.compile(r"((os|os\.path|glob|pathlib)\.)?(Path|join|i?glob|walk|exists|isfile|isdir)")
 _FORGIVING = frozenset(("ImportError", "ModuleNotFoundError", "Exception", "BaseException"))
 
 
@@ -77,6 +77,12 @@ class Mentions:
     texts: set[str] = field(default_factory=set)
     paths: set[str] = field(default_factory=set)
     """The texts that are given to functions which take a path."""
+    open_calls: set[str] = field(default_factory=set)
+    """The last word of what is called without a text as its first argument."""
+    evaluated: set[str] = field(default_factory=set)
+    """The texts that are given to `eval` or looked up in `globals()`."""
+    factories: set[str] = field(default_factory=set)
+    """What is given to `defaultdict`."""
 
     def add(self, other: "Mentions") -> None:
         for name, words in vars(other).items():
@@ -87,6 +93,9 @@ class Mentions:
 
     def has_name(self, *names: str) -> bool:
         return any(not words.isdisjoint(names) for words in (self.attributes, self.names, dict(self.members).keys()))
+
+    def has_call(self, *words: str) -> bool:
+        return any(word in words for word, _ in self.calls)
 
     def may_reach(self, attribute: str) -> bool:
         """A private name is written without its class, and `getattr` may be given the start of a name."""
@@ -145,10 +154,30 @@ def _note_words(node: ast.AST, mentions: Mentions, before_a_dot: set[ast.AST]) -
             mentions.attributes.update(node.kwd_attrs)
         case ast.Constant(str(text)):
             mentions.texts.add(text)
-        case ast.Call(function, args, keywords):
-            mentions.calls.add((_last_word(function), len(args) + len(keywords)))
-            if args and isinstance(args[0], ast.Constant) and _TAKES_A_PATH.fullmatch(ast.unparse(function)):
-                mentions.paths.add(str(args[0].value))
+        case ast.Subscript(ast.Call(ast.Name("globals")), key) | ast.Compare(key, _, [ast.Call(ast.Name("globals"))]):
+            mentions.evaluated.update(_texts_in(key))
+        case ast.Call():
+            _note_call(node, mentions)
+
+
+def _texts_in(node: ast.AST) -> list[str]:
+    return [each.value for each in ast.walk(node) if isinstance(each, ast.Constant) and isinstance(each.value, str)]
+
+
+def _note_call(call: ast.Call, mentions: Mentions) -> None:
+    word, args = _last_word(call.func), call.args
+    mentions.calls.add((word, len(args) + len(call.keywords)))
+    if args and isinstance(args[0], ast.Constant) and _TAKES_A_PATH.fullmatch(ast.unparse(call.func)):
+        mentions.paths.add(str(args[0].value))
+    else:
+        mentions.open_calls.add(word)
+    match call.func, args:
+        case ((ast.Name("eval") | ast.Attribute(ast.Call(ast.Name("globals")), "get")), [first, *_]):
+            mentions.evaluated.update(_texts_in(first))
+        case ast.Name("getattr" | "hasattr"), [owner, name, *_]:
+            mentions.members.update((_last_word(owner), text) for text in _texts_in(name))
+        case _, [first, *_] if word == "defaultdict":
+            mentions.factories.add(_last_word(first))
 
 
 def _walk(tree: ast.AST, may_skip_functions: bool) -> Iterator[tuple[ast.AST, bool]]:

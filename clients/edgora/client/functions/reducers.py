@@ -26,7 +26,7 @@ _OF_THE_PROCESS = ((os, "environ"), (sys, "stdin"), (sys, "stdout"), (sys, "stde
 _PICKLE_HOOKS = frozenset(
     ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
 )
-_MEDDLERS = frozenset(("__new__", "__getattr__", "__getattribute__", "__setattr__"))
+_MEDDLERS = frozenset(("__new__", "__getattr__", "__getattribute__", "__setattr__", "__iter__"))
 
 
 class Call(NamedTuple):
@@ -127,14 +127,14 @@ def needs_taking_apart(kind: type) -> bool:
         name
         for base in kind.__mro__
         if base.__module__.partition(".")[0] not in sys.stdlib_module_names
-        for name, held in vars(base).items()
-        if getattr(held, "__module__", None) != "collections"  # what it gives to a named tuple
+        for name in vars(base)
+        if not ("_field_defaults" in vars(base) and name in {"__new__", "__getnewargs__"})  # of every named tuple
     }
     if written & _PICKLE_HOOKS or issubclass(kind, Enum) or kind in copyreg.dispatch_table:
         return False
-    if issubclass(kind, BaseException) or instances.base_of(kind):
+    if issubclass(kind, BaseException) or instances.base_of(kind) not in {None, tuple}:
         return True
-    return bool(written & _MEDDLERS) and instances.is_plain(kind)
+    return bool(written & _MEDDLERS) and (issubclass(kind, tuple) or instances.is_plain(kind))
 
 
 def reduce_instance(value: Any) -> Any:

@@ -13,7 +13,7 @@ from types import ModuleType
 from typing import Any
 
 from edgora.client.functions.reducers import Call
-from edgora.wire.errors import Refused
+from edgora.client.functions.surroundings import warn
 
 __all__ = ["assigned_settings", "known_settings", "seeds_random"]
 
@@ -60,8 +60,8 @@ def assigned_settings(variables: Mapping[str, Any], libraries: Collection[str]) 
             with suppress(AttributeError):  # that line has not run
                 value = reduce(getattr, (*between, last), root)
                 if callable(value) and getattr(value, "__module__", None) == variables.get("__name__"):
-                    detail = f"{variables['__name__']} replaces {'.'.join((first, *between, last))} by its own"
-                    raise Refused(detail, field="function", fix="do that inside the function")
+                    warn(f"your own {'.'.join((first, *between, last))} is not sent; replace it inside the function")
+                    continue
                 owner = reduce(lambda outer, inner: Call(getattr, (outer, inner)), between, root)
                 yield ".".join((name, *between, last)), Call(setattr, (owner, last, value))
 
@@ -100,6 +100,7 @@ def _statements(text: str) -> tuple[_Paths, _Paths]:
                 assigned.append(tuple(ast.unparse(target).split(".")))
         elif isinstance(node, ast.Expr) and isinstance(node.value, ast.Call) and node.value.args:
             called.append(tuple(ast.unparse(node.value.func).split(".")))
-        if not isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
+        is_function = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)
+        if not is_function or getattr(node, "name", "") == "main":
             pending += ast.iter_child_nodes(node)
     return tuple(assigned), tuple(called)

@@ -1,10 +1,10 @@
 """Lets an argument refer to an object that went with the function, so that the two are one object in the guest too."""
 
 import gc
-import zlib
-from collections.abc import Iterable
+from collections.abc import Collection
 from contextlib import suppress
-from operator import is_
+from functools import cached_property
+from operator import is_, methodcaller
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any
 
@@ -13,19 +13,34 @@ __all__ = ["SentObjects"]
 _VALUES = frozenset((str, bytes, tuple, frozenset))
 """Whether two equal ones are the same object differs from process to process, and the bytes of a call must not."""
 _NAMED = (type, ModuleType, FunctionType, BuiltinFunctionType)
+_OWN_BYTES: dict[str, Any] = {
+    **dict.fromkeys(("ndarray", "memmap", "array"), methodcaller("tobytes")),
+    **dict.fromkeys(("BytesIO", "StringIO"), lambda file: (file.tell(), file.getvalue())),
+    **dict.fromkeys(("count", "repeat", "bytearray"), repr),
+    "Random": methodcaller("getstate"),
+}
+"""By the name of a type, how to read the state that the garbage collector does not see."""
 
 
 class SentObjects:
-    """The objects in one stream. `memo` has each with its number, which the guest's unpickler gives it too.
+    """The objects in one stream. `memo` has each with its number, which the guest's unpickler gives it too."""
 
-    may_change: Whether the caller's code runs before the last argument is sent.
-    """
+    def __init__(self, memo: Collection[tuple[int, object]], sorted_sets: Collection[object]) -> None:
+        self._memo, self._sorted_sets = memo, sorted_sets
+        self._states: dict[int, tuple[list[object], int]] = {}
 
-    def __init__(self, memo: Iterable[tuple[int, object]], *, may_change: bool) -> None:
-        data = [(number, each) for number, each in memo if not issubclass(type(each), _NAMED)]
-        self.by_number = {number: each for number, each in data if type(each) not in _VALUES}
-        self._numbers = {id(each): number for number, each in self.by_number.items()}
-        self._states = {id(each): _state(each) for _, each in data if may_change and type(each) not in {str, bytes}}
+    @cached_property
+    def by_number(self) -> dict[int, object]:
+        return {n: each for n, each in self._memo if type(each) not in _VALUES and not issubclass(type(each), _NAMED)}
+
+    @cached_property
+    def _numbers(self) -> dict[int, int]:
+        return {id(each): number for number, each in self.by_number.items()}
+
+    def watch(self) -> None:
+        """Note how the objects are now, because the caller's code runs before the last argument is sent."""
+        holders = (each for _, each in self._memo if type(each) in {tuple, frozenset})
+        self._states = {id(each): _state(each) for each in (*self.by_number.values(), *holders, *self._sorted_sets)}
 
     def number_of(self, value: object, unchanged: set[int]) -> int | None:
         """Return None if the guest has no such object, or an outdated one. `unchanged` collects the ids that were checked."""
@@ -52,6 +67,7 @@ def _state(value: Any) -> tuple[list[object], int]:
     if type(value) not in {list, tuple}:
         with suppress(AttributeError):  # pickle may have sent a copy of this dict
             parts += object.__getattribute__(value, "__dict__").values()
-        with suppress(TypeError, ValueError):
-            checksum = zlib.crc32(memoryview(value).tobytes())
+        if (reader := _OWN_BYTES.get(type(value).__name__)) is not None:
+            with suppress(AttributeError, TypeError, ValueError):  # a namesake
+                checksum = hash(reader(value))
     return parts + gc.get_referents(value), checksum  # last: asking for `__dict__` changes them

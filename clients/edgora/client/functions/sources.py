@@ -10,6 +10,7 @@ import ast
 import dis
 import inspect
 import linecache
+import re
 import sys
 import threading
 import warnings
@@ -26,14 +27,14 @@ from edgora.client.functions.imports import Uses, uses_of
 from edgora.client.functions.prompts import typed_statements
 from edgora.wire.errors import Refused
 
-__all__ = ["Definition", "Source", "definition_of", "with_callers_maxsize"]
+__all__ = ["Definition", "Source", "definition_of", "with_callers_maxsize", "without_salted_hash"]
 
 _Node = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 _FILLERS = frozenset(("NOP", "EXTENDED_ARG", "PUSH_NULL"))
 """These depend on the text around a function, as does the choice between LOAD_METHOD and LOAD_ATTR."""
 _JUMPS = frozenset((*dis.hasjrel, *dis.hasjabs))
 _MAX_REMEMBERED = 4096
-_TAKE_A_SIZE = ("field_size_limit", "islice", "read", "split")
+_TAKE_A_SIZE = ("deque", "field_size_limit", "islice", "read", "split")
 """These would refuse a larger number than the guest's `sys.maxsize`."""
 
 
@@ -79,16 +80,25 @@ def with_callers_maxsize(source: Source) -> Source:
     lines = source.text.encode().split(b"\n")
     with warnings.catch_warnings(action="ignore"):
         nodes = list(ast.walk(ast.parse(source.text)))
-    sizes = (
-        call.args for call in nodes if isinstance(call, ast.Call) and ast.unparse(call.func).endswith(_TAKE_A_SIZE)
-    )
-    kept = {argument for arguments in sizes for argument in arguments}
+    calls = (node for node in nodes if isinstance(node, ast.Call) and ast.unparse(node.func).endswith(_TAKE_A_SIZE))
+    kept = {part for call in calls for given in (*call.args[-1:], *call.keywords) for part in ast.walk(given)}
+    sizes = {part.id for part in kept if isinstance(part, ast.Name)}
+    for node in nodes:
+        if isinstance(node, ast.Assign) and ast.unparse(node.targets[0]) in sizes:
+            kept.update(ast.walk(node))
     found = [node for node in nodes if isinstance(node, ast.Attribute) and ast.unparse(node) == "sys.maxsize"]
     for node in sorted(found, key=lambda node: -node.col_offset):
         if node.lineno == node.end_lineno and node not in kept:
             line = lines[node.lineno - 1]
             lines[node.lineno - 1] = b"%b(%d)%b" % (line[: node.col_offset], sys.maxsize, line[node.end_col_offset :])
     return source._replace(text=b"\n".join(lines).decode())
+
+
+def without_salted_hash(source: Source) -> Source:
+    """attrs writes the hash of a text into the `__hash__` that it generates, and that is another in each process."""
+    if source.name != "__hash__" or not source.filename.startswith("<attrs"):
+        return source
+    return source._replace(text=re.sub(r"(hash\(\(\s*)-?\d+,", r"\g<1>0,", source.text), lines=())
 
 
 def _search(function: FunctionType) -> Definition:

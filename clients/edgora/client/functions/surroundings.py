@@ -19,7 +19,8 @@ from edgora.wire.errors import Refused
 __all__ = ["check_paths", "check_surroundings", "looks_for_files", "warn"]
 
 _FILE_LIBRARIES = frozenset(("os", "posix", "nt", "posixpath", "ntpath", "genericpath", "glob", "pathlib"))
-_QUIET_QUERIES = frozenset(("glob", "iglob", "rglob", "walk", "exists", "isfile", "isdir", "is_file", "is_dir"))
+_LISTINGS = ("glob", "iglob", "rglob", "walk")
+_QUIET_QUERIES = frozenset((*_LISTINGS, "exists", "isfile", "isdir", "is_file", "is_dir"))
 """These raise nothing for a path that is not there."""
 _LONGEST_PATH = 1024
 _IN_LOCAL_TIME = frozenset((("fromtimestamp", 1), ("localtime", 1), ("ctime", 1), ("mktime", 1), ("astimezone", 0)))
@@ -47,18 +48,23 @@ def check_surroundings(code: Mentions, libraries: Collection[str], user: str) ->
     for chosen in map(locale.setlocale, categories):
         if chosen.partition(".")[0] not in {"C", "POSIX"}:
             warn(f"{user} may depend on the locale, and a task's is C, not {chosen}; format the result at home")
+    if ("sys", "argv") in code.members:
+        warn(f"{user} reads sys.argv, which is not sent; pass it as an argument")
     if code.has_name("environ", "getenv"):
         for name in sorted(code.texts.intersection(os.environ)):
             warn(f"{user} reads the environment variable {name}, which is not sent; pass its value as an argument")
 
 
 def looks_for_files(code: Mentions, libraries: Collection[str]) -> bool:
-    return not _FILE_LIBRARIES.isdisjoint(libraries) and any(name in _QUIET_QUERIES for name, _ in code.calls)
+    return not _FILE_LIBRARIES.isdisjoint(libraries) and code.has_call(*_QUIET_QUERIES)
 
 
-def check_paths(paths: Iterable[str], files: Sequence[tuple[str | None, Path]], user: str) -> None:
-    """Raise Refused for a path or a pattern that finds something here, and nothing among `files`."""
+def check_paths(code: Mentions, data: Iterable[str], files: Sequence[tuple[str | None, Path]], user: str) -> None:
+    """Raise Refused for a path or a pattern, in the code or in its data, that finds something here and not among `files`."""
     sent = [PurePath(each) for name, path in files for each in ((path, path.name) if name is None else (name,))]
+    paths = code.paths.union(data if code.open_calls & _QUIET_QUERIES else ())
+    if code.has_call("mkdir", "makedirs") and not code.has_call(*_LISTINGS):  # it only makes a folder for its output
+        paths -= set(filter(os.path.isdir, paths))
     for text in sorted(paths):
         if len(text) > _LONGEST_PATH or "\0" in text or not text.strip("./\\* "):
             continue

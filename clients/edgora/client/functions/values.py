@@ -28,6 +28,7 @@ from typing import Any, NamedTuple
 from edgora.client.functions.guest import instances
 from edgora.client.functions.guest.objects import harmless
 from edgora.client.functions.guest.values import MAX_DEPTH
+from edgora.client.functions.sharing import SentObjects
 from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = ["RemoteError", "Sent", "decode", "malformed"]
@@ -39,7 +40,8 @@ _STEPS = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
 _SPARE_STEPS, _STEPS_PER_BYTE = 20_000_000, 16
 """The work that may go into what is not linear: keys with equal hashes, and reducing fractions."""
 _DTYPE = re.compile(r"[<|](?:[biufcSU]\d{1,6}|[mM]8(?:\[\d{0,6}[a-zA-Z]{1,2}\])?)")
-_STEPS_PER_PATTERN_LETTER = 1000
+_STEPS_PER_PATTERN_LETTER, _STEPS_PER_WIDE_RANGE = 1000, 200_000
+_WIDE_RANGE = re.compile(r"-(\\[uUN]|[^\0-\xff])")
 _CHANGEABLE = {kind.__name__: kind for kind in (*instances.MUTABLE, Counter)}
 _HARMLESS = harmless()
 _HOLDERS = frozenset(("tuple", "set", "frozenset", "method", "builtins.slice", "collections.ChainMap"))
@@ -70,8 +72,9 @@ class Sent(NamedTuple):
 
     classes: Mapping[int, type]
     functions: Mapping[str, FunctionType]
-    objects: Sequence[Mapping[int, object]]
-    """For each stream, by their numbers."""
+    streams: Sequence[SentObjects]
+    factories: Collection[str]
+    """The names of what the caller's own code or data gives to `defaultdict`."""
     packages: Collection[str]
     """Their top-level modules. Their exceptions keep their class."""
 
@@ -95,7 +98,8 @@ def decode(document: bytes, data: bytes, sent: Sent) -> Any:
     except Refused:
         raise
     except Exception as error:  # whatever a constructor makes of wrong fields
-        raise malformed(f"{type(error).__name__}: {error}") from None
+        texts = (each for each in error.args if type(each) is str)  # the text of shared objects may be without end
+        raise malformed(f"{type(error).__name__}: {next(texts, '')}") from None
 
 
 def _of(kind: Any, value: Any) -> Any:
@@ -133,9 +137,15 @@ def _in_zone(moment: datetime | time, fold: int, zone: Any) -> datetime | time:
     return moment.replace(fold=fold, tzinfo=zone or moment.tzinfo)
 
 
+def _method(function: FunctionType, owner: object) -> MethodType:
+    if not any(held is _of(FunctionType, function) for kind in type(owner).__mro__ for held in vars(kind).values()):
+        raise TypeError("a function is bound to an object that does not have it")
+    return MethodType(function, owner)
+
+
 def _generator(state: tuple[Any, ...]) -> random.Random:
     generator = random.Random()  # noqa: S311 - the caller's own
-    generator.setstate(_of(tuple, state) if state[0] == generator.VERSION else ())
+    generator.setstate(state if _of(int, _of(tuple, state)[0]) == generator.VERSION else ())
     return generator
 
 
@@ -147,7 +157,6 @@ _FROM_FIELDS: Mapping[str, Callable[..., Any]] = {
     "array.array": lambda code, items: array.array(code, _of(list, items)),
     "collections.Counter": lambda items: Counter(_of(dict, items)),
     "collections.OrderedDict": lambda items: OrderedDict(_of(dict, items)),
-    "collections.defaultdict": lambda factory, items: defaultdict(factory, _of(dict, items)),
     "collections.deque": lambda items, most: deque(_of(list, items), most),
     "datetime.date": date.fromisoformat,
     "datetime.datetime": lambda text, *rest: _in_zone(datetime.fromisoformat(text), *rest),
@@ -171,7 +180,7 @@ _FROM_FIELDS: Mapping[str, Callable[..., Any]] = {
     "_thread.RLock": threading.RLock,
     **{f"ipaddress.IPv{n}Address": lambda text: ipaddress.ip_address(_of(str, text)) for n in "46"},
     **{f"ipaddress.IPv{n}Network": lambda text: ipaddress.ip_network(_of(str, text)) for n in "46"},
-    "method": lambda function, owner: MethodType(_of(FunctionType, function), owner),
+    "method": _method,
     "uuid.UUID": _uuid,
     "ndarray": _ndarray,
 }
@@ -187,7 +196,7 @@ class _Reader:
         self._unfilled: dict[int, bool] = {}
         """For each shared object that is being read, whether a part of it refers to it."""
         self._repeated: set[int] = set()
-        self._patterns: set[str | bytes] = set()
+        self._patterns: dict[tuple[str | bytes, int], Any] = {}
 
     def build(self, pairs: list[tuple[str, Any]]) -> Any:
         ((tag, fields),) = pairs
@@ -214,11 +223,11 @@ class _Reader:
             case "shared":
                 return self._fill(*fields)
             case "sentinel":
-                return _of(object, self._sent.objects[fields[0]][fields[1]])
+                return _of(object, self._object_at(*fields))
             case "re.Pattern":
-                self._spend(_STEPS_PER_PATTERN_LETTER * len(fields[0]) * (fields[0] not in self._patterns))
-                self._patterns.add(fields[0])
-                return re.compile(fields[0], _of(int, fields[1]) & ~re.DEBUG.value)
+                return self._pattern(*fields)
+            case "collections.defaultdict":
+                return self._default_dict(*fields)
             case "tuple":
                 return tuple(fields)
             case "dict":
@@ -259,6 +268,26 @@ class _Reader:
             return kind(name)
         return kind.__members__[name]
 
+    def _object_at(self, stream: int, number: int) -> object:
+        return self._sent.streams[_of(int, stream)].by_number.get(_of(int, number))
+
+    def _pattern(self, text: Any, flags: int) -> Any:
+        letters = text.decode("latin-1") if type(text) is bytes else _of(str, text)
+        if (text, _of(int, flags)) not in self._patterns:
+            self._spend(
+                _STEPS_PER_PATTERN_LETTER * len(text) + _STEPS_PER_WIDE_RANGE * len(_WIDE_RANGE.findall(letters))
+            )
+            self._patterns[text, flags] = re.compile(text, flags & ~re.DEBUG.value)
+        return self._patterns[text, flags]
+
+    def _default_dict(self, factory: Any, items: dict[Any, Any]) -> Any:
+        """A missing key calls the factory, so a server may not choose just any function."""
+        is_callers = (
+            type(factory) is FunctionType or type(factory) is type
+        ) and factory.__name__ in self._sent.factories
+        is_allowed = is_callers or any(factory is each for each in _HARMLESS.values())
+        return defaultdict(factory if is_allowed else None, _of(dict, items))
+
     def _class(self, key: int) -> type:
         kind = self._classes[key]
         if issubclass(kind, Enum | type | BaseException):
@@ -268,11 +297,12 @@ class _Reader:
     def _instance(self, key: int, content: Any, fields: dict[str, Any] | None, place: list[int] | None = None) -> Any:
         kind = self._class(key)
         _of(instances.base_of(kind) or NoneType, content)
+        _checked(content if fields is None else fields)
         if place is not None:  # it equals only itself, so a copy would not do
-            original = self._sent.objects[place[0]].get(place[1])
+            original = self._object_at(*_of(list, place))
             if type(original) is kind and _is_same(instances.fields_of(original), fields, set()):
                 return original
-        return instances.restore(instances.allocate(kind, content), (content, fields and _checked(fields)))
+        return instances.restore(instances.allocate(kind, content), (content, fields))
 
     def _new(self, number: int, name: str | int) -> None:
         """Make an empty object, to which its own parts may refer."""
@@ -355,7 +385,11 @@ def _is_same(sent: Any, got: Any, open_ids: set[int]) -> bool:
     kind = type(sent)
     if sent is got or kind is not type(got) or id(sent) in open_ids:
         return sent is got
+    if kind in {float, complex, Decimal, date, datetime, time, timedelta}:  # 2.5 equals 2.50, and 0.0 equals -0.0
+        return repr(sent) == repr(got)
+    if kind in {set, frozenset}:
+        return {int, str, bytes}.issuperset(map(type, (*sent, *got))) and bool(sent == got)
     if kind not in {list, tuple, dict}:
-        return kind in {int, float, str, bytes, Decimal, Fraction, date} and bool(sent == got)
+        return kind in {int, str, bytes, Fraction, re.Pattern} and bool(sent == got)
     pairs = zip(sent.items(), got.items(), strict=True) if kind is dict else zip(sent, got, strict=True)
     return len(sent) == len(got) and all(_is_same(*pair, open_ids | {id(sent)}) for pair in pairs)

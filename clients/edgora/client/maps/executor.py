@@ -115,8 +115,8 @@ class Executor(concurrent.futures.Executor):
     def _captured(self, fn: Callable[..., Any] | Function) -> Function:
         if isinstance(fn, Function):
             return fn
-        function = Function(fn, self._packages, self._files)
-        fingerprint = function.fingerprint
+        function = Function(fn, self._packages, self._files, calls="some")
+        fingerprint = f"{function.fingerprint} {hash(function.identities)}"
         with self._lock:
             function = self._functions[fingerprint] = self._functions.pop(fingerprint, function)
             if len(self._functions) > _KNOWN_FUNCTIONS:

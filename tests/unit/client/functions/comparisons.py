@@ -35,6 +35,29 @@ reprlib.aRepr.maxlist = 2
 def f(): return reprlib.repr([1, 2, 3])
 # maxsize as infinity
 def f(): return min(sys.maxsize, 10**12), -sys.maxsize - 1, "sys.maxsize", list(itertools.islice("ab", sys.maxsize))
+# maxsize as a size
+def f(n=0):
+    n = n or sys.maxsize
+    return list(itertools.islice("ab", n)), list(collections.deque([1], maxlen=sys.maxsize))
+# a change to an equal value
+class Price: amount = None
+PRICE = Price()
+PRICE.amount = decimal.Decimal("2.5")
+def f():
+    PRICE.amount = round(PRICE.amount, 2)
+    return PRICE
+def shown(price): return price.amount
+# a folder for output
+def f(name):
+    if not os.path.exists("data"): os.mkdir("data")
+    return name
+ARGS = "data/a.txt",
+# a write after a slice with a step
+import numpy
+def f(a):
+    a[0] = sum(a[::2])
+    return a
+ARGS = numpy.arange(4),
 # registered with an own base
 class Shape(abc.ABC): pass
 @Shape.register

@@ -146,8 +146,9 @@ def test_the_callers_environment_and_random_state_stay_at_home(monkeypatch) -> N
 
 def test_another_process_makes_the_same_task() -> None:
     script = (
-        "from edgora.client.functions.calls import Function\nimport specimens as s\n"
-        "f = Function(lambda x: (s.case_helpers_and_constants, s.case_dataclasses))\n"
+        "from edgora.client.functions.calls import Function\nimport attrs, specimens as s\n"
+        "@attrs.frozen\nclass Key: x: int\n"
+        "f = Function(lambda x: (s.case_helpers_and_constants, s.case_dataclasses, Key))\n"
         "print(f.batch([f.encode(({'a', 'b', 'c', 'd'}, s.Pair(1), frozenset(s.Colour), set(map(s.Point, 'abcd'))))]).program.fingerprint())"
     )
     envs = [os.environ | {"PYTHONHASHSEED": seed} for seed in "12"]

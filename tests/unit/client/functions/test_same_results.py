@@ -129,14 +129,35 @@ def test_a_generator_goes_with_one_call_but_not_with_a_map(served, script, sourc
     assert served(single_call(user.f, (), {}))[0].unwrap() == user.f()
 
 
-def test_a_variable_that_changes_between_items_is_sent_as_it_is_then(served, script):
-    user = script("class Box: pass\nBOX = Box()\nBOX.rows = [[0]]\ndef f(box): return BOX and box.rows[0][0]")
+@pytest.mark.parametrize(
+    ("part", "change"),
+    [
+        ("[[0]]", "part[0][0] = n"),
+        ("{'a'}", "part.clear(); part.add(str(n))"),
+        ("numpy.zeros(1, 'M8[s]')", "part[0] = n"),
+    ],
+)
+def test_a_variable_that_changes_between_items_is_sent_as_it_is_then(served, script, part, change):
+    user = script(
+        f"import numpy\nclass Box: pass\nBOX = Box()\npart = BOX.part = {part}\ndef f(box): return BOX and box.part\n"
+        f"def calls():\n    for n in range(3): {change}; yield BOX,"
+    )
+    there = [repr(outcome.unwrap()) for outcome in served(as_items(user.f, user.calls()))]
+    assert there == [repr(user.f(*args)) for args in user.calls()]
 
-    def calls():
-        for user.BOX.rows[0][0] in range(3):
-            yield (user.BOX,)
 
-    assert [outcome.unwrap() for outcome in served(as_items(user.f, calls()))] == [0, 1, 2]
+@pytest.mark.parametrize(
+    "text",
+    [
+        "def f(row): return hasattr(row, 'keys') and len(row['KEY']) > helpers.N",
+        "def f(text): 'Needs no KEY.'; return eval(text, {})",
+        "def f(x, settings: Settings = None): return type(x), x.type",
+    ],
+)
+def test_what_a_function_does_not_read_stays_at_home(script, text):
+    script("KEY, N = 'hunter2', 1", "helpers")
+    user = script(f"import helpers\nKEY = helpers.KEY\nclass Settings: key = KEY\n{text}")
+    assert b"hunter2" not in Function(user.f).batch([]).program.plaintext()
 
 
 def test_of_a_module_goes_what_is_read_of_it(served, script):

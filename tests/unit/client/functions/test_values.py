@@ -164,6 +164,12 @@ def test_a_name_in_an_answer_is_neither_imported_nor_called(batch, module, name)
     assert "this" not in sys.modules
 
 
+def test_a_server_cannot_make_a_missing_key_call_a_function(batch) -> None:
+    (key,) = batch.sent.classes
+    (outcome,) = batch.read(answer(json.dumps({"collections.defaultdict": [{"class": key}, {"dict": [[], []]}]})))
+    assert outcome.value.default_factory is None
+
+
 HOSTILE = {
     "nothing": b"",
     "a pickle": pickle.dumps(print),
@@ -183,6 +189,8 @@ HOSTILE = {
     "a built-in that is not listed": answer('{"named":"eval"}'),
     "a copy for a few bytes": answer('[{"shared":[0,{"new":[0,"list"]},[1]]},{"tuple":{"again":0}}]'),
     "a zone outside the database": answer('{"zoneinfo.ZoneInfo":["../../zone"]}'),
+    "a slow pattern": answer(json.dumps({"re.Pattern": ["[ -\uffff]" * 200, 2]})),
+    "a function with an argument": answer('{"method":[{"function":"0"},"chosen"]}'),
     "a long pattern": answer(json.dumps({"re.Pattern": ["a" * 100_000, 0]})),
     "a million digits": answer("9" * 1_000_000),
 }

@@ -1,5 +1,6 @@
 """What a function gets for a numpy array, in a sandbox that has no numpy."""
 
+import weakref
 from collections.abc import Iterator
 from math import prod
 from typing import Any
@@ -39,9 +40,9 @@ class Array:
     """An array's bytes in C order, with its shape and type. Indexing gives rows or numbers, and writes through."""
 
     def __init__(self, dtype: str, shape: tuple[int, ...], data: Any, base: "Array | None" = None) -> None:
-        self._base: Array = self if base is None else base._base  # noqa: SLF001 - of this class
-        self._is_copied = False
-        """Whether a slice with a step was taken. It is a copy, where numpy's would show later changes."""
+        self._base = base
+        self._copies: Any = weakref.WeakValueDictionary() if base is None else base._copies  # noqa: SLF001 - of this class
+        """The slices with a step. Each is a copy, where numpy's would show later changes."""
         self.dtype, self.shape, self.ndim, self.size = _Code(dtype), shape, len(shape), prod(shape)
         view: Any = memoryview(bytearray(data) if isinstance(data, bytes) else data)
         self.data = view.cast(_FORMATS[dtype]) if dtype in _FORMATS and view.format == "B" else view
@@ -89,9 +90,11 @@ class Array:
             if rows.step == 1:
                 data = self.data[rows.start * width : rows.stop * width]
             else:
-                self._base._is_copied = True  # noqa: SLF001 - of this class
                 data = b"".join(self.data[row * width : (row + 1) * width] for row in rows)
-            return Array(self.dtype, (len(rows), *self.shape[1:]), data, self)
+            part = Array(self.dtype, (len(rows), *self.shape[1:]), data, self)
+            if rows.step != 1:
+                self._copies[id(part.data)] = part.data
+            return part
         if self.ndim == 1:
             return self._numbers()[rows]
         return Array(self.dtype, self.shape[1:], self.data[rows * width : (rows + 1) * width], self)
@@ -102,8 +105,8 @@ class Array:
             isinstance(number, int) and type(number) is not bool for number in (*outer, last)
         ):
             raise TypeError("without numpy, an array is written one element at a time")
-        if self._base._is_copied:  # noqa: SLF001 - of this class
-            raise TypeError("without numpy, an array cannot be written once it has a slice with a step: use .copy()")
+        if self._copies:
+            raise TypeError("without numpy, an array cannot be written while it has a slice with a step: use .copy()")
         (self[tuple(outer)] if outer else self)._numbers()[last] = value  # noqa: SLF001 - a row of this array
 
     def __iter__(self) -> Iterator[Any]:

@@ -110,6 +110,10 @@ def _reference(value: Any) -> Any:
     return {"named": _names[id(value)]} if id(value) in _names else None
 
 
+def _is_of_its_class(method: MethodType) -> bool:
+    return any(held is method.__func__ for kind in type(method.__self__).__mro__ for held in vars(kind).values())
+
+
 def _standard(value: Any, depth: int) -> Any:
     name = _name_of(type(value))
     return {name: each(_FIELDS[name](value), depth)}
@@ -139,7 +143,7 @@ def encode(value: Any, depth: int) -> Any:
         )
     if (key is None or isinstance(value, type)) and (reference := _reference(value)):
         return reference
-    if kind is MethodType and type(value.__func__) is FunctionType and _reference(value.__func__):
+    if kind is MethodType and _is_of_its_class(value) and _reference(value.__func__):
         return {"method": each((value.__func__, value.__self__), depth)}
     instances = part("instances")
     if key is not None and (instances.base_of(kind) or instances.is_plain(kind)):
