@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 import numpy as np
 
 from edgora.allocator.formats.arrays import Count, NotNegative, Positive, StrictStruct
-from edgora.allocator.formats.traces import read_trace
+from edgora.allocator.formats.traces import read_trace_or_list
 from edgora.city.models import Kind, make_model
 from edgora.city.settings import Workload, span
 from edgora.wire.errors import Refused
@@ -86,20 +86,25 @@ class Frames(StrictStruct, frozen=True):
 
 
 class Trace(StrictStruct, frozen=True):
-    """The rhythm of a public trace, from a start that the seed picks. It wraps around at its end."""
+    """A list of times, played once; or the rhythm of a public trace, which starts where the seed says and wraps around."""
 
     file: str
     rate_per_s: Positive | None = None
     """The mean rate to which the trace is scaled. If unset, it keeps its own."""
 
     def times(self, seconds: float, ues: int, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
-        source, moments = read_trace(Path(self.file), "workloads.arrivals")
+        (source, moments), is_plain_list = read_trace_or_list(Path(self.file), "workloads.arrivals")
         if source.kind != "arrivals" or moments[-1] <= moments[0]:
             fix = "name a trace of arrivals: docs/experiments.md"
             raise Refused(f"{self.file} has no arrivals at different times", field="workloads.arrivals", fix=fix)
         gaps = np.diff(moments)
         if self.rate_per_s is not None:
             gaps /= self.rate_per_s * gaps.mean()
+        if is_plain_list:
+            starts = np.concatenate(([0.0], gaps.cumsum()))
+            starts += moments[0] * (self.rate_per_s is None and 0 <= moments[0] < seconds)
+            yield from ((at_s, int(rng.integers(ues))) for at_s in starts[starts < seconds].tolist())
+            return
         at_s = 0.0
         for index in count(int(rng.integers(len(gaps)))):
             if (at_s := at_s + float(gaps[index % len(gaps)])) >= seconds:

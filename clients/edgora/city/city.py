@@ -19,7 +19,7 @@ from edgora.allocator.radio import Channel, Fading, PathLoss, distances
 from edgora.city.arrivals import Job, draw_jobs
 from edgora.city.channel import FADING, HANDOVER, PATH_LOSS, SHADOWING, Handover, Shadowing
 from edgora.city.energy import ENERGY, Batteries, Energy
-from edgora.city.mobility import MOBILITY, Crowd, Mobility, Point
+from edgora.city.mobility import MOBILITY, Crowd, Follow, Mobility, Point
 from edgora.city.models import make_model
 from edgora.city.settings import CitySettings, Workload
 from edgora.wire.errors import Refused
@@ -78,6 +78,8 @@ class City:
             raise Refused("no server has a radio", field="servers", fix="leave radio = true for at least one")
         self._check_size(int(1000 * settings.seconds) // settings.step_ms if workloads else 0)
         self.energy: Energy = make_model(ENERGY, settings.energy, "city.energy")
+        self.reading = ""
+        """How the file of positions was read, if there is one."""
         self._steps: list[_Step] = []
         self._gains: deque[Floats] = deque(maxlen=_KEPT_GAINS)
         self._coming = self._play()
@@ -168,6 +170,7 @@ class City:
         """Yield each step with the gains of all links. It makes its own models, since a user's may keep a state."""
         settings, phones, seed = self.settings, self.phones, self._seed
         mobility: Mobility = make_model(MOBILITY, settings.mobility, "city.mobility")
+        self.reading = mobility.summary if isinstance(mobility, Follow) else ""
         path_loss: PathLoss = make_model(PATH_LOSS, settings.path_loss, "city.path_loss")
         shadowing: Shadowing = make_model(SHADOWING, settings.shadowing, "city.shadowing")
         fading: Fading = make_model(FADING, settings.fading, "city.fading")

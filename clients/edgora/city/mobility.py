@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 from pathlib import Path
-from typing import Protocol
+from typing import Literal, Protocol
 
 import numpy as np
 
@@ -12,6 +12,7 @@ from edgora.allocator.formats.arrays import Floats, NotNegative, Positive, Share
 from edgora.city.models import Kind
 from edgora.city.settings import check_span, span
 from edgora.city.tracks import Tracks, read_tracks
+from edgora.city.tracks.headings import Role
 from edgora.wire.errors import Refused
 
 __all__ = ["MOBILITY", "Crowd", "Drive", "Follow", "Mobility", "Point", "Stand", "Walk", "Waypoint"]
@@ -95,7 +96,7 @@ class Drive(StrictStruct, frozen=True):
 
 
 class Follow(StrictStruct, frozen=True, dict=True):
-    """Follow the tracks of a CSV or GPX file. If there are more phones than tracks, they share them in turn."""
+    """Follow the tracks of a file of positions. If there are more phones than tracks, they share them in turn."""
 
     file: str
     origin: tuple[float, float] | None = None
@@ -104,13 +105,21 @@ class Follow(StrictStruct, frozen=True, dict=True):
     """The speed along a track that has no times."""
     from_s: NotNegative = 0.0
     """How much of the file's time has passed when the run begins."""
+    columns: dict[Role, str | int] | None = None
+    """The heading or the number of each column that is not found by itself."""
+    unit: Literal["m", "km", "cm", "mm", "ft", "mi", "degrees"] | None = None
+    """That of x and y, if the file does not say."""
+
+    @property
+    def summary(self) -> str:
+        return self._tracks.summary
 
     @cached_property
     def _tracks(self) -> Tracks:
-        return read_tracks(Path(self.file), self.origin, self.speed_m_s)
+        return read_tracks(Path(self.file), self.origin, self.speed_m_s, self.columns, self.unit)
 
     def waypoints(self, ue: int, start: Point, area_m: float, rng: np.random.Generator) -> Iterator[Waypoint]:  # noqa: ARG002 - the Protocol's signature
-        tracks, is_centred = self._tracks
+        tracks, is_centred, _ = self._tracks
         shift_m = area_m / 2 if is_centred else 0.0
         track = tracks[ue % len(tracks)]
         first = max(0, int(np.searchsorted(track[:, 0], self.from_s)) - 1)

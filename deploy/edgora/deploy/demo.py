@@ -162,6 +162,8 @@ async def run_scenario(
     """
     began = time.monotonic()
     tasks = Load(scenario)
+    if tasks.reading:
+        progress.out(tasks.reading, highlight=False)
     if tasks.roaming is not None:
         tasks.roaming.is_measured = bool(scenario.workloads)
     async with Cluster(scenario, keep) as cluster:
@@ -220,6 +222,8 @@ async def serve(
     interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)
     tasks = Load.lasting(scenario, per_minute, MAX_MINUTES)
+    if tasks.reading:
+        progress.out(tasks.reading, highlight=False)
     rivals: tuple[Rival, ...] = ()
     if scenario.policy and scenario.workloads:
         from edgora.deploy.virtual.rivals import compare_rivals  # it loads the solvers

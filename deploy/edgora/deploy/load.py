@@ -24,7 +24,7 @@ class Load:
     def __init__(self, scenario: Scenario) -> None:
         self.scenario, self.fleet = scenario, scenario.fleet
         city = scenario.build_city()
-        self.accounts = Accounts(scenario, city)
+        self.accounts, self.reading = Accounts(scenario, city), city.reading
         if scenario.workloads:
             self.arrivals = [Arrival.of(job) for job in city.jobs]
         else:

@@ -27,7 +27,7 @@ from edgora.allocator.formats.spreadsheets import detect_separator, with_decimal
 from edgora.user_files import open_text
 from edgora.wire.errors import Refused
 
-__all__ = ["LAYOUTS", "MAX_ROWS", "Layout", "Trace", "TraceKind", "TraceSource", "read_trace"]
+__all__ = ["LAYOUTS", "MAX_ROWS", "Layout", "Trace", "TraceKind", "TraceSource", "read_trace", "read_trace_or_list"]
 
 TraceKind = Literal["stations", "users", "arrivals"]
 
@@ -81,6 +81,9 @@ LAYOUTS = (
     Layout("arrivals", (_Column("timestamp", _parse_time),), "contexttokens"),  # Azure LLM inference traces
     Layout("arrivals", (_Column("end_timestamp", _parse_time), _Column("duration", float))),  # Azure Functions
 )
+_TIME_HEADING = re.compile(r"(t|at|(arrival|submit|start|date)?time(stamp)?|arrival|second)(?P<unit>|s|sec|seconds|ms)")
+_MOST_SECONDS = 1e11
+"""A larger time would be beyond the year 5000, so it counts milli-, micro- or nanoseconds."""
 _SYNONYMS = {
     "lat": "latitude",
     "context_tokens": "contexttokens",
@@ -118,6 +121,11 @@ class Trace(NamedTuple):
 
 def read_trace(path: Path, field: str = "--data") -> Trace:
     """Read a trace file. Raises Refused naming file, line, column and value. `field` is the option that gave `path`."""
+    return read_trace_or_list(path, field)[0]
+
+
+def read_trace_or_list(path: Path, field: str) -> tuple[Trace, bool]:
+    """Like `read_trace`. Also return whether the file is a plain list of times, and in no published layout."""
     try:
         with path.open("rb") as file:
             layout, values = _read_values(file, str(path), field)  # first, because it refuses a wrong file at once
@@ -129,7 +137,9 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
         # A layout with two columns gives the end and the duration.
         starts = values[:, 0] - values[:, 1] if values.shape[1] == 2 else values[:, 0]
         values = np.sort(starts)
-    return Trace(TraceSource(file=str(path), sha256=digest, kind=layout.kind, rows=len(values)), values)
+    return Trace(
+        TraceSource(file=str(path), sha256=digest, kind=layout.kind, rows=len(values)), values
+    ), layout not in LAYOUTS
 
 
 def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Floats]:
@@ -143,8 +153,14 @@ def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Fl
     if not "".join(head).strip():
         raise Refused(f"{file_name} is empty", field=field, fix="download it again")
     separator = detect_separator("".join(head))
+    listed = _list_of_times(head)
+    separator = separator if listed is None else ";"
     rows = csv.reader(chain(head, lines), delimiter=separator)
-    layout, indices = _detect_layout(head, separator, rows, file_name, field)
+    if listed is None:
+        layout, indices = _detect_layout(head, separator, rows, file_name, field)
+    else:
+        layout, indices = listed[0], [0]
+        list(islice(rows, listed[1]))
     values = array("d")
     count = 0
     for cells in rows:
@@ -160,6 +176,23 @@ def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Fl
     if not count:
         raise Refused(f"{file_name} has names of columns and no row", field=field, fix="download it again")
     return layout, np.frombuffer(values, dtype=np.float64).reshape(count, len(layout.columns))
+
+
+def _list_of_times(head: Sequence[str]) -> tuple[Layout, int] | None:
+    """If a file has one column of times, return its layout and the number of lines above the first time."""
+    for index, line in enumerate(head):
+        if heading := _TIME_HEADING.fullmatch(re.sub(r"[^a-z,;\t]", "", line.casefold())):
+            read = partial(_parse_listed, per_second=1000 if heading["unit"] == "ms" else 1)
+            return Layout("arrivals", (_Column("the time", read),)), index + 1
+    is_bare = all(re.fullmatch(r"[-+\d.:eETZ]*( [-+\d.]+:\S+)?", line.strip()) for line in head)
+    return (Layout("arrivals", (_Column("the time", _parse_listed),)), 0) if is_bare else None
+
+
+def _parse_listed(text: str, per_second: int = 1) -> float:
+    value = _parse_time(text) / per_second
+    while math.inf > value > _MOST_SECONDS:
+        value /= 1000
+    return value
 
 
 def _detect_layout(
@@ -181,7 +214,7 @@ def _detect_layout(
         ", ".join(filter(None, (layout.marker_column, *(column.name for column in layout.columns))))
         for layout in LAYOUTS
     )
-    fix = f"name them in one of the first {_HEAD_LINES} lines, as published: {layouts}"
+    fix = f"name them in one of the first {_HEAD_LINES} lines, as published: {layouts}; or keep one column, `time`"
     raise Refused(f"{file_name} matches no known trace layout", field=field, fix=fix)
 
 

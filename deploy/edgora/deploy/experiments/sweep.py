@@ -39,7 +39,7 @@ class ScenarioWork:
 
         `tasks` asks for a row for each task, and `has_policy` says that the settings will name a `policy`.
         """
-        self.name = name
+        self.name, self._readings = name, {""}
         self._is_virtual = time == "virtual"
         self._keeps_tasks = tasks or not self._is_virtual  # a live run is small, and cannot be repeated exactly
         is_study = self._scenario({}, seed=0).is_study or has_policy or time is not None
@@ -48,7 +48,9 @@ class ScenarioWork:
     def checked_inputs(self, settings: Settings) -> object:
         """Return the complete scenario that `settings` result in, with a fixed seed, and how it is run."""
         scenario = self._scenario(settings, seed=0)
-        scenario.build_city()
+        if (reading := scenario.build_city().reading) not in self._readings:
+            self._readings.add(reading)
+            Console(stderr=True).out(reading, highlight=False)
         if scenario.policy:
             try:
                 policy_runner(scenario.policy, 0, {})

@@ -1,0 +1,72 @@
+"""What the readers of all layouts return, and how they read a number and a time."""
+
+import math
+import re
+from array import array
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from edgora.wire.errors import Refused
+
+__all__ = ["CLOCK", "DEGREES", "FIELD", "METRES", "Found", "Rows", "number", "seconds"]
+
+FIELD = "city.mobility"
+DEGREES = "degrees"
+METRES = {"m": 1.0, "km": 1e3, "cm": 1e-2, "mm": 1e-3, "ft": 0.3048, "mi": 1609.344}
+_MOST_SECONDS = 1e11
+"""A larger time would be beyond the year 5000, so it counts milli-, micro- or nanoseconds."""
+CLOCK = re.compile(r"(\d{1,2}):(\d\d)(?::(\d\d(?:\.\d+)?))?")
+_DOTTED_DATE = re.compile(r"(\d{1,2})\.(\d{1,2})\.(\d{4})")
+_YEAR_FIRST_DATE = re.compile(r"(\d{4})/(\d\d)/(\d\d)")
+
+Rows = dict[str, "array[float]"]
+"""For each track, a flat list of (time or NaN, x or longitude, y or latitude)."""
+
+
+class Found(NamedTuple):
+    rows: Rows
+    layout: str
+    unit: str | None
+    """`DEGREES` or one of `METRES`; None if the file does not say."""
+    shares_clock: bool = True
+    """Otherwise the tracks are outings on different days, and each begins at once."""
+    skipped: int = 0
+    """The rows without a position."""
+    unread: tuple[str, ...] = ()
+    """The headings of the other columns."""
+
+
+def number(text: str, name: str, where: str) -> float:
+    most = {"latitude": 90.0, "longitude": 180.0}.get(name, 1e8)
+    try:
+        value = float(text)
+    except ValueError:
+        value = math.nan
+    if not abs(value) <= most:
+        detail = f"{where}: {name} is {text[:40]!r}, which is not a number within -{most:g}..{most:g}"
+        raise Refused(detail, field=FIELD, fix="fix or remove this line")
+    return value
+
+
+def seconds(text: str, where: str) -> float:
+    """Parse seconds, a time of day, or a date with a time. An empty text gives NaN."""
+    if not text:
+        return math.nan
+    try:
+        value = float(text)
+        if math.isfinite(value):
+            while value > _MOST_SECONDS:
+                value /= 1000
+            return value
+    except ValueError:
+        pass
+    if clock := CLOCK.fullmatch(text):
+        return 3600 * int(clock[1]) + 60 * int(clock[2]) + float(clock[3] or 0)
+    iso = _YEAR_FIRST_DATE.sub(r"\1-\2-\3", text.removesuffix(" UTC"))
+    iso = _DOTTED_DATE.sub(lambda date: f"{date[3]}-{date[2]:0>2}-{date[1]:0>2}", iso)
+    try:
+        moment = datetime.fromisoformat(re.sub(r" (\d:)", r" 0\1", iso))
+    except ValueError:
+        fix = "write seconds, 14:30:05 or 2024-05-17 14:30:05"  # 05/06/2024 could be May or June
+        raise Refused(f"{where}: the time is {text[:40]!r}, which cannot be read", field=FIELD, fix=fix) from None
+    return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()

@@ -1,0 +1,200 @@
+"""Reads a file or a folder of positions, whatever its layout, into tracks in seconds and metres."""
+
+import gzip
+import math
+import zlib
+from array import array
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from edgora.allocator.formats.arrays import Floats
+from edgora.city.tracks.headings import Columns
+from edgora.city.tracks.markup import read_xml
+from edgora.city.tracks.movements import is_ns2, read_bonnmotion, read_ns2
+from edgora.city.tracks.points import DEGREES, FIELD, METRES, Found, Rows
+from edgora.city.tracks.tables import read_table
+from edgora.wire.errors import Refused
+from edgora.wire.text import decode_text, three_digits
+
+__all__ = ["MAX_BYTES", "Tracks", "read_tracks"]
+
+MAX_BYTES = 128 * 2**20
+"""The largest file or folder, after decompression: some three million positions."""
+_EARTH_M = 6_371_000.0
+_SLOWEST_M_S = 0.005
+"""Nobody walks so slowly, and in degrees it is faster than an airliner."""
+_SAME_PLACE_M = 100
+"""A logger that rounds its times has several positions at one time, but near each other."""
+
+
+class Tracks(NamedTuple):
+    tracks: list[Floats]
+    """For each person, in the order of the file, rows of (seconds, x, y) in order of time."""
+    is_centred: bool
+    """Whether (0, 0) is the middle of all tracks, because the file has degrees and no origin was given."""
+    summary: str
+    """One line that says how the file was read."""
+
+
+def read_tracks(
+    path: Path,
+    origin: tuple[float, float] | None,
+    speed_m_s: float,
+    columns: Columns | None = None,
+    unit: str | None = None,
+) -> Tracks:
+    """Raises Refused, naming line and value.
+
+    `origin` is the latitude and longitude of (0, 0). A track without times is followed at `speed_m_s`. `unit` is that of
+    x and y, where the file does not say.
+    """
+    found = _read_folder(path, columns or {}) if path.is_dir() else _read_file(path, _read_text(path), columns or {})
+    tracks = [np.array(values).reshape(-1, 3) for values in found.rows.values()]
+    if not tracks:
+        raise Refused(f"{path} has no positions", field=FIELD, fix="name a file with at least one")
+    unit, count = _unit_of(path, found.unit, unit, tracks), sum(map(len, tracks))
+    if unit == DEGREES:
+        tracks = _with_a_fix(tracks)
+        _to_metres(tracks, origin)
+    else:
+        tracks = [track * (1, METRES[unit], METRES[unit]) for track in tracks]
+    starts = [np.nanmin(track[:, 0]) for track in tracks if not np.isnan(track[:, 0]).all()]
+    zero_s = min(starts, default=0.0) if found.shares_clock else None
+    tracks = [_with_times(track, zero_s, speed_m_s) for track in tracks]
+    took_s, metres = _steps(tracks)
+    if (
+        "" in found.rows
+        and "who" not in (columns or ())
+        and 4 * (metres[took_s == 0] > _SAME_PLACE_M).sum() > len(metres)
+    ):
+        detail = f"{path} has places far apart at the same time, and no column that says who is where"
+        raise Refused(detail, field=f"{FIELD}.columns", fix='add a column `user`, or give columns = { who = "" }')
+    found = found._replace(unit=unit, skipped=found.skipped + count - sum(map(len, tracks)))
+    return Tracks(tracks, unit == DEGREES and origin is None, _summary(path, found, tracks, has_times=bool(starts)))
+
+
+def _read_file(path: Path, text: str, columns: Columns) -> Found:
+    is_xml, is_bonnmotion = text.lstrip().startswith("<"), ".movements" in path.name.lower()
+    if not (is_xml or is_bonnmotion or is_ns2(text)):
+        return read_table(text, str(path), columns)
+    if columns:
+        raise Refused(f"{path} is no table, so it has no columns", field=f"{FIELD}.columns", fix="leave them out")
+    return (read_xml if is_xml else read_ns2 if is_ns2(text) else read_bonnmotion)(text, str(path))
+
+
+def _read_folder(folder: Path, columns: Columns) -> Found:
+    """Geolife has a file for each outing, beside lists of labels. T-Drive has one for each taxi, and some are empty."""
+    files = sorted(path for path in folder.rglob("[!.]*") if path.is_file() and path.stat().st_size)
+    files = [path for path in files if path.suffix.lower() == ".plt"] or files
+    rows: Rows = {}
+    whole, size, stored = Found(rows, "", None), 0, sum(path.stat().st_size for path in files)
+    for path in files:
+        size += len(text := _read_text(path))
+        if max(size, stored) > MAX_BYTES:
+            raise Refused(
+                f"{folder} has more than {MAX_BYTES >> 20} MiB", field=FIELD, fix="keep the files that you need"
+            )
+        found = _read_file(path, text, columns)
+        if whole.layout and (found.layout, found.unit) != (whole.layout, whole.unit):
+            raise Refused(
+                f"{path} has another layout or unit than {files[0]}", field=FIELD, fix="move one of them away"
+            )
+        for name, values in found.rows.items():
+            rows.setdefault(name if name and found.shares_clock else f"{path} {name}", array("d")).extend(values)
+        whole = found._replace(rows=rows, skipped=whole.skipped + found.skipped)
+    return whole
+
+
+def _steps(tracks: Sequence[Floats]) -> tuple[Floats, Floats]:
+    """Return the duration and the length of every step."""
+    steps = np.concatenate([np.diff(track, axis=0) for track in tracks])
+    return steps[:, 0], np.hypot(steps[:, 1], steps[:, 2])
+
+
+def _unit_of(path: Path, stated: str | None, given: str | None, tracks: Sequence[Floats]) -> str:
+    field, places = f"{FIELD}.unit", np.concatenate(tracks)[:, 1:]
+    if stated and given and stated != given:
+        raise Refused(f"{path} is in {stated}, not in {given}", field=field, fix="leave the unit out")
+    if (unit := stated or given) == DEGREES and (np.abs(places) > (180, 90)).any():
+        raise Refused(f"{path} has an x beyond 180 or a y beyond 90 degrees", field=field, fix="x is the longitude")
+    if unit is None and np.abs(places).max() <= 180:
+        took_s, lengths = _steps(tracks)
+        moves = (took_s > 0) & (lengths > 0)
+        creeps = (
+            moves.any() and np.median(lengths[moves] / took_s[moves]) < _SLOWEST_M_S and np.median(lengths[moves]) < 1
+        )
+        if creeps or 0 < np.ptp(places, axis=0).max() < 1:
+            detail = f"{path}: x and y, such as {places[0, 0]:g} and {places[0, 1]:g}, change too little for metres"
+            raise Refused(detail, field=field, fix='give unit = "degrees" if x is the longitude, or else "km" or "m"')
+    return unit or "m"
+
+
+def _with_a_fix(tracks: Sequence[Floats]) -> list[Floats]:
+    """Leave out 0° 0°, which receivers write while they find no satellite, unless the others are near it."""
+    distances = np.abs(np.concatenate(tracks)[:, 1:]).max(axis=1)
+    if not distances.any() or distances[distances > 0].min() < 1:
+        return list(tracks)
+    return [kept for track in tracks if len(kept := track[track[:, 1:].any(axis=1)])]
+
+
+def _summary(path: Path, found: Found, tracks: Sequence[Floats], *, has_times: bool) -> str:
+    took_s, metres = _steps(tracks)
+    duration, width, height = map(three_digits, np.ptp(np.concatenate(tracks), axis=0))
+    top = three_digits(np.max(metres[took_s > 0] / took_s[took_s > 0], initial=0))
+    people = "1 person" if len(tracks) == 1 else f"{len(tracks):,} people"
+    parts = (
+        f"{path} is read as {found.layout} in {found.unit}: {people}, {duration} s, {width} x {height} m, up to {top} m/s",
+        "it has no times" * (not has_times),
+        f"rows without a position: {found.skipped:,}" * bool(found.skipped),
+        f"columns not read: {', '.join(map(repr, found.unread)):.200}" * bool(found.unread),
+    )
+    return "; ".join(filter(None, parts))
+
+
+def _read_text(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            is_gzipped = file.read(2) == b"\x1f\x8b"
+            file.seek(0)
+            data = (gzip.GzipFile(fileobj=file) if is_gzipped else file).read(MAX_BYTES + 1)
+    except (OSError, EOFError, zlib.error) as error:
+        detail = f"{path} cannot be read: {getattr(error, 'strerror', None) or error}"
+        raise Refused(detail, field=FIELD, fix="name a CSV or GPX file") from None
+    if len(data) > MAX_BYTES:
+        raise Refused(f"{path} has more than {MAX_BYTES >> 20} MiB", field=FIELD, fix="keep the hours that you need")
+    if data.startswith(b"PK\x03\x04"):
+        raise Refused(f"{path} is a workbook or a ZIP archive", field=FIELD, fix="save it as CSV, or unpack it")
+    try:
+        return decode_text(data, str(path), FIELD)
+    except Refused:  # an old code page. It can only affect names, which merely tell tracks apart
+        return data.decode("latin-1")
+
+
+def _to_metres(tracks: Sequence[Floats], origin: tuple[float, float] | None) -> None:
+    """Project degrees onto the plane that touches the earth at the origin, in place."""
+    first = tracks[0][0, 1] if origin is None else origin[1]
+    for track in tracks:
+        track[:, 1] = (track[:, 1] - first + 180.0) % 360.0 - 180.0  # also across the date line
+    if origin is None:
+        points = np.concatenate(tracks)[:, 1:]
+        east, north = (points.min(axis=0) + points.max(axis=0)) / 2
+    else:
+        east, north = 0.0, origin[0]
+    for track in tracks:
+        track[:, 1] = np.radians(track[:, 1] - east) * _EARTH_M * math.cos(math.radians(north))
+        track[:, 2] = np.radians(track[:, 2] - north) * _EARTH_M
+
+
+def _with_times(track: Floats, zero_s: float | None, speed_m_s: float) -> Floats:
+    """Return the track in order of time, counted from `zero_s` or from its own start."""
+    way_m = np.concatenate(([0.0], np.hypot(*np.diff(track[:, 1:], axis=0).T).cumsum()))
+    known = ~np.isnan(track[:, 0])
+    if not known.any():
+        track[:, 0] = way_m / speed_m_s
+        return track
+    track[~known, 0] = np.interp(way_m[~known], way_m[known], track[known, 0])
+    track[:, 0] -= track[:, 0].min() if zero_s is None else zero_s
+    return track[np.argsort(track[:, 0], kind="stable")]
