@@ -64,7 +64,7 @@ def check_paths(code: Mentions, data: Iterable[str], files: Sequence[tuple[str |
     sent = [PurePath(each) for name, path in files for each in ((path, path.name) if name is None else (name,))]
     paths = code.paths.union(data if code.open_calls & _QUIET_QUERIES else ())
     if code.has_call("mkdir", "makedirs") and not code.has_call(*_LISTINGS):  # it only makes a folder for its output
-        paths -= set(filter(os.path.isdir, paths))
+        paths = {path for path in paths if not os.path.isdir(path)}  # noqa: PTH112 - it never raises
     for text in sorted(paths):
         if len(text) > _LONGEST_PATH or "\0" in text or not text.strip("./\\* "):
             continue
