@@ -37,7 +37,7 @@ from edgora.ue.records import TaskRecord
 from edgora.ue.replanning import TaskCache
 from edgora.ue.roaming import CellLink, Roaming, awaited_task
 from edgora.wire import rest
-from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, TooMany, Unavailable
+from edgora.wire.errors import Conflict, EdgoraError, NoSource, Refused, RuleRefused, TooMany, Unavailable
 from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.units import FINE_PER_WHOLE, shown_price
@@ -384,5 +384,5 @@ def _is_transient(error: EdgoraError) -> bool:
     if isinstance(error, RuleRefused):
         return error.rule in _TRANSIENT_RULES
     # Conflict means that an earlier order, whose response was lost, is still pending.
-    # An error about "source" concerns the chosen server, and each try chooses again among the live ones.
-    return isinstance(error, Unavailable | TooMany | Conflict) or error.field == "source"
+    # NoSource concerns the chosen server, and each try chooses again among the live ones.
+    return isinstance(error, Unavailable | TooMany | Conflict | NoSource)

@@ -7,11 +7,14 @@ EdgoraError
 |   |-- Forbidden        the request comes from a web page of another origin
 |   |-- TooLarge         over a limit
 |   |-- NotFound         the resource does not exist, or no longer exists
+|   |   `-- NoRoute          the path itself is unknown, as a newer one is to an old server
 |   |-- Conflict         the request conflicts with existing state
 |   |-- TooMany          a rate or pool limit; retry_after_s says when to retry
 |   |-- OverBudget       `max_cost` does not cover the next task, which was not signed
 |   |-- DepositShort     the deposit does not cover the next task, and there is no faucet
 |   |-- DoesNotFit       no server takes a task with this much fuel, memory, output or files
+|   |-- NotANode         something other than a node has refused the request
+|   |-- NoSource         the server that was named for the input cannot take it
 |   |-- NoRuntime        no server has the task's runtime
 |   `-- RuleRefused      the ledger executed the transaction and refused it; carries the receipt's code
 |-- Unavailable      this node cannot serve the request now, but another node may; 503
@@ -44,9 +47,12 @@ __all__ = [
     "NoAnswer",
     "NoLiveRuntime",
     "NoQuorum",
+    "NoRoute",
     "NoRuntime",
     "NoServers",
+    "NoSource",
     "NoSpace",
+    "NotANode",
     "NotFound",
     "OverBudget",
     "Refused",
@@ -110,6 +116,10 @@ class NotFound(Refused):
     status = 404
 
 
+class NoRoute(NotFound):
+    pass
+
+
 class Conflict(Refused):
     code = "conflict"
     status = 409
@@ -137,6 +147,14 @@ class DoesNotFit(Refused):
 
 
 class NoRuntime(Refused):
+    pass
+
+
+class NotANode(Refused):
+    pass
+
+
+class NoSource(Refused):
     pass
 
 

@@ -9,6 +9,7 @@ from edgora.wire.errors import (
     Conflict,
     EdgoraError,
     Forbidden,
+    NoRoute,
     NoSpace,
     NotFound,
     Refused,
@@ -21,7 +22,14 @@ from edgora.wire.errors import (
 )
 from edgora.wire.rest import Problem
 
-__all__ = ["error_from_problem", "error_from_response", "is_from_stranger", "problem_from_error", "proxy_refusal"]
+__all__ = [
+    "error_from_problem",
+    "error_from_response",
+    "is_from_stranger",
+    "or_no_route",
+    "problem_from_error",
+    "proxy_refusal",
+]
 
 _ERROR_CLASSES: dict[str, type[EdgoraError]] = {
     kind.code: kind for kind in (WireError, BadSignature, Forbidden, TooLarge, NotFound, Conflict, NoSpace, Unknown)
@@ -83,6 +91,11 @@ def error_from_response(status: int, body: bytes, what: str) -> EdgoraError:
             detail, fix = f"{detail}: {refusal[0]}", refusal[1]
         kind = TooLarge if status == TooLarge.status else Refused if status < 500 else Unavailable
         return kind(detail, field="proxy" if fix else None, fix=fix)
+
+
+def or_no_route(error: EdgoraError) -> EdgoraError:
+    """Released servers tell a missing resource from a missing route only by naming it."""
+    return NoRoute(error.detail, fix=error.fix) if isinstance(error, NotFound) and not error.field else error
 
 
 def is_from_stranger(status: int, body: bytes) -> bool:

@@ -80,8 +80,8 @@ class Experiment:
         has_policy = "policy" in {*self._grid.fixed, *self._grid.swept}
         try:
             work: Work = pkgutil.resolve_name(_SCENARIO_WORK)(name, time, tasks=self._tasks, has_policy=has_policy)
-        except Refused as refused:
-            if Path(name).exists() or refused.field != "scenario":
+        except Refused:  # no setting is applied yet, and bundled scenarios are valid
+            if Path(name).exists():
                 raise
             if name in papers.names():
                 raise Refused(f"{name} is a problem, and has no time", field="--time", fix="leave --time out") from None

@@ -18,7 +18,7 @@ from edgora.cli.options import TIMEOUT_S, nodes_or_local
 from edgora.client.aio import node_urls
 from edgora.outbound.clients import async_http_client, failure_name
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError, Refused, Unavailable
+from edgora.wire.errors import EdgoraError, NotANode, Refused, Unavailable
 from edgora.wire.problems import error_from_response, is_from_stranger
 from edgora.wire.urls import NOT_A_NODE_FIX, redact
 
@@ -104,10 +104,10 @@ class NodePoller:
         if reply.status_code != 200:
             refusal = error_from_response(reply.status_code, reply.content, path)
             if is_from_stranger(reply.status_code, reply.content):
-                raise Refused(f"{redact(url)} does not answer like a node", field="node", fix=NOT_A_NODE_FIX)
+                raise NotANode(f"{redact(url)} does not answer like a node", field="node", fix=NOT_A_NODE_FIX)
             if reply.status_code in {400, 404, 422}:  # final; any other status causes a failover
                 raise refusal
-            cure = f"; {refusal.fix}" if refusal.field == "proxy" else ""
+            cure = f"; {refusal.fix}" if refusal.fix else ""
             raise Unavailable(f"answers HTTP {reply.status_code}: {refusal.detail}{cure}")
         try:
             return msgspec.json.decode(reply.content, type=kind)
@@ -187,7 +187,7 @@ class NodePoller:
         try:
             status = await self._fetch(url, "/v1/status", rest.Status)
         except EdgoraError as error:
-            problem = f"{error.detail}; {error.fix}" if error.field == "node" and error.fix else error.detail
+            problem = f"{error.detail}; {error.fix}" if isinstance(error, NotANode) else error.detail
             return StatusProbe(url=redact(url), server=self._server_ids.get(url), status=None, problem=problem)
         self._server_ids[url] = status.server
         return StatusProbe(url=redact(url), server=status.server, status=status, problem=None)

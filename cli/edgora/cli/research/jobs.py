@@ -19,8 +19,8 @@ from edgora.cli.output import CommandResult, announce_server, build_table, cli_c
 from edgora.cli.research.allocate import ProblemName, Seed, Settings, settings_of
 from edgora.cli.research.learning import LearnableProblem, seed_range
 from edgora.user_files import read_file
-from edgora.wire.errors import EdgoraError, Refused, Unavailable
-from edgora.wire.problems import error_from_response
+from edgora.wire.errors import EdgoraError, NoRoute, Refused, Unavailable
+from edgora.wire.problems import error_from_response, or_no_route
 from edgora.wire.text import parse_json
 from edgora.wire.urls import base_url, redact, shown_url
 
@@ -299,8 +299,8 @@ def _request(allocator: str, method: str, path: str, body: Document | None = Non
 
 def _response_error(allocator: str, status: int, content: bytes) -> EdgoraError:
     """Convert an error response to an exception."""
-    error = error_from_response(status, content, allocator)
-    if status == 404 and error.field is None:  # the route itself is unknown, not just a job or a file
+    error = or_no_route(error_from_response(status, content, allocator))
+    if isinstance(error, NoRoute):
         fix = "start it with --jobs DIR, or name another with --allocator"
         return Refused(f"the allocator at {allocator} takes no jobs", field="--allocator", fix=fix)
     return error

@@ -28,7 +28,7 @@ from edgora.client.network.steps import Flow, Http, UnixTime
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import DoesNotFit, EdgoraError, NoServers, Refused, RuleRefused, TooLarge, Unavailable
+from edgora.wire.errors import DoesNotFit, EdgoraError, NoServers, NoSource, Refused, RuleRefused, TooLarge, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market import times
 from edgora.wire.market.gas import MODEL_COST, gas_flags, max_settlement_fee, min_task_pay
@@ -300,7 +300,7 @@ def _choose_validator(session: Session, live: Sequence[Seller], order: Order) ->
     validators = live_sellers(validators_among(live, session.known()[0].validators))
     if order.source is not None and all(seller.id != order.source for seller in validators):
         detail = f"under these rules a verified task must go to a live validator, and server {order.source} is none"
-        raise Refused(detail, field="source", fix="leave the choice to the client")
+        raise NoSource(detail, field="source", fix="leave the choice to the client")
     return (yield from _choose_source(session, validators, order))
 
 
@@ -531,7 +531,7 @@ def _choose_source(session: Session, live: Sequence[Seller], order: Order) -> Fl
     if order.source is not None:
         if all(s.id != order.source for s in live):
             detail = f"server {order.source} is not live or has no capacity"
-            raise Refused(detail, field="source", fix="leave the choice to the client")
+            raise NoSource(detail, field="source", fix="leave the choice to the client")
         chosen = [s for s in reachable if s.id == order.source]
         if not chosen:
             detail = f"the node we ask has no key document of server {order.source} yet"

@@ -26,7 +26,7 @@ from edgora.wire.consortium.genesis import Genesis, GenesisServer
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import decode
 from edgora.wire.encoding.eip712 import Domain
-from edgora.wire.errors import BadSignature, Refused, WireError
+from edgora.wire.errors import BadSignature, NoSource, Refused, WireError
 from edgora.wire.ledger.blocks import Certificate, Kind, ReceiptProof, TxProof
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.state_proof import StateProof, StateProofs
@@ -70,6 +70,10 @@ class Untrusted(BadSignature):
     """A node's answer failed verification."""
 
     code = "untrusted"
+
+
+class _UntrustedSource(Untrusted, NoSource):
+    pass
 
 
 class LaterEpoch(Untrusted):
@@ -176,7 +180,7 @@ class Trust:
     def server_key(self, server: rest.Server) -> SealingPublicKey:
         """Return a server's RSA key. Raises Untrusted unless the hash of its key document is certified."""
         if server.keys is None:
-            raise Refused(f"server {server.id} has published no key document yet", field="source")
+            raise NoSource(f"server {server.id} has published no key document yet", field="source")
         document = _verify_key_document(server.id, server.keys, self._server_terms(server.id).meta_hash)
         return parse_public_key(document.rsa_spki)
 
@@ -381,7 +385,7 @@ def _raise_on_failure(proof_kind: str, failure: str | None) -> None:
 def _verify_key_document(server: int, keys: rest.KeyDocument, certified_hash: bytes) -> ServerMetadata:
     document = decode(unhex(keys.document), ServerMetadata)
     if document.hash != certified_hash:
-        raise Untrusted(f"the key document of server {server} is not the certified one", field="source")
+        raise _UntrustedSource(f"the key document of server {server} is not the certified one", field="source")
     return document
 
 

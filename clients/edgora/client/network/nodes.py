@@ -14,7 +14,7 @@ from typing import TypeVar
 import msgspec
 
 from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
-from edgora.client.network.refusals import NoRoute, NotANode, Unreadable, error_of
+from edgora.client.network.refusals import Unreadable, error_of
 from edgora.client.network.steps import Flow, Http, Now, Pause, Race, Reply, Tell, Unreachable
 from edgora.wire import errors, rest
 from edgora.wire.ledger.blocks import max_faulty
@@ -331,7 +331,7 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
     while True:
         try:
             info = yield from get(nodes, _INFO_PATH, rest.Info)
-        except (NoRoute, NotANode, Unreadable) as error:
+        except (errors.NoRoute, errors.NotANode, Unreadable) as error:
             detail = f"{shown_url(nodes.first_node)} does not answer like a node: {error.detail}"
             raise type(error)(detail, field="node", fix=NOT_A_NODE_FIX) from None
         try:

@@ -1,18 +1,10 @@
 """The errors in replies that the protocol has no code for."""
 
 from edgora.client.network.steps import Reply
-from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
-from edgora.wire.problems import error_from_response, is_from_stranger
+from edgora.wire.errors import EdgoraError, NotANode, NotFound, Unavailable
+from edgora.wire.problems import error_from_response, is_from_stranger, or_no_route
 
-__all__ = ["NoRoute", "NotANode", "Unreadable", "error_of"]
-
-
-class NoRoute(NotFound):
-    """The path itself is unknown, as a newer one is to an old node."""
-
-
-class NotANode(Refused):
-    """Something other than a node has refused the request."""
+__all__ = ["Unreadable", "error_of"]
 
 
 class Unreadable(Unavailable):
@@ -23,6 +15,6 @@ def error_of(reply: Reply, request_line: str) -> EdgoraError:
     error = error_from_response(reply.status, reply.body, request_line)
     if request_line.startswith("HEAD "):  # its reply has no body that could tell more
         return error
-    if isinstance(error, NotFound):  # released nodes tell a missing resource from a missing route only by naming it
-        return error if error.field else NoRoute(error.detail, fix=error.fix)
+    if isinstance(error, NotFound):
+        return or_no_route(error)
     return NotANode(error.detail) if is_from_stranger(reply.status, reply.body) else error

@@ -25,7 +25,6 @@ from edgora.client.network.nodes import (
     learn_epochs,
     weak_quorum_size,
 )
-from edgora.client.network.refusals import NoRoute
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.client.tasks.ticket import Ticket
@@ -43,7 +42,7 @@ from edgora.client.tasks.watch import (
 from edgora.crypto.results import is_reference, open_result, result_key
 from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused
+from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefused
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.times import audit_max_ms, charged_fuel, is_slow
 from edgora.wire.market.transactions import STOPPED_CODES, Dispute, Offer, OfferFlag, ResultCode

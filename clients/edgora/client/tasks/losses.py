@@ -11,11 +11,10 @@ from edgora.client.account.orders import server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask_several, decode_reply, weak_quorum_size
-from edgora.client.network.refusals import NoRoute
 from edgora.client.network.steps import Flow, Http, Pause, Together
 from edgora.client.tasks.watch import has_ended_empty
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError, NotFound
+from edgora.wire.errors import EdgoraError, NoRoute, NotFound
 
 __all__ = ["REPEATS", "confirm_loss", "is_lost", "may_repeat"]
 

@@ -278,8 +278,8 @@ function noTakerError(order, live, refusals) {
   if (asks.length) return refused(detail, { field: "price", fix: `offer at least ${Math.min(...asks) / FINE_PER_WHOLE} gwei/Mfuel` });
   const rank = (/** @type {Seller} */ seller) => (seller.has(order.runtime ?? "") ? seller.room : -1);
   const largest = live.reduce((a, b) => (rank(b) > rank(a) ? b : a));
-  const field = largest.objection(order)?.field;
-  return refused(detail, { field, fix: `no price helps: ask for ${field === "fuel_limit" ? `at most ${largest.room} fuel` : "less"}, or split the work` });
+  const { field, fix = "ask for less" } = largest.objection(order) ?? {};
+  return refused(detail, { field, fix: `no price helps: ${fix}, or split the work` });
 }
 
 /**

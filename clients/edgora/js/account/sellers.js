@@ -55,7 +55,7 @@ export class Seller {
     const { id, room, terms: { limits, memoryMib } } = this;
     const { fuelLimit, runMs = 0, memoryPages, outputOctets, module, runtime = "" } = order;
     if (!this.has(runtime)) return { field: "runtime", detail: `server ${id} does not have the runtime ${runtime}` };
-    if (fuelLimit > room) return { field: "fuel_limit", detail: `server ${id} may hold ${room} fuel at once, ${fuelLimit} are needed` };
+    if (fuelLimit > room) return { field: "fuel_limit", detail: `server ${id} may hold ${room} fuel at once, ${fuelLimit} are needed`, fix: `ask for at most ${room} fuel` };
     /** @type {[string, string, number, number][]} */
     const bounds = [
       ["seconds", "processor time", runMs, limits.runMs], ["memory", "memory", PAGE_BYTES * memoryPages, PAGE_BYTES * limits.memoryPages],

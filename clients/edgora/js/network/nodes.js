@@ -4,7 +4,7 @@
 // node that failed is asked last for a while. A node is identified by its base URL (`base`).
 
 import { maxFaulty } from "../keys/certificates.js";
-import { EdgoraError, NoAnswer, isRefusal, refused, unavailable } from "../wire/errors.js";
+import { EdgoraError, isRefusal, NoAnswer, NoRoute, refused, unavailable } from "../wire/errors.js";
 import { race } from "./hedging.js";
 import { monotonicMs, pause, sendRequest } from "./transport.js";
 import { LaterEpoch, Trust } from "../keys/trust.js";
@@ -67,9 +67,12 @@ function errorFromReply({ status, text }, request) {
   if (!problem?.code) {
     const fix = PROXY_FIXES[status];
     if (fix && text) return new EdgoraError(status === 413 ? "too_large" : status < 500 ? "bad_request" : "unavailable", `${request}: HTTP ${status} from a proxy in front of the node`, { field: "proxy", fix });
-    return new EdgoraError(status === 404 ? "not_found" : status < 500 ? "bad_request" : "unavailable", `${request}: HTTP ${status}`);
+    if (status === 404) return new NoRoute("not_found", `${request}: HTTP 404`);
+    return new EdgoraError(status < 500 ? "bad_request" : "unavailable", `${request}: HTTP ${status}`);
   }
-  return new EdgoraError(problem.code, problem.detail, { ...problem, retryAfterS: problem.retry_after_s ?? null });
+  // Released nodes tell a missing resource from a missing route only by naming it.
+  const Kind = problem.code === "not_found" && !problem.field ? NoRoute : EdgoraError;
+  return new Kind(problem.code, problem.detail, { ...problem, retryAfterS: problem.retry_after_s ?? null });
 }
 
 export class Nodes {

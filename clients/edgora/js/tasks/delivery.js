@@ -5,7 +5,7 @@
 // If too few nodes know the task, the client sends the task to more nodes.
 
 import { hex0x, bytesEqual, unhex } from "../wire/bytes.js";
-import { EdgoraError, isRefusal, untrusted } from "../wire/errors.js";
+import { EdgoraError, isRefusal, NoRoute, untrusted } from "../wire/errors.js";
 import { uploadToExecutor } from "./inputs.js";
 import { runCost } from "../wire/prices.js";
 import { sealContext, openSealed, openResult, decodeEnvelope, isReference, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
@@ -141,8 +141,8 @@ async function pollDelivery(session, task, polls) {
     const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
     return answer;
   } catch (error) {
-    if (!(error instanceof EdgoraError) || error.code !== "not_found" || error.field) throw error;
-    return fetchInParts(session, task); // not_found without a field: the route is unknown, not the task
+    if (!(error instanceof NoRoute)) throw error;
+    return fetchInParts(session, task);
   }
 }
 

@@ -42,6 +42,9 @@ export class NoAnswer extends EdgoraError {
   }
 }
 
+/** The path itself is unknown, as a newer one is to an old node. */
+export class NoRoute extends EdgoraError {}
+
 /** Too few validators answer each other. */
 export class NoQuorum extends EdgoraError {
   /** @param {string} detail */

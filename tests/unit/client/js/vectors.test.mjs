@@ -14,15 +14,17 @@ const { decodeValue } = await load("kernels/calls.js");
 const { sha256, Wallet } = await load("keys/wallet.js");
 const { mostFuel, quoteOrders } = await load("account/orders.js");
 const { describeStrip, mergeStrips, chooseStrips, writeRaster } = await load("kernels/images.js");
+const { prepareOffer } = await load("tasks/offers.js");
 const { proofDocument } = await load("tasks/proofs.js");
 const { sealContext, openSealed, openResult, decodeEnvelope, saltedDigest, seal } = await load("keys/sealing.js");
 const { Session } = await load("account/session.js");
 const { decode, encode } = await load("wire/shapes.js");
 const { Trust, offerBody, offerOf } = await load("keys/trust.js");
-const { Offer, TaskPayload, Tx, Voucher } = await load("wire/structures.js");
+const { AT_SOURCE, Offer, TaskPayload, Tx, Voucher } = await load("wire/structures.js");
 const { readRequest, prepareOrders } = await load("kernels/request.js");
 const { fileCipher, packManifest } = await load("files/chunks.js");
-const { makePlan } = await load("programs/plans.js");
+const { rungAbove } = await load("programs/ladder.js");
+const { makePlan, orderOf } = await load("programs/plans.js");
 const { readProgram } = await load("programs/program.js");
 const { maxCost } = await load("wire/prices.js");
 
@@ -219,6 +221,41 @@ test("the same servers make the same price, time and refusals", async () => {
     });
     assert.deepEqual(found, expected(vector));
   }
+});
+
+// Four validators, and a cheaper stranger that is the nearest server.
+function sessionWithStranger(version, isStrangerLive = true) {
+  const limits = { fuel: 1e13, runMs: 600_000, memoryPages: 32_768, outputBytes: 2 ** 28, moduleBytes: 2 ** 20, fileBytes: 0 };
+  const servers = [...trust.validators.map((address) => hex0x(address)), "0x00"].map((signer, id) => ({
+    id, signer, live: id < 4 || isStrangerLive, audits: id < 4 || version < 4, credit: 1e13, tasks: 0,
+    advert: { speed: 1e9, capacity: 1e13, uplink: 12_500_000, forward: "0", slots: 4 },
+    terms: { fineAsk: 20 - id, cores: 2_000, memoryMib: 4_096, runtimes: [["", ""], ["wasi", ""]], limits },
+  }));
+  return {
+    wallet, trust: Object.create(trust, { serverKey: { value: () => wallet.rsaSpki } }),
+    nodes: ["node4"], responsive: new Set(servers.map(({ id }) => `node${id}`)), sealedInputs: new Map(), latencyMs: 0,
+    getListing: async () => ({ info: { ...vectors.info, rules: { version } }, servers }), serverUrl: ({ id }) => `node${id}`,
+    isDemoted: () => false, nodeTimeMs: async () => 0, uploadQuery: async () => "", askSeveral: async () => [["", { reply: {} }]],
+  };
+}
+
+test("a verified task is bound to a validator where the rules could give it to a stranger", async () => {
+  const order = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1 };
+  const placed = async (session, verify) => {
+    const { offer: { source, flags, long } } = await prepareOffer(session, order, { verify }, () => {}, 0, true, false, {});
+    return [source, Boolean(flags & AT_SOURCE), long.finePrice];
+  };
+  assert.deepEqual(await placed(sessionWithStranger(3), true), [0, true, 20]);
+  assert.deepEqual(await placed(sessionWithStranger(3), false), [4, false, 17]);
+  assert.deepEqual(await placed(sessionWithStranger(3, false), true), [0, false, 18]);
+  assert.deepEqual(await placed(sessionWithStranger(4), true), [4, false, 18]);
+});
+
+test("a plan's second attempt fits into its deadline", async () => {
+  const [session, wishes] = [sessionWithStranger(4), { deadlineMs: 30_000 }];
+  const { plan } = await makePlan(session, new Map(), await readProgram(unhex(vectors.modules[0].wasm), "", {}), {}, wishes, () => {});
+  const [{ expectedMs }] = await quoteOrders(session, [orderOf(plan, rungAbove(plan.ladder, plan.first, "fuel", {}))], wishes);
+  assert.ok(expectedMs > 24_000);
 });
 
 test("a server that is away has no room for a task", async () => {

@@ -73,6 +73,10 @@ class TrainJob(_Request, frozen=True, kw_only=True, tag="train"):
     settings: Settings = {}
 
 
+class _WrongSeeds(ValueError):
+    """msgspec names no field for an error of `__post_init__`, but keeps it as the cause of its own."""
+
+
 class EvaluateJob(_Request, frozen=True, kw_only=True, tag="evaluate"):
     """A job that runs `edgora evaluate`. It writes evaluation.json, and trace.npz if `trace` is set."""
 
@@ -86,7 +90,7 @@ class EvaluateJob(_Request, frozen=True, kw_only=True, tag="evaluate"):
     def __post_init__(self) -> None:
         first, last = self.seeds
         if not 0 <= last - first < MAX_SEEDS:
-            raise ValueError(f"seeds are {first}..{last}: must hold 1..{MAX_SEEDS} seeds")
+            raise _WrongSeeds(f"seeds are {first}..{last}: must hold 1..{MAX_SEEDS} seeds")
 
 
 class SolveJob(_Request, frozen=True, kw_only=True, tag="solve"):
@@ -177,8 +181,7 @@ def read_job(data: bytes) -> JobRequest:
     try:
         request: JobRequest = read_json(data, cast("type[JobRequest]", JobRequest), "job")
     except Refused as error:
-        # msgspec gives no field for an error of `EvaluateJob.__post_init__`, so it is recognised by its text.
-        about_seeds = error.field == "$" and "seeds are" in error.detail
+        about_seeds = error.__context__ is not None and isinstance(error.__context__.__cause__, _WrongSeeds)
         field = "seeds" if about_seeds else (error.field or "$").removesuffix("[...]")
         raise Refused(error.detail, field=field) from None
     if request.problem not in papers.names():
