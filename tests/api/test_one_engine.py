@@ -14,6 +14,10 @@ import pytest_asyncio
 
 from edgora import (
     AsyncClient,
+    Bill,
+    Budget,
+    BudgetHeld,
+    BudgetSpent,
     DepositShort,
     MemoryJournal,
     NoResult,
@@ -273,6 +277,34 @@ async def test_a_result_says_whether_the_budget_has_stopped_it(platform) -> None
     assert (poor.code, poor.attempts, poor.over_budget) == (ResultCode.OUT_OF_FUEL, 2, True)
     assert await charged(user, poor) == poor.cost <= allowed
     assert not (await user.run(needing(LONG, fuel_limit=1_000, max_cost=allowed))).over_budget
+
+
+@both_ways
+async def test_a_clients_budget_holds_across_operations(platform, way: Way) -> None:
+    program = needing(LONG, fuel_limit=LONG)
+    budget = Budget((await platform.user().plan(program)).maximum * 7 // 4)  # a run costs half of what it holds
+    user = platform.user(budget=budget)
+    hold(platform)
+    first = asyncio.create_task(way(user, program))
+    await platform.until(lambda: platform.runners[0].jobs)
+    with pytest.raises(BudgetHeld):
+        await way(user, program)
+    release(platform)
+    cost = (await first).cost
+    with budget.charged_to(bill := Bill()):
+        second = await way(user, program)
+    with pytest.raises(BudgetSpent):
+        await way(user, program)
+    assert (budget.spent, budget.held, opened(platform)) == (cost + second.cost, 0, 2)
+    assert bill.costs == {second.task: await charged(user, second)}
+
+
+async def test_a_map_waits_for_the_budget_that_its_own_and_its_lost_tasks_hold(platform) -> None:
+    program, platform.runners[0].failures = needing(fuel_limit=LONG, price="0.001"), 1
+    user = platform.user(budget=Budget((await platform.user().plan(program)).maximum * 3 // 2))
+    hold(platform)
+    asyncio.get_running_loop().call_later(4, release, platform)
+    assert [result.ok async for result in user.map(program, [b"a", b"b"])] == [True] * 2
 
 
 async def test_without_a_faucet_a_run_goes_as_far_as_the_deposit(platform) -> None:

@@ -28,7 +28,6 @@ _MODULES = (
     "edgora.client.maps.blocking",
     "edgora.client.maps.executor",
     "edgora.client.tasks.journal",
-    "edgora.gateway.budget",
     "edgora.gateway.jobs",
 )
 """Those that wait or read the clock. Others compare it with the dates of files, and keep the real one."""

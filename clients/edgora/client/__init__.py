@@ -8,6 +8,7 @@ operation is a flow or a method in `operations`, plus one line in each of the tw
 JavaScript, without functions and maps.
 """
 
+from edgora.client.account.budget import Bill, Budget, BudgetHeld, BudgetSpent
 from edgora.client.account.orders import Order, Quote
 from edgora.client.aio import AsyncClient
 from edgora.client.functions.values import RemoteError
@@ -31,7 +32,11 @@ from edgora.client.tasks.journal import Journal, MemoryJournal
 __all__ = [
     "AsyncClient",
     "AsyncMap",
+    "Bill",
     "Box",
+    "Budget",
+    "BudgetHeld",
+    "BudgetSpent",
     "Client",
     "Delivery",
     "Done",

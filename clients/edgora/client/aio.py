@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, ov
 import httpx2
 import msgspec
 
-from edgora.client.account import exits, funding, orders, session
+from edgora.client.account import exits, funding, holds, orders, session
 from edgora.client.account.session import Session
 from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
 from edgora.client.maps.driver import Driver
@@ -132,6 +132,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     withdraw = _client_method(exits.withdraw)
     resume = _client_method(flow.resume)
     account = _client_method(session.account)
+    update_budget = _client_method(holds.update_budget)
     servers = _client_method(session.servers)
     most_fuel = _client_method(orders.most_fuel)
     task = _client_method(session.task)

@@ -17,6 +17,7 @@ from typing import Any, Generic, Self, TypeVar, get_args
 
 import httpx2
 
+from edgora.client.account.budget import Budget
 from edgora.client.account.session import Session
 from edgora.client.keys.claims import Claims, claims_of
 from edgora.client.keys.file_memory import FileMemory
@@ -78,6 +79,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     http: Your own httpx2 client, for example with a client certificate. You have to close it yourself.
     inside: Set this if the client runs inside the deployment's network, to use the servers' internal addresses.
     on_done: A callback that receives a `Done`, with the start and end time, after each submission and delivery.
+    budget: The most to pay for all operations together.
     """
 
     _new_http: Callable[..., HttpClient]
@@ -95,7 +97,10 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         http: HttpClient | None = None,
         inside: bool = False,
         on_done: Callable[[Done], None] | None = None,
+        budget: Budget | None = None,
     ) -> None:
+        if not isinstance(budget, Budget | None):
+            raise Refused(f"budget is {budget!r:.60}", field="budget", fix='give one such as Budget("0.01 ether")')
         self._pins: Pins | None = None
         """Where the consortium is still to be pinned."""
         self._own_journal: Journal | None = None
@@ -115,6 +120,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
             wallet or Wallet.generate(),
             pinned=pinned,
             inside=inside,
+            budget=budget,
             opens_locks=open_lock is not None,
             reports_progress=on_progress is not None,
             files=FileMemory(Path(f"{journal.path}.files") if isinstance(journal, Journal) else None),

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, ov
 import httpx2
 import msgspec
 
-from edgora.client.account import exits, funding, orders, session
+from edgora.client.account import exits, funding, holds, orders, session
 from edgora.client.account.session import Session
 from edgora.client.limits import refuse_unknown
 from edgora.client.maps.arguments import budget_of
@@ -142,6 +142,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     withdraw = _client_method(exits.withdraw)
     resume = _client_method(flow.resume)
     account = _client_method(session.account)
+    update_budget = _client_method(holds.update_budget)
     servers = _client_method(session.servers)
     most_fuel = _client_method(orders.most_fuel)
     task = _client_method(session.task)

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from edgora.client import AsyncClient, Tell, Wallet
-from edgora.gateway.budget import Bill, Budget
-from edgora.gateway.problems import problem_of
+from edgora.client import AsyncClient, Bill, Budget, BudgetSpent, Tell, Wallet
+from edgora.client.amounts import format_money
+from edgora.gateway.problems import OverLimit, problem_of
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.spool import Folder, Spool
 from edgora.wire.errors import NotFound, TooMany, Unavailable
@@ -31,6 +31,9 @@ _LEAST_MEMORY = _MEMORY // 32
 _MOST_UNFINISHED = 256
 _KEPT_JOBS, _KEPT_BYTES = 1_000, 2**29
 _KEPT_EVENTS = 200
+_KEPT_TASKS = 512
+"""Of ended jobs. The SDK learns from them what a program needs, and reads them all for each request."""
+_POLL_S = 2
 _PLATFORM_START_S = 180
 _FIRST_DEPOSIT = 10**16
 """Enough for thousands of photos. The SDK asks the faucet for more when it needs it."""
@@ -147,12 +150,12 @@ class Jobs:
         inside: bool,
     ) -> None:
         self.spool, self.budget = spool, Budget(settings.limit)
-        self.client = self.budget.client = AsyncClient(
-            nodes, wallet, genesis_id=genesis_id, journal=self.budget, on_progress=self._tell, inside=inside
+        self.client = AsyncClient(
+            nodes, wallet, genesis_id=genesis_id, budget=self.budget, on_progress=self._tell, inside=inside
         )
         self.all: dict[str, Job] = {}
         self._memory = _Memory()
-        self._is_closed = False
+        self._is_closed = self._is_connected = False
         self._connecting, self._needs_play_money = asyncio.Lock(), settings.is_play
         self._own_paths = re.compile(re.escape(str(spool.root)) + r"/\w+/")
 
@@ -189,8 +192,19 @@ class Jobs:
 
     def problem_of(self, error: BaseException) -> Problem:
         """Like `problems.problem_of`, without the paths of this machine."""
-        problem = problem_of(error)
+        problem = problem_of(self.over_limit(error.needed) if isinstance(error, BudgetSpent) else error)
         return replace(problem, detail=self._own_paths.sub("", problem.detail))
+
+    def over_limit(self, needed: int | None = None) -> OverLimit:
+        left, limit = format_money(self.max_cost(None)), format_money(self.budget.limit)
+        need = "needs more" if needed is None else f"can cost {format_money(needed)}"
+        detail = f"{left} are left of the gateway's limit of {limit}, and this request {need}"
+        return OverLimit(detail, field="limit", fix="start the gateway again, with a higher --limit")
+
+    async def keep_settling(self) -> None:
+        while True:
+            await asyncio.sleep(_POLL_S)
+            await self.client.update_budget()
 
     def max_cost(self, asked: int | None) -> int:
         """Return the most that a job may cost. With this, the SDK gives a program no more fuel than can be paid."""
@@ -233,14 +247,17 @@ class Jobs:
                         raise
                     _job.get().tell("waiting", error.detail)
                     await asyncio.sleep(0.5)
-            if self.client.session.trust is None:
+            if not self._is_connected:
                 await self.client.connect()
+                self._is_connected = True
 
     def _tell(self, update: Tell) -> None:
         if update.sentence and (job := _job.get(None)) is not None:
             job.tell(update.stage, self._own_paths.sub("", update.sentence))
 
     def _forget_oldest(self, newest: Job) -> None:
+        in_use = {task for job in self.all.values() if not job.has_ended for task in job.bill.costs}
+        self.client.journal.trim(_KEPT_TASKS, in_use)
         ended = [job for job in self.all.values() if job.has_ended and not job.is_awaited and job is not newest]
         count, size = len(ended) + 1, sum(job.output.folder.size for job in (*ended, newest))
         for job in ended:

@@ -18,7 +18,7 @@ from edgora.wire.rest import Problem
 __all__ = ["NoToken", "OverLimit", "RunFailed", "problem_of", "problem_response"]
 
 _log = logging.getLogger("edgora.gateway")
-_FIELD_NAMES = dict.fromkeys(("FILE", "stdin", "photo"), "body")
+_FIELD_NAMES = dict.fromkeys(("FILE", "stdin", "photo"), "body") | {"budget": "limit"}
 """What the SDK's inputs are called in a request."""
 
 

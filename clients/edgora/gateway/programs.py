@@ -49,7 +49,7 @@ def _within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
         yield most
     except OverBudget:
         if most != asked:
-            raise jobs.budget.over_limit() from None
+            raise jobs.over_limit() from None
         raise
 
 
@@ -123,7 +123,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
             result = await jobs.client.run(program)
         await asyncio.to_thread(_keep_program_result, jobs, result, output)
         if max_cost != asked and result.over_budget:  # it ran as far as the rest of the limit could pay
-            raise jobs.budget.over_limit()
+            raise jobs.over_limit()
         result.check()
         if options.output is not None:
             if options.output not in output.files:

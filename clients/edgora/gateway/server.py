@@ -74,7 +74,7 @@ async def serve(
         )
         server = _Server(config)
         serving = asyncio.create_task(server.serve([listener]))
-        settling = asyncio.create_task(jobs.budget.keep_settling())
+        settling = asyncio.create_task(jobs.keep_settling())
         host = "127.0.0.1" if settings.host in {"0.0.0.0", "::"} else settings.host
         try:
             yield f"http://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"

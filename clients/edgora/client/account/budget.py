@@ -1,9 +1,32 @@
-"""Whether a budget covers a task."""
+"""Whether a budget covers a task: that of one operation, and the `Budget` of all that a client does."""
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
 
 from edgora.client.amounts import format_money
-from edgora.wire.errors import OverBudget
+from edgora.wire.chain.coins import parse_wei
+from edgora.wire.errors import OverBudget, Refused, TooMany
+from edgora.wire.market.transactions import Offer
 
-__all__ = ["require_budget"]
+__all__ = ["Bill", "Budget", "BudgetHeld", "BudgetSpent", "Hold", "require_budget"]
+
+_RETRY_S = 2
+
+
+class BudgetSpent(OverBudget):
+    """What is left of the client's `Budget` does not cover the next task, which can cost `needed` wei."""
+
+    def __init__(self, left: int, needed: int) -> None:
+        detail = f"{format_money(left)} are left of the client's budget, and it can cost {format_money(needed)}"
+        super().__init__(detail, field="budget", fix="give the client a larger one")
+        self.needed = needed
+
+
+class BudgetHeld(TooMany):
+    """Other work holds so much of the client's `Budget` that the next task must wait for it."""
 
 
 def require_budget(budget: int | None, most: int, what: str = "it", *, committed: int = 0) -> None:
@@ -15,3 +38,131 @@ def require_budget(budget: int | None, most: int, what: str = "it", *, committed
         has = f"{format_money(max(0, budget - committed))} are left of the {format_money(budget)} that are allowed"
         fix = "run it again with a larger --max-cost (max_cost=); what is done is not paid twice"
     raise OverBudget(f"{has}, and {what} can cost {format_money(most)}", field="max_cost", fix=fix)
+
+
+@dataclass(slots=True, eq=False)
+class Bill:
+    """The part of a `Budget` that one piece of work has used. See `Budget.charged_to`."""
+
+    costs: dict[bytes, int] = field(default_factory=dict)
+    """What each of its tasks has cost so far, in wei."""
+    promised: int = 0
+    """Set aside for tasks that are still to be signed."""
+
+
+@dataclass(slots=True)
+class Hold:
+    offer: Offer
+    bill: Bill | None
+    fee: int
+    most: int
+    """The most that the task can still cost, with `fee`."""
+    least: int = 0
+    """What a quorum has certified. No node can talk the cost below it."""
+    is_awaited: bool = True
+    """Whether a result may still tell its cost."""
+
+
+class Budget:
+    """The most that a client pays for all its operations together, with fees. Always `spent + held <= limit`.
+
+    Each task holds the most that it can cost, from before it is signed until its cost is known. It is kept in memory.
+    """
+
+    limit: int
+    """In wei."""
+    spent: int
+    """What ended tasks have cost, each with its highest settlement fee."""
+
+    def __init__(self, limit: int | str) -> None:
+        """limit: In wei, or as "0.001 ether"."""
+        if not isinstance(limit, str) and (type(limit) is not int or limit < 0):
+            raise Refused(f"budget cannot be {limit!r:.60}", field="budget", fix='give whole wei, or "0.001 ether"')
+        self.limit, self.spent = parse_wei(limit, "budget") if isinstance(limit, str) else limit, 0
+        self._holds: dict[bytes, Hold] = {}
+        self._open_bills: set[Bill] = set()
+        self._bill = ContextVar[Bill | None]("bill", default=None)
+        self._lock = threading.RLock()
+
+    @property
+    def held(self) -> int:
+        """The most that unfinished work can cost."""
+        with self._lock:
+            return sum(hold.most for hold in self._holds.values()) + sum(bill.promised for bill in self._open_bills)
+
+    @contextmanager
+    def charged_to(self, bill: Bill) -> Iterator[None]:
+        """A `with` block that puts the tasks of this thread or asyncio task on `bill`."""
+        token = self._bill.set(bill)
+        with self._lock:
+            self._open_bills.add(bill)
+        try:
+            yield
+        finally:
+            self._bill.reset(token)
+            with self._lock:
+                self._open_bills.discard(bill)
+                bill.promised = 0
+                for task in bill.costs:
+                    self.give_up(task)
+
+    def promise(self, wei: int) -> None:
+        """Set money aside for the current bill, so that its work is not stopped half way, with half of it paid."""
+        if (bill := self._bill.get()) is None or wei < 0:
+            raise Refused(f"{wei} wei cannot be promised here", field="budget", fix="promise within `charged_to`")
+        with self._lock:
+            self._require(wei)
+            bill.promised += wei
+
+    def _require(self, wei: int) -> None:
+        if self.spent + wei > self.limit:
+            raise BudgetSpent(self.limit - self.spent, wei)
+        if self.spent + self.held + wei > self.limit:
+            detail = f"other requests hold {format_money(self.held)}, and too little of the limit is left beside them"
+            raise BudgetHeld(detail, retry_after_s=_RETRY_S, field="budget", fix="send it again when they have ended")
+
+    # ---- for the flows of a task
+
+    def hold(self, task: bytes, offer: Offer, fee: int) -> None:
+        bill, most = self._bill.get(), offer.max_cost + fee
+        with self._lock:
+            if task not in self._holds:  # an offer that is signed again is still executed once
+                covered = min(most, bill.promised if bill else 0)
+                self._require(most - covered)
+                self._holds[task] = Hold(offer, bill, fee, most)
+                if bill is not None:
+                    bill.promised -= covered
+            self.follow(task)
+
+    def follow(self, task: bytes) -> None:
+        with self._lock:
+            if (bill := self._bill.get()) is not None:
+                bill.costs.setdefault(task, 0)
+
+    def give_up(self, task: bytes) -> None:
+        if (hold := self._holds.get(task)) is not None:
+            hold.is_awaited = False
+
+    def delivered(self, task: bytes, fuel: int, cost: int, most: int) -> None:
+        with self._lock:
+            if (hold := self._holds.get(task)) is None:
+                return
+            if (bill := self._bill.get()) is not None:
+                bill.costs[task] = cost
+            hold.most, hold.least, hold.is_awaited = min(hold.most, most + hold.fee), hold.offer.cost(fuel), False
+            if hold.least + hold.fee >= hold.most:
+                self.settle(task, hold.least)
+
+    def undecided(self, now_ms: int) -> dict[bytes, Hold]:
+        with self._lock:
+            return {
+                t: hold for t, hold in self._holds.items() if not hold.is_awaited or now_ms > hold.offer.deadline_ms
+            }
+
+    def settle(self, task: bytes, amount: int) -> None:
+        with self._lock:
+            if (hold := self._holds.pop(task, None)) is not None:
+                cost = min(max(amount, hold.least), hold.most - hold.fee)
+                self.spent += cost + hold.fee if cost else 0
+                if hold.bill is not None:
+                    hold.bill.costs[task] = cost

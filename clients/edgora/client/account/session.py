@@ -11,6 +11,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
+from edgora.client.account.budget import Budget
 from edgora.client.keys.claims import Claims
 from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.trust import Untrusted, hex0x
@@ -86,6 +87,7 @@ class Session(Nodes):
     """Whether there is a progress callback. Without one, `client.tasks.delivery` does not follow a task's events."""
     opens_locks: bool = False
     """Whether the client was given a way to call the contract."""
+    budget: Budget | None = None
     listing: Listing | None = None
     stored_modules: set[tuple[str, str]] = field(default_factory=set)
     """The modules that servers are known to hold, as pairs of server URL and module digest."""

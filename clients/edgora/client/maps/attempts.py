@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from edgora.client.account.budget import require_budget
+from edgora.client.account.budget import BudgetHeld, require_budget
 from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price, server_url
 from edgora.client.account.sellers import advertisers, auditors_among
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, retry_unavailable, why
@@ -174,7 +174,7 @@ class Attempts:
             ticket, quote = yield from self._submit(attempt)
         except Refused as error:
             match error:
-                case OverBudget() | DepositShort() | RuleRefused(rule="DEPOSIT_SHORT"):
+                case OverBudget() | BudgetHeld() | DepositShort() | RuleRefused(rule="DEPOSIT_SHORT"):
                     return ShortOfMoney(attempt, error)
                 case TooLarge() | DoesNotFit() | RuleRefused(rule="NOT_AUDITABLE"):  # other units may be taken
                     return Ended(attempt, (yield Now()), Ending(failure=error))

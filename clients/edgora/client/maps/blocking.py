@@ -4,6 +4,7 @@ import sys
 import threading
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
+from contextvars import copy_context
 from queue import Empty, SimpleQueue
 from types import TracebackType
 from typing import Any, Generic, Protocol, Self, TypeVar
@@ -109,7 +110,7 @@ def _perform(
             except BaseException as error:  # a callback may raise KeyboardInterrupt or SystemExit
                 posted.put(error)
 
-        thread = threading.Thread(target=run, name="edgora map", daemon=True)
+        thread = threading.Thread(target=copy_context().run, args=(run,), name="edgora map", daemon=True)
         thread.start()
         return thread
 

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from edgora.client.account.budget import BudgetHeld, BudgetSpent
 from edgora.client.account.session import Session
 from edgora.client.account.session import task as task_state
 from edgora.client.amounts import format_money
@@ -135,7 +136,7 @@ class RunDriver(Driver):
         yield from self._finish(result)
 
     def _run_dry(self, error: Exception) -> MapFlow[None]:
-        if self._outgrown is None:
+        if self._outgrown is None or isinstance(error, BudgetSpent | BudgetHeld):  # an equal call goes on from here
             raise error
         yield from self._finish(out_of_money(self._outgrown, error, self._settings.budget or 0, self._work.program))
 

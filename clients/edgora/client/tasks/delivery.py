@@ -138,12 +138,18 @@ def longest_wait_ms(session: Session, ticket: Ticket) -> Flow[int]:
 
 def await_delivery(session: Session, ticket: Ticket, patience_ms: int, *, follows: bool) -> Flow[Delivery]:
     """Like `deliver`. Without `follows`, no requests are made only to report progress."""
-    began_ms = yield UnixTime()
+    began_ms, budget = (yield UnixTime()), session.budget
+    if budget is not None:
+        budget.follow(ticket.task)
     try:
         delivery = yield from _deliver(session, ticket, patience_ms, follows=follows)
     except EdgoraError as error:
+        if budget is not None:
+            budget.give_up(ticket.task)
         yield Done("deliver", ticket.task, began_ms, (yield UnixTime()), error.detail)
         raise
+    if budget is not None:
+        budget.delivered(ticket.task, delivery.fuel_used, delivery.cost, most_cost(ticket.offer, delivery))
     yield Done("deliver", ticket.task, began_ms, (yield UnixTime()))
     return delivery
 

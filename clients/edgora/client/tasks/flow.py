@@ -24,6 +24,7 @@ from itertools import count
 from typing import Any
 
 from edgora.client.account.funding import fund, sign_voucher
+from edgora.client.account.holds import hold_money
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
 from edgora.client.files import LocalFile
@@ -175,6 +176,7 @@ def _submit(
             return (yield from again)
         unsigned, funds = _unsigned(prepared), prepared.funds or (yield from account(session))
         funds = yield from ensure_funds(session, order, prepared.quote, funds, patience_ms)
+    yield from hold_money(session, unsigned.offer)
     retry_until_ms = (yield Now()) + patience_ms
     if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
         lock_lag_ms = yield from lock_funds(session, order, unsigned)

@@ -12,7 +12,7 @@ is therefore 0600.
 
 import os
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 from typing import Any, cast
 
@@ -47,6 +47,11 @@ class MemoryJournal:
     def entries(self) -> Entries:
         """Like `tasks`, to search with the functions of `records`."""
         return cast("Entries", self.tasks())
+
+    def trim(self, kept: int, in_use: Container[bytes] = ()) -> None:
+        """Free the memory of all tasks but those in use and the newest `kept` others."""
+        for task in [task for task in reversed(self._tasks) if task not in in_use][kept:]:
+            del self._tasks[task]
 
 
 class Journal(MemoryJournal):

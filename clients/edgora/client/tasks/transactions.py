@@ -73,6 +73,8 @@ def post_task_action(session: Session, verb: str, kind: Kind, payload: Cancel | 
             if not attempts_left or not is_seq_conflict(error):
                 raise
         else:
+            if kind is Kind.CANCEL and session.budget is not None:
+                session.budget.give_up(payload.offer_id)
             return decode_reply(reply, rest.Task)
         session.prefer_next()  # the node that reported the sequence number may be behind
         yield Pause(_RETRY_PAUSE_MS)
