@@ -24,6 +24,7 @@ from pydantic import BaseModel
 import edgora
 from edgora.city import settings as city
 from edgora.cli import app
+from edgora.client import model_tools, tools
 from edgora.client.models.blocking import Model, ModelBase
 from edgora.client.models.ready import Vectors
 from edgora.client.models.results import Answer
@@ -43,7 +44,10 @@ VARIABLE_COLUMNS = ("variable", "default", "what")
 
 INTERNAL_MEMBERS = {
     edgora.Plan: {"first", "ladder", "too_little_bytes", "order", "reserve", "affordable_fuel"},
-    edgora.Client: {"quote_kernel"},
+    edgora.Budget: {"hold", "follow", "give_up", "delivered", "undecided", "settle"},
+    tools.KernelWork: {"form", "open", "new_sizer", "units", "draft", "outcomes", "value", "within"},
+    tools.LocalFile: {"wait_until_settled", "read_chunk"},
+    model_tools.AsyncModel: {"__init__"},
     edgora.KernelResult: {"tiles", "trust"},
     **{kind: {"__init__"} for kind in (edgora.Map, edgora.AsyncMap, edgora.Executor)},
     edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint", "known_needs"},
@@ -53,6 +57,15 @@ INTERNAL_MEMBERS = {
 """What only the SDK uses of these classes. Whatever the reference lists has to keep working."""
 INTERNAL_BASES = {Model: [ModelBase], edgora.Outputs: [Answer]}
 """Their members are listed with the class."""
+
+TOOL_VALUES = {
+    "Arrays": "The type of numpy arrays by name.",
+    "CARD": "The name of the file that describes a ready model in its folder.",
+    "DEFAULTS": "The default model of `classify`, `detect` and `embed`, each with its `name` and `revision`.",
+    "MAX_MODULE_FILE": "The most bytes of a module's file.",
+    "Photo": "The type of a path, a file's content, a Pillow image, or an array of uint8.",
+    "Price": "The type of a price in gwei per Mfuel: a number or text, with at most three decimals.",
+}
 
 ALLOCATOR_INTERFACES = {
     "edgora.allocator.registry": "problem draw solve evaluate Policy Problem",
@@ -330,14 +343,14 @@ def sdk_page() -> Iterator[str]:
         "is in [First task](../first_task.md); [Programs](../programs.md) shows how to run your own."
     )
     yield (
-        "A release offers these names, the [allocators' interfaces](allocator_api.md), the [commands](cli.md), the "
+        "A release offers these names, those [for tools](sdk_tools.md), the [allocators' interfaces](allocator_api.md), the [commands](cli.md), the "
         "[routes](rest.md) and the [settings](configuration.md). They keep working in later releases, and so does "
         "every name that version 0.1 exported. All other names are internal and may change."
     )
     yield "## Client"
     yield bullet_args(inspect.getdoc(edgora.Client))
     for name, method in inspect.getmembers(edgora.Client, callable):
-        if not name.startswith("_") and name not in INTERNAL_MEMBERS[edgora.Client]:
+        if not name.startswith("_"):
             yield from function_section(name, method)
     yield "## From files to orders"
     for name, function in exported.items():
@@ -351,6 +364,22 @@ def sdk_page() -> Iterator[str]:
     yield "## Errors"
     yield "An `EdgoraError` has `detail` (what is wrong, with the value), `field` (which input) and `fix` (what to do)."
     yield table(("error", "a kind of", "when"), error_rows(errors))
+
+
+def sdk_tools_page() -> Iterator[str]:
+    yield "# SDK for tools"
+    yield "The command line and the gateway are built on the [SDK](sdk.md) and these names. A program rarely needs them."
+    for module in (tools, model_tools):
+        yield f"## {module.__name__}"
+        yield module.__doc__ or ""
+        for name in module.__all__:
+            if inspect.isfunction(value := getattr(module, name)):
+                yield from function_section(name, value)
+            elif inspect.isclass(value) and value.__name__ == name:
+                yield from class_section(value, "###")
+            else:
+                yield f"### {name}"
+                yield TOOL_VALUES[name]
 
 
 def error_rows(errors: Iterable[type[Exception]]) -> Iterator[tuple[str, str, str]]:
@@ -476,7 +505,7 @@ def elide_values(template: str) -> str:
     return re.sub(r"\{\w+[^}]*\}", "…", template)
 
 
-PAGES = (configuration_page, cli_page, sdk_page, allocator_api_page, rest_page, reasons_page)
+PAGES = (configuration_page, cli_page, sdk_page, sdk_tools_page, allocator_api_page, rest_page, reasons_page)
 """Each yields the paragraphs of one page: `cli_page` those of cli.md."""
 
 

@@ -13,6 +13,10 @@ def _sections(text, heading):
     return dict(zip(parts[::2], parts[1::2], strict=True))
 
 
+def _by_module():
+    return "".join((FOLDER / page).read_text() for page in ("allocator_api.md", "sdk_tools.md"))
+
+
 def python_names():
     """For each module, its listed names, each with its listed members."""
     import edgora
@@ -23,14 +27,14 @@ def python_names():
     listed["edgora"] |= {"Client": methods, "AsyncClient": methods - {"executor", "close"} | {"aclose"}}
     listed["edgora"]["EdgoraError"] = {"detail", "field", "fix"}
     listed |= {module: {name: set(_ROW.findall(sdk[name]))} for name, module in _ONLY_RETURNED.items()}
-    for module, text in _sections((FOLDER / "allocator_api.md").read_text(), "##").items():
+    for module, text in _sections(_by_module(), "##").items():
         listed[module] = {name: set(_ROW.findall(body)) for name, body in _sections(text, "###").items()}
     return listed
 
 
 def is_made_by_programs(name, members, signature):
     """Whether the pages give the constructor of a class: as a signature, as its fields, or in its description."""
-    pages = (FOLDER / "sdk.md").read_text() + (FOLDER / "allocator_api.md").read_text()
+    pages = (FOLDER / "sdk.md").read_text() + _by_module()
     takes_fields = {word.rstrip("=") for word in signature.split()} - {"*", "/"} <= members
     return takes_fields or name.endswith("Client") or f"```python\n{name}(" in pages
 

@@ -12,7 +12,7 @@ from pydantic import BaseModel, Field
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
-from edgora.client.amounts import format_money
+from edgora.client.tools import format_money
 from edgora.gateway.jobs import Job, Jobs, JobState, Work
 from edgora.gateway.problems import problem_of, problem_response
 from edgora.gateway.spool import Folder

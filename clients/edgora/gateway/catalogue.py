@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from edgora import kernels
-from edgora.client.models.cards import CARD, read_card
+from edgora.client.tools import CARD, read_card
 from edgora.gateway.spool import Folder
 from edgora.wire.errors import Conflict, NotFound, Refused
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from edgora.client import AsyncClient, Bill, Budget, BudgetSpent, Tell, Wallet
-from edgora.client.amounts import format_money
+from edgora.client.tools import format_money
 from edgora.gateway.problems import OverLimit, problem_of
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.spool import Folder, Spool

@@ -10,7 +10,7 @@ import msgspec
 from pydantic import BaseModel, ConfigDict
 
 from edgora.client import AsyncClient
-from edgora.client.models import require_libraries
+from edgora.client.tools import require_libraries
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import Jobs, Output, Work
 from edgora.gateway.options import Limits, RunOptions
@@ -20,8 +20,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text, parse_json
 
 if TYPE_CHECKING:
-    from edgora.client.models.asynchronous import AsyncModel
-    from edgora.client.models.ready import Vectors
+    from edgora.client.model_tools import AsyncModel, Vectors
 
 __all__ = ["MAX_TEXTS", "RUNTIME_HEADER", "Models", "keep_answer", "keep_json"]
 
@@ -105,13 +104,13 @@ class Models:
         """Return the model's file or folder. The first request for a default model downloads it."""
         if not self._has_libraries:
             require_libraries()
-            await asyncio.to_thread(import_module, "edgora.client.models.asynchronous")  # it takes a second
+            await asyncio.to_thread(import_module, "edgora.client.model_tools")  # it takes a second
             self._has_libraries = True
         if entry.kind == "model":
             assert entry.path is not None
             return entry.path
         if entry.name not in self._folders:
-            from edgora.client.models.sources import ready_folder
+            from edgora.client.tools import ready_folder
 
             async with self._opening:
                 source = entry.path or entry.kind

@@ -10,10 +10,7 @@ from typing import Any
 import msgspec
 
 from edgora.client import KernelResult, Program, Result
-from edgora.client.functions.scripts import script_program
-from edgora.client.maps.arguments import budget_of
-from edgora.client.maps.kernels import KernelInput, KernelWork, check_file
-from edgora.client.proofs import document_of
+from edgora.client.tools import KernelInput, KernelWork, budget_of, check_file, document_of, script_program
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import Jobs, Output, Work
 from edgora.gateway.options import RunOptions

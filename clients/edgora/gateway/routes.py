@@ -10,9 +10,7 @@ from pydantic import BaseModel, Field
 
 from edgora import kernels
 from edgora.client import Program
-from edgora.client.amounts import format_money
-from edgora.client.maps.kernels import largest_file
-from edgora.client.programs.program import MAX_MODULE_FILE
+from edgora.client.tools import MAX_MODULE_FILE, format_money, largest_file
 from edgora.gateway.answers import JobBody, answer_when_done, describe, event_stream, file_response
 from edgora.gateway.catalogue import Catalogue, Entry, Kind
 from edgora.gateway.jobs import Job, Jobs

@@ -17,7 +17,7 @@ from starlette.datastructures import UploadFile
 from starlette.formparsers import MultiPartException, MultiPartParser
 from starlette.requests import ClientDisconnect, Request
 
-from edgora.client.amounts import format_bytes
+from edgora.client.tools import format_bytes
 from edgora.wire.errors import NoSpace, Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES
 

@@ -20,7 +20,7 @@ from edgora.cli.observe.top_screen import PANEL_BY_KEY, Screen
 from edgora.cli.observe.top_source import NodePoller, query_nodes
 from edgora.cli.options import TIMEOUT_S, Json, Timeout, nodes_or_local
 from edgora.cli.output import CommandResult, cli_command, console, print_json, progress
-from edgora.client.keys.trust import unhex
+from edgora.client.tools import unhex
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused, Unavailable

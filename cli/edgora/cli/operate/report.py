@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from rich.table import Table
 
 from edgora.cli.output import build_table, format_gwei
-from edgora.client.amounts import format_money
+from edgora.client.tools import format_money
 from edgora.deploy.reports.run import Report
 from edgora.wire.chain.coins import format_ether
 

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
-from edgora.client.programs.program import read_file
+from edgora.client.tools import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES, WASI
 

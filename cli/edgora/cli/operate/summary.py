@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from edgora.cli.output import COLUMNS
-from edgora.client.amounts import format_money, format_ms
+from edgora.client.tools import format_money, format_ms
 from edgora.deploy.reports.run import Report
 from edgora.ue.records import TaskRecord
 

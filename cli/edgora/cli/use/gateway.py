@@ -57,7 +57,7 @@ def gateway(
     """
     from edgora.cli.use.ue_client import open_client
     from edgora.client import Wallet
-    from edgora.client.amounts import format_money
+    from edgora.client.tools import format_money
     from edgora.gateway.server import serve
     from edgora.gateway.settings import DEFAULT_LIMIT, PLAY_LIMIT, TOKEN_VARIABLE, GatewaySettings, curl_line
     from edgora.wire.chain.coins import parse_wei

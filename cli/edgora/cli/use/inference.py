@@ -15,14 +15,18 @@ from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, cli_command, progress, sanitise
 from edgora.cli.use.submit import ProofFile, check_writable
 from edgora.cli.use.ue_client import end_progress, open_client
-from edgora.client import Client
-from edgora.client.account.sellers import advertisers, live_sellers
-from edgora.client.amounts import format_money
-from edgora.client.keys.trust import hex0x
-from edgora.client.maps.arguments import budget_of
-from edgora.client.models import require_libraries
-from edgora.client.models.cards import DEFAULTS
-from edgora.client.models.results import Box, Found, Photo
+from edgora.client import Box, Client
+from edgora.client.tools import (
+    DEFAULTS,
+    Found,
+    Photo,
+    advertisers,
+    budget_of,
+    format_money,
+    hex0x,
+    live_sellers,
+    require_libraries,
+)
 from edgora.user_files import read_file, read_stream
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.text import decode_text
@@ -213,7 +217,7 @@ def _each(
     photos: Sequence[Path], max_cost: str | None, ask: Callable[[Photo, int | None], Found[Any]]
 ) -> list[Found[Any] | _Failure]:
     """After the first answer, an error is kept in its photo's place: what is paid for must be reported."""
-    from edgora.client.models.ready import open_photo
+    from edgora.client.model_tools import open_photo
 
     left = budget_of(max_cost)
     answers: list[Found[Any] | _Failure] = []
@@ -268,7 +272,7 @@ def _report(
 def _draw(photo: Path, boxes: Sequence[Box], out: Path) -> None:
     from PIL import ImageDraw
 
-    from edgora.client.models.ready import open_photo
+    from edgora.client.model_tools import open_photo
 
     image = open_photo(photo)
     draw, stroke = ImageDraw.Draw(image), max(2, max(image.size) // 300)

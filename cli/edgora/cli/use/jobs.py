@@ -12,8 +12,7 @@ import typer
 from typer.core import TyperCommand, TyperOption
 
 from edgora.cli.output import progress
-from edgora.client.account.orders import Price, exact_price
-from edgora.client.amounts import parse_bytes
+from edgora.client.tools import Price, exact_price, parse_bytes
 from edgora.kernels import names
 from edgora.wire.errors import Refused
 

@@ -16,9 +16,7 @@ from edgora.cli.use.jobs import Env, Files, Job, Memory, MemoryPages, OutDir
 from edgora.cli.use.programs import STDOUT, build_program, check_out_dir, write_stdout
 from edgora.cli.use.submit import check_writable, print_log
 from edgora.client import Program
-from edgora.client.amounts import format_bytes
-from edgora.client.files import LocalFile, save_files
-from edgora.client.keys.home import edgora_home
+from edgora.client.tools import LocalFile, edgora_home, format_bytes, save_files
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.files import CHUNK_BYTES

@@ -17,12 +17,20 @@ from edgora.cli.use.programs import build_program, check_out_dir
 from edgora.cli.use.submit import ProofFile, check_writable, kernel_work
 from edgora.cli.use.ue_client import open_client
 from edgora.client import Client, KernelResult, Result
-from edgora.client.account.sellers import advertisers, live_sellers
-from edgora.client.amounts import format_bytes, format_money
-from edgora.client.kernels import to_kernel_output
-from edgora.client.maps.arguments import NamedProof, budget_of
-from edgora.client.maps.proof import Header, Part, outputs_of
-from edgora.client.tiles import TileResults, rebuild_outputs
+from edgora.client.tools import (
+    Header,
+    NamedProof,
+    Part,
+    TileResults,
+    advertisers,
+    budget_of,
+    format_bytes,
+    format_money,
+    live_sellers,
+    outputs_of,
+    rebuild_outputs,
+    to_kernel_output,
+)
 from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import Raster
 from edgora.user_files import read_file

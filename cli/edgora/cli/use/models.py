@@ -11,16 +11,12 @@ import typer
 
 from edgora.cli.options import parse_pairs
 from edgora.cli.output import CommandResult, cli_command, progress
-from edgora.client.amounts import format_bytes, format_ms
-from edgora.client.keys.trust import hex0x
-from edgora.client.models import require_libraries
-from edgora.client.models.sources import locate
+from edgora.client.tools import format_bytes, format_ms, hex0x, locate, require_libraries
 from edgora.wire.errors import Refused
 from edgora.wire.extras import install_command
 
 if TYPE_CHECKING:
-    from edgora.client.models.arrays import Arrays
-    from edgora.client.models.graphs import ModelFile
+    from edgora.client.model_tools import Arrays, ModelFile
 
 __all__ = ["model_app"]
 
@@ -51,7 +47,7 @@ def model_check(
     It is run twice in the sandbox, cold and warm, which shows its fuel and memory, and is compared with onnxruntime.
     """
     require_libraries()
-    from edgora.client.models.graphs import ModelFile
+    from edgora.client.model_tools import ModelFile
 
     file = ModelFile(locate(source).path)
     faults = [f"{fault.detail}; {fault.fix}" for fault in file.faults()]
@@ -93,7 +89,7 @@ def _inputs(file: "ModelFile", axes: Mapping[str, str], given: Mapping[str, str]
     """Make up what is not given. Integers are 1, which is a valid mask and an index into any table."""
     import numpy as np
 
-    from edgora.client.models.arrays import checked
+    from edgora.client.model_tools import checked
 
     named = sorted({axis for info in file.inputs for axis in info.shape or () if isinstance(axis, str)})
     for name, length in axes.items():
@@ -129,7 +125,7 @@ def _inputs(file: "ModelFile", axes: Mapping[str, str], given: Mapping[str, str]
 
 def _try(file: "ModelFile", arrays: "Arrays", rows: list[tuple[str, str]], faults: list[str]) -> dict[str, Any] | None:
     """Run the model, and add to `rows` and `faults`."""
-    from edgora.client.models.arrays import pack, unpack
+    from edgora.client.model_tools import pack, unpack
     from edgora.compute.local_model import run_model
     from edgora.compute.sandbox import Sandbox
     from edgora.deploy.setup.runtimes import install_with_progress
@@ -197,7 +193,7 @@ def model_save(source: Source, out: Annotated[Path, typer.Argument(metavar="FILE
     edgora model save microsoft/resnet-50 resnet50.onnx
     """
     require_libraries()
-    from edgora.client.models.graphs import ModelFile
+    from edgora.client.model_tools import ModelFile
 
     if out.suffix.lower() != ".onnx" or not out.parent.is_dir():
         raise Refused(f"{out} is not the path of an .onnx file in a folder that is there", field="FILE.onnx")

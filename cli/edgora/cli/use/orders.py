@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 
 from edgora.cli.output import missing_extra
-from edgora.client.programs.program import MAX_MODULE_FILE
+from edgora.client.tools import MAX_MODULE_FILE
 from edgora.user_files import read_file, read_stream
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from edgora.cli.output import CommandResult, build_table, print_wrapped, progress
-from edgora.client.keys.home import edgora_home
-from edgora.client.keys.keystore import load_signing_key, stored_passphrase
+from edgora.client.tools import edgora_home, load_signing_key, stored_passphrase
 from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.errors import Conflict, Refused

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from edgora.cli.output import CommandResult, build_table, cli_command
-from edgora.client.keys.home import Pins, is_loopback_url, pin_name
+from edgora.client.tools import Pins, is_loopback_url, pin_name
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["app_commands"]

@@ -14,10 +14,7 @@ from edgora.cli.output import COLUMNS, build_table, progress, sanitise
 from edgora.cli.use.jobs import Job
 from edgora.cli.use.orders import read_input, read_module
 from edgora.client import Plan, Program, Result
-from edgora.client.account.orders import exact_price
-from edgora.client.amounts import format_bytes, format_money, format_ms
-from edgora.client.functions.scripts import script_program
-from edgora.client.keys.trust import hex0x
+from edgora.client.tools import exact_price, format_bytes, format_money, format_ms, hex0x, script_program
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PAGE, RUNTIMES, WASI
 

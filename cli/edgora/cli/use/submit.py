@@ -43,15 +43,22 @@ from edgora.cli.use.programs import (
 )
 from edgora.cli.use.timeline import end_progress
 from edgora.cli.use.ue_client import open_client
-from edgora.client import Client, Delivery, Program, Quote, Result, Ticket
-from edgora.client.amounts import format_money, format_ms
-from edgora.client.kernels import from_kernel_output
-from edgora.client.keys.home import edgora_home
-from edgora.client.keys.trust import hex0x
-from edgora.client.maps.arguments import budget_of
-from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork, check_file, largest_file
-from edgora.client.proofs import ProofDocument, document_of
-from edgora.client.tiles import TileResults
+from edgora.client import Client, Delivery, KernelResult, Program, Quote, Result, Ticket
+from edgora.client.tools import (
+    KernelInput,
+    KernelWork,
+    ProofDocument,
+    TileResults,
+    budget_of,
+    check_file,
+    document_of,
+    edgora_home,
+    format_money,
+    format_ms,
+    from_kernel_output,
+    hex0x,
+    largest_file,
+)
 from edgora.wire.errors import Refused
 from edgora.wire.urls import redact
 

@@ -29,14 +29,23 @@ from edgora.cli.use.submit import (
 )
 from edgora.cli.use.ue_client import open_client
 from edgora.client import Client, Ticket
-from edgora.client.amounts import format_money
-from edgora.client.kernels import to_kernel_output
-from edgora.client.keys.trust import hex0x, unhex
-from edgora.client.maps.memory import is_dropped
-from edgora.client.maps.proof import check_map_proof, is_map_proof
-from edgora.client.proofs import Check, ProofDocument, check_document, read_documents
-from edgora.client.tasks.flow import ticket_of
-from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
+from edgora.client.tools import (
+    Check,
+    ProofDocument,
+    TilePosition,
+    TileResults,
+    check_document,
+    check_map_proof,
+    format_money,
+    hex0x,
+    is_dropped,
+    is_map_proof,
+    read_documents,
+    rebuild_outputs,
+    ticket_of,
+    to_kernel_output,
+    unhex,
+)
 from edgora.kernels import load, names
 from edgora.kernels.images import Raster
 from edgora.wire import rest

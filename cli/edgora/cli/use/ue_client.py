@@ -11,10 +11,7 @@ from edgora.cli.output import print_wrapped, progress
 from edgora.cli.use.payments import open_contract, read_passphrase
 from edgora.cli.use.timeline import Timeline, end_progress
 from edgora.client import Client, Journal, Untrusted, Wallet
-from edgora.client.keys.home import Pins, journal_path, open_key
-from edgora.client.keys.trust import hex0x
-from edgora.client.network.steps import OpenLock
-from edgora.client.shell import node_urls
+from edgora.client.tools import OpenLock, Pins, hex0x, journal_path, node_urls, open_key
 from edgora.telemetry.tracing import client_span, from_environment, open_tracing
 from edgora.wire.errors import NoAnswer
 

@@ -17,10 +17,7 @@ from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.use.payments import ContractSession, YesFlag, format_time, open_contract, read_passphrase
 from edgora.cli.use.ue_client import open_client, open_wallet
 from edgora.client import Client
-from edgora.client.account.exits import other_region_address
-from edgora.client.keys.home import Pins, edgora_home
-from edgora.client.keys.keystore import export_wallet, import_wallet
-from edgora.client.keys.trust import unhex
+from edgora.client.tools import Pins, edgora_home, export_wallet, import_wallet, other_region_address, unhex
 from edgora.wire import rest
 from edgora.wire.chain.coins import format_ether, parse_address, parse_wei
 from edgora.wire.consortium.genesis import Genesis

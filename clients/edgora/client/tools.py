@@ -1,0 +1,88 @@
+"""What a tool around the SDK needs beside a client: keys, pins, amounts, inputs, tiles and proofs."""
+
+from edgora.client.account.exits import other_region_address
+from edgora.client.account.orders import Price, exact_price
+from edgora.client.account.sellers import advertisers, live_sellers
+from edgora.client.amounts import format_bytes, format_money, format_ms, parse_bytes
+from edgora.client.files import LocalFile, save_files
+from edgora.client.functions.scripts import script_program
+from edgora.client.kernels import from_kernel_output, to_kernel_output
+from edgora.client.keys.home import Pins, edgora_home, is_loopback_url, journal_path, open_key, pin_name
+from edgora.client.keys.keystore import export_wallet, import_wallet, load_signing_key, stored_passphrase
+from edgora.client.keys.trust import hex0x, unhex
+from edgora.client.maps.arguments import NamedProof, budget_of
+from edgora.client.maps.kernels import KernelInput, KernelWork, check_file, largest_file
+from edgora.client.maps.memory import is_dropped
+from edgora.client.maps.proof import Header, Part, check_map_proof, is_map_proof, outputs_of
+from edgora.client.models import require_libraries
+from edgora.client.models.cards import CARD, DEFAULTS, read_card
+from edgora.client.models.results import Found, Photo
+from edgora.client.models.sources import locate, ready_folder
+from edgora.client.network.steps import OpenLock
+from edgora.client.programs.program import MAX_MODULE_FILE, read_file
+from edgora.client.proofs import Check, ProofDocument, check_document, document_of, read_documents
+from edgora.client.shell import node_urls
+from edgora.client.tasks.ticket import ticket_of
+from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
+
+__all__ = [
+    "CARD",
+    "DEFAULTS",
+    "MAX_MODULE_FILE",
+    "Check",
+    "Found",
+    "Header",
+    "KernelInput",
+    "KernelWork",
+    "LocalFile",
+    "NamedProof",
+    "OpenLock",
+    "Part",
+    "Photo",
+    "Pins",
+    "Price",
+    "ProofDocument",
+    "TilePosition",
+    "TileResults",
+    "advertisers",
+    "budget_of",
+    "check_document",
+    "check_file",
+    "check_map_proof",
+    "document_of",
+    "edgora_home",
+    "exact_price",
+    "export_wallet",
+    "format_bytes",
+    "format_money",
+    "format_ms",
+    "from_kernel_output",
+    "hex0x",
+    "import_wallet",
+    "is_dropped",
+    "is_loopback_url",
+    "is_map_proof",
+    "journal_path",
+    "largest_file",
+    "live_sellers",
+    "load_signing_key",
+    "locate",
+    "node_urls",
+    "open_key",
+    "other_region_address",
+    "outputs_of",
+    "parse_bytes",
+    "pin_name",
+    "read_card",
+    "read_documents",
+    "read_file",
+    "ready_folder",
+    "rebuild_outputs",
+    "require_libraries",
+    "save_files",
+    "script_program",
+    "stored_passphrase",
+    "ticket_of",
+    "to_kernel_output",
+    "unhex",
+]
