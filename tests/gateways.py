@@ -1,4 +1,4 @@
-"""A gateway for tests, on a free port and a thread of its own. No pytest in here."""
+"""A gateway in real time, for tests without a platform. The others have `Virtual.gateway`. No pytest in here."""
 
 import asyncio
 import threading

@@ -14,7 +14,9 @@ from edgora.client.files import LocalFile, Uploaded, find_source, upload_files
 from edgora.wire.errors import NoSpace, Refused
 from edgora.wire.problems import problem_from_error
 from edgora.wire.tasks.files import CHUNK_BYTES as MIB
-from embedded import Embedded
+from virtual import Virtual
+
+pytestmark = pytest.mark.virtual
 
 SIZE = 5 * MIB + 7
 
@@ -38,7 +40,7 @@ class Link(httpx2.HTTPTransport):
 class User:
     """Each `process` is a new client that has only the user's keys and journal."""
 
-    def __init__(self, platform: Embedded, keys: Wallet, folder: Path) -> None:
+    def __init__(self, platform: Virtual, keys: Wallet, folder: Path) -> None:
         self.platform, self.keys, self.folder = platform, keys, folder
         self.path = folder / "data.bin"
         self.path.write_bytes(random.Random(str(folder)).randbytes(SIZE))
@@ -63,7 +65,7 @@ class User:
 
 
 @pytest.fixture
-def user(platform: Embedded, rich: Wallet, tmp_path: Path) -> User:
+def user(platform: Virtual, rich: Wallet, tmp_path: Path) -> User:
     return User(platform, rich, tmp_path)
 
 
@@ -120,10 +122,12 @@ def test_a_file_that_changes_in_mid_upload_is_refused(user: User) -> None:
         user.upload(Link(lambda _: os.truncate(user.path, SIZE + 1)))
 
 
-async def test_a_public_file_is_uploaded_once_for_all(user: User) -> None:
-    first = user.upload(node=3, public=True)
+def test_a_public_file_is_uploaded_once_for_all(user: User) -> None:
+    first, platform = user.upload(node=3, public=True), user.platform
     files = [LocalFile.of_bytes(user.path.read_bytes(), public=True)]
-    async with user.platform.async_client() as other:
-        source = await other._run(find_source(other.session, files, user.platform.urls))
-        assert source == user.platform.urls[3]
-        assert await other._run(upload_files(other.session, files, source)) == [Uploaded(first.id, SIZE, b"", 0)]
+    with platform.entered(platform.async_client()) as other:
+        source = platform.run(other._run(find_source(other.session, files, platform.urls)))
+        assert source == platform.urls[3]
+        assert platform.run(other._run(upload_files(other.session, files, source))) == [
+            Uploaded(first.id, SIZE, b"", 0)
+        ]

@@ -6,10 +6,12 @@ They share one platform, which has the runtimes `python` and `onnx`. The ready m
 import io
 import os
 import re
+import runpy
 import shlex
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import onnx
@@ -21,15 +23,15 @@ from tritonclient.utils import InferenceServerException, np_to_triton_dtype
 
 import small_models
 from edgora.client.models.cards import DEFAULTS, folder_for
-from embedded import Embedded, wallet
 from first_curl import URL_IN_THE_MANUAL, assert_edges, jpeg
-from gateways import gateway, url_of
+from gateways import url_of
 from integration.test_gateway import verify
 from integration.test_manual import blocks
 from onnx_runtime import onnx_offered
 from python_runtime import INSTALL_S, python_offered
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 
 ROOT = Path(__file__).parents[2]
 TOKEN = "a-token-for-this-test"
@@ -40,7 +42,7 @@ COUNT = "import fileinput\nprint(sum(len(line.split()) for line in fileinput.inp
 def platform():
     with python_offered(), onnx_offered(), pytest.MonkeyPatch.context() as patch:
         patch.setenv("EDGORA_RUNTIMES", "python,onnx")
-        with Embedded("market.margin_ms=240000", paced=False) as running:
+        with Virtual() as running:
             yield running
 
 
@@ -62,7 +64,7 @@ def owned(tmp_path_factory):
 @pytest.fixture(scope="module")
 def http(platform, owned):
     offered = {"own": owned / "own.py", "tokens": owned / "tokens"}
-    with gateway(platform.urls, wallet(), is_play=True, limit=10**18, offered=offered) as client:
+    with platform.gateway(is_play=True, limit=10**18, offered=offered) as client:
         client.put("/v1/programs/dense.onnx", content=small_models.dense().SerializeToString()).raise_for_status()
         yield client
 
@@ -165,10 +167,7 @@ def test_tritons_client_learns_about_models_and_errors(server):
 
 
 def test_openais_client_gets_embeddings_with_the_token_as_its_key(platform, owned):
-    with (
-        gateway(platform.urls, wallet(), token=TOKEN) as http,
-        openai.OpenAI(base_url=f"{url_of(http)}/v1", api_key=TOKEN) as client,
-    ):
+    with platform.gateway(token=TOKEN) as http, openai.OpenAI(base_url=f"{url_of(http)}/v1", api_key=TOKEN) as client:
         answer = client.embeddings.create(model="embed", input=["green", "red or red"])
         assert [(item.index, item.embedding) for item in answer.data] == [(0, [0, 0, 1, 0]), (1, [1, 2, 0, 0])]
         assert answer.usage.total_tokens == 4
@@ -184,7 +183,7 @@ def test_openais_client_gets_embeddings_with_the_token_as_its_key(platform, owne
 
 
 def test_the_limit_holds_for_models(platform, owned):
-    with gateway(platform.urls, wallet(), limit=1000) as http:
+    with platform.gateway(limit=1000) as http:
         for answer in (http.post("/v1/run/classify", content=jpeg()), http.post("/v1/embeddings", json={"input": "a"})):
             assert answer.status_code == 402
         assert platform.get(f"/v1/tasks?ue={http.get('/v1/budget').json()['address']}").json()["items"] == []
@@ -223,30 +222,26 @@ def test_every_example_is_listed_and_run():
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
-def test_an_example(name, platform, http, owned, tmp_path):
+def test_an_example(name, platform, http, owned, tmp_path, monkeypatch, capfd):
     (tmp_path / "photo.jpg").write_bytes(jpeg())
     (tmp_path / "green.jpg").write_bytes(picture("green"))
     (tmp_path / "notes.txt").write_text("Red green red\nblue green red\n")
     if not (key := owned / "home/ue.key").exists():
-        wallet().save(key)
+        platform.wallet().save(key)
     env = {
-        **os.environ,
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
         "EDGORA_HOME": str(key.parent),
         "EDGORA_NODE": platform.urls[0],
         "GATEWAY": url_of(http),
     }
     arguments, printed = EXAMPLES[name]
-    command = ["sh" if name.endswith(".sh") else sys.executable, ROOT / "examples" / name, *arguments]
-    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert re.fullmatch(printed, done.stdout), done.stdout
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "argv", [str(ROOT / "examples" / name), *arguments])
+    with mock.patch.dict(os.environ, env):
+        if name.endswith(".sh"):
+            subprocess.run(["sh", *sys.argv], check=True)
+        else:
+            runpy.run_path(sys.argv[0], run_name="__main__")
+    assert re.fullmatch(printed, capfd.readouterr().out)
     if name == "edges.sh":
         assert_edges(jpeg(), (tmp_path / "edges.png").read_bytes())
-
-
-def test_the_readmes_program(platform, tmp_path):
-    [program] = blocks("README.md", "python")
-    (tmp_path / "first.py").write_text(program)
-    env = {**os.environ, "EDGORA_HOME": str(tmp_path / "home"), "EDGORA_NODE": platform.urls[0]}
-    assert subprocess.check_output([sys.executable, "first.py"], cwd=tmp_path, env=env, text=True) == "478 5965321\n"

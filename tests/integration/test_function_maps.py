@@ -14,27 +14,24 @@ from typer.testing import CliRunner
 
 from edgora import AsyncClient, Client, ProgramFailed, Refused
 from edgora.cli import app
-from embedded import Embedded, wallet
+from integration.users import at_home, in_its_loop
 from python_runtime import INSTALL_S, python_offered
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 MANUAL = re.findall(
     r"^```python\n(.*?)^```$", (Path(__file__).parents[2] / "docs/maps.md").read_text(), re.DOTALL | re.MULTILINE
 )
 
 
 @pytest.fixture(scope="module")
-def servers(tmp_path_factory):
-    home = tmp_path_factory.mktemp("home")
-    wallet().save(home / "ue.key")
-    with python_offered(), Embedded(paced=False) as platform, pytest.MonkeyPatch.context() as environment:
-        environment.setenv("EDGORA_HOME", str(home))
-        environment.setenv("EDGORA_NODE", " ".join(platform.urls))
+def platform(tmp_path_factory):
+    with python_offered(), Virtual() as platform, at_home(platform, tmp_path_factory.mktemp("home")):
         yield platform
 
 
 @pytest.fixture
-def edge(servers, tmp_path, monkeypatch):
+def edge(platform, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with Client() as client:
         yield client
@@ -82,7 +79,8 @@ def test_an_item_that_ends_its_interpreter_fails_alone(edge) -> None:
     assert got == [*range(13), *range(14, 20)]
 
 
-async def test_equal_items_draw_different_numbers(servers) -> None:
+@in_its_loop
+async def test_equal_items_draw_different_numbers(platform) -> None:
     async with AsyncClient() as edge:
         drawn = [number async for number in edge.map(lambda _: random.random(), [0] * 100)]
     assert len(set(drawn)) == 100

@@ -1,45 +1,38 @@
 """Functions and scripts on a platform, from a client that is given nothing but the command line's environment."""
 
-import asyncio
-import random
 import re
 import runpy
-import subprocess
-import sys
 from pathlib import Path
 
 import numpy as np
 import pytest
 from typer.testing import CliRunner
 
-from edgora import AsyncClient, Client, ProgramFailed, Refused, Untrusted
+from edgora import Client, ProgramFailed, Refused, Untrusted
 from edgora.cli import app
 from edgora.client.functions.calls import Function
 from edgora.client.keys.home import Pins
 from edgora.client.tasks.ticket import ticket_of
-from embedded import Embedded, wallet
+from integration.users import at_home
 from python_runtime import INSTALL_S, python_offered
 from unit.client.functions import specimens
 from unit.client.functions.test_values import VALUES
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 MANUAL = re.findall(
     r"^```python\n(.*?)^```$", (Path(__file__).parents[2] / "docs/functions.md").read_text(), re.DOTALL | re.MULTILINE
 )
 
 
 @pytest.fixture(scope="module")
-def servers(tmp_path_factory):
-    home = tmp_path_factory.mktemp("home")
-    wallet().save(home / "ue.key")
-    with python_offered(), Embedded(paced=False) as platform, pytest.MonkeyPatch.context() as environment:
-        environment.setenv("EDGORA_HOME", str(home))
-        environment.setenv("EDGORA_NODE", " ".join(platform.urls))
+def platform(tmp_path_factory):
+    with python_offered(), Virtual() as platform, at_home(platform, tmp_path_factory.mktemp("home")):
         yield platform
 
 
 @pytest.fixture
-def edge(servers, tmp_path, monkeypatch):
+def edge(platform, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with Client() as client:
         yield client
@@ -49,13 +42,13 @@ def edgora(*arguments):
     return CliRunner().invoke(app, list(arguments), catch_exceptions=False)
 
 
-def test_the_manuals_program_shares_the_command_lines_journal_and_pins(servers, edge, capsys) -> None:
+def test_the_manuals_program_shares_the_command_lines_journal_and_pins(platform, edge, capsys) -> None:
     Path("first.py").write_text(MANUAL[0])
     runpy.run_path("first.py", run_name="__main__")
     assert capsys.readouterr().out == "111\n"
     task = next(task for task, fields in edge.journal.tasks().items() if fields["name"] == "collatz")
     assert task.hex() in edgora("tasks", "list", "--json").stdout
-    assert Pins().get(servers.urls[0]) == servers.genesis_id
+    assert Pins().get(platform.urls[0]) == platform.genesis_id
 
 
 def test_the_manuals_package_is_uploaded_once_and_needs_no_second_attempt(edge, capsys) -> None:
@@ -70,11 +63,10 @@ def test_the_manuals_package_is_uploaded_once_and_needs_no_second_attempt(edge, 
     assert edge.run(other).check().uploaded == 0
 
 
-def test_a_pinned_consortium_is_enforced(servers, monkeypatch, tmp_path) -> None:
+def test_a_pinned_consortium_is_enforced(platform, monkeypatch, tmp_path) -> None:
     monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
-    monkeypatch.setattr("edgora.client.keys.home.is_loopback_url", lambda _: False)
-    Pins().pin(servers.urls[0], "0x" + "11" * 32)
-    with Client(wallet=wallet()) as edge, pytest.raises(Untrusted):
+    Pins().pin(platform.urls[0], "0x" + "11" * 32)
+    with Client(wallet=platform.wallet()) as edge, pytest.raises(Untrusted):
         edge.call(abs, -1)
 
 
@@ -123,20 +115,6 @@ def test_a_second_call_starts_with_the_limits_that_the_first_needed(edge) -> Non
         edge.call(abs, -1)  # another function in between
         counts.append(len(edge.journal.tasks()))
     assert np.diff(counts).tolist() == [2, 1, 1, 1]
-
-
-async def test_programs_of_one_user_run_side_by_side(edge) -> None:
-    program = (
-        "from edgora import Client\nimport random\nwith Client() as e: print(*(e.call(random.random) for _ in 'abcd'))"
-    )
-    with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE) as other:
-        async with AsyncClient() as first, AsyncClient() as second:
-            numbers = []
-            while other.poll() is None and len(numbers) < 40:
-                numbers += await asyncio.gather(first.call(random.random), second.call(random.random))
-        theirs = list(map(float, other.stdout.read().split()))
-    assert (other.returncode, len(theirs)) == (0, 4)
-    assert len({*numbers, *theirs}) == len(numbers) + 4
 
 
 @pytest.mark.usefixtures("edge")

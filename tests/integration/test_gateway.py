@@ -2,7 +2,6 @@
 
 import json
 import socket
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -12,11 +11,11 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from edgora.client import Program
 from edgora.client.kernels import order_for_kernel
-from edgora.gateway import budget, jobs
-from embedded import wallet
 from first_curl import assert_curl_returns_edges, assert_edges, jpeg
-from gateways import gateway, url_of
+from gateways import url_of
 from integration.test_programs import COPY, FOREVER, command
+
+pytestmark = pytest.mark.virtual
 
 SHOUT = Path(__file__).parents[1] / "unit/compute/programs/shout.c.wasm"
 SPIN = "/v1/run/spin?rounds=20000"
@@ -24,10 +23,8 @@ SPIN = "/v1/run/spin?rounds=20000"
 
 @pytest.fixture(scope="module")
 def http(platform):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(budget, "_POLL_S", 0.1)
-        with gateway(platform.urls, wallet(), is_play=True, offered={"shout": SHOUT}) as client:
-            yield client
+    with platform.gateway(is_play=True, offered={"shout": SHOUT}) as client:
+        yield client
 
 
 def events(http, job, **headers):
@@ -40,13 +37,8 @@ def wait_until_ordered(http, job):
     return next(event["sentence"] for event in events(http, job) if event["stage"] == "task")
 
 
-def until(is_so):
-    while not is_so():
-        time.sleep(0.05)  # for what has no event
-
-
-def settled_budget(http):
-    until(lambda: http.get("/v1/budget").json()["held_wei"] == "0")
+def settled_budget(platform, http):
+    platform.until(lambda: http.get("/v1/budget").json()["held_wei"] == "0")
     return http.get("/v1/budget").json()
 
 
@@ -138,16 +130,18 @@ def test_a_cancelled_job_ends_on_the_ledger_and_frees_its_money(http, platform, 
         socket.create_connection(("127.0.0.1", http.base_url.port)) as caller,
     ):
         caller.sendall(b"POST /v1/run/shout HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n" + how[0].encode())
-        until(lambda: len(http.get("/v1/jobs").json()) > known)
+        platform.until(lambda: len(http.get("/v1/jobs").json()) > known)
         task = wait_until_ordered(http, job := http.get("/v1/jobs").json()[0])
         assert http.get("/v1/budget").json()["held_wei"] != "0"
         if how == "delete":
             pool.submit(http.delete, f"/v1/jobs/{job['id']}")
         else:
             caller.close()
-        until(lambda: (seen := platform.get(f"/v1/tasks/{task}").json()).get("cancelling") or seen.get("reason"))
+        platform.until(
+            lambda: (seen := platform.get(f"/v1/tasks/{task}").json()).get("cancelling") or seen.get("reason")
+        )
     assert list(events(http, job))[-1]["stage"] == "cancelled"
-    money = settled_budget(http)
+    money = settled_budget(platform, http)
     assert int(money["spent_wei"]) == charged(platform, money["address"])
 
 
@@ -156,14 +150,14 @@ def test_the_limit_holds_when_requests_come_at_once(platform):
     with platform.client() as edge:
         one = edge.quote(order_for_kernel("spin", b"", {"rounds": 20_000})).maximum
     limit = 3 * one + one // 2
-    with gateway(platform.urls, wallet(), limit=limit) as http, ThreadPoolExecutor(10) as pool:
+    with platform.gateway(limit=limit) as http, ThreadPoolExecutor(10) as pool:
         statuses = sorted(answer.status_code for answer in pool.map(http.post, [SPIN] * 10))
         assert statuses[:3] == [200] * 3
         assert set(statuses[3:]) <= {200, 402, 429}
         while (answer := http.post(SPIN)).is_success:
             pass
         assert (answer.status_code, answer.json()["code"]) == (402, "over_limit")
-        money = settled_budget(http)
+        money = settled_budget(platform, http)
     assert limit - one < charged(platform, money["address"]) == int(money["spent_wei"]) <= limit
 
 
@@ -172,13 +166,13 @@ def test_a_program_holds_the_most_that_it_can_cost(platform):
     """No quote says what a program costs, so the limit is kept when each of its tasks is signed."""
     with platform.client() as edge:
         limit = edge.plan(Program(SHOUT, b"a")).quote.maximum
-    with gateway(platform.urls, wallet(), limit=limit + limit // 2, offered={"shout": SHOUT}) as http:
+    with platform.gateway(limit=limit + limit // 2, offered={"shout": SHOUT}) as http:
         with platform.runs_held():
             wait_until_ordered(http, first := http.post("/v1/run/shout?wait=false", content=b"a").json())
             second = http.post("/v1/run/shout", content=b"b")
             assert (second.status_code, second.json()["field"]) == (429, "limit")
         assert http.get(f"/v1/jobs/{first['id']}/result").content == b"A"
-        address = settled_budget(http)["address"]
+        address = settled_budget(platform, http)["address"]
         assert http.post("/v1/run/shout", content=b"b").content == b"B"
     assert len(platform.get(f"/v1/tasks?ue={address}").json()["items"]) <= 2
 
@@ -188,7 +182,7 @@ def test_an_endless_program_stops_at_the_limit(platform, tmp_path):
     (tmp_path / "endless.wasm").write_bytes(command(FOREVER))
     with platform.client() as edge:
         limit = edge.plan(Program(tmp_path / "endless.wasm")).reserve(1_000_000)
-    with gateway(platform.urls, wallet(), limit=limit, offered={"endless": tmp_path / "endless.wasm"}) as http:
+    with platform.gateway(limit=limit, offered={"endless": tmp_path / "endless.wasm"}) as http:
         assert http.post("/v1/run/endless").status_code == 402
         address = http.get("/v1/budget").json()["address"]
     assert 0 < charged(platform, address) <= limit
@@ -207,7 +201,7 @@ def test_a_client_that_came_before_the_servers_sees_them_come(platform):
         assert edge.most_fuel() > 0
 
 
-def test_old_jobs_are_forgotten(http, monkeypatch):
-    monkeypatch.setattr(jobs, "_KEPT_JOBS", 2)
-    ids = [http.post("/v1/run/sobel", content=b"no picture").headers["edgora-job"] for _ in range(3)]
+@pytest.mark.slow
+def test_old_jobs_are_forgotten(http):
+    ids = [http.post("/v1/run/spin", content=b"not read").headers["edgora-job"] for _ in range(1_001)]
     assert [job["id"] for job in http.get("/v1/jobs").json()] == ids[:0:-1]

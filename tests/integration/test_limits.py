@@ -1,11 +1,8 @@
-"""Every way to run something is given the same limits and faults, and comes to the same end.
+"""Every way to run something is given the same limits and faults, and comes to the same end."""
 
-The command line, the gateway and the executor have sockets and threads, so this platform runs in real time.
-"""
-
-import asyncio
 import json
 from collections.abc import Iterator
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -16,20 +13,20 @@ import pytest
 from typer.testing import CliRunner
 
 import small_models
-from edgora import Client, EdgoraError, Program, ResultCode, Wallet
+from edgora import Client, EdgoraError, Program, ResultCode
 from edgora.cli import app
 from edgora.client.keys.trust import offer_of
 from edgora.compute.limits import RunResult
 from edgora.wire import rest
-from edgora.wire.market.terms import DEFAULT_CREDIT
+from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import OfferFlag
-from embedded import Embedded
-from gateways import gateway
-from integration.test_programs import command
+from embedded import spin
+from integration.test_programs import command, longer_than_a_first_attempt
 from onnx_runtime import onnx_offered
 from python_runtime import INSTALL_S, python_offered
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 
 Limits = dict[str, Any]
 ROW = {"x": np.ones((1, 8), np.float32)}
@@ -37,17 +34,23 @@ ALL = {"seconds": 20, "memory": "256MiB", "max_cost": "0.001 ether", "max_price"
 
 
 @pytest.fixture(scope="module")
-def platform() -> Iterator[Embedded]:
+def shared() -> Iterator[Virtual]:
     with python_offered(), onnx_offered(), pytest.MonkeyPatch.context() as patch:
         patch.setenv("EDGORA_RUNTIMES", "python,onnx")
-        # A lost task must leave no trace for the next case: no lower credit, and no ban because a busy host fetched slowly.
-        forgiving = f"market.probe={DEFAULT_CREDIT}", "market.slack_ms=60000"
-        with Embedded("market.margin_ms=240000", *forgiving, paced=False) as running:
+        with Virtual() as running:
             yield running
 
 
+@pytest.fixture
+def platform(shared: Virtual, request: pytest.FixtureRequest) -> Iterator[Virtual]:
+    """A lost task lowers its server's credit, so such a case has a platform of its own."""
+    loses = "case" in request.fixturenames and request.getfixturevalue("case").lost_tasks
+    with Virtual() if loses else nullcontext(shared) as running:
+        yield running
+
+
 class User(NamedTuple):
-    platform: Embedded
+    platform: Virtual
     edge: Client
     home: Path
 
@@ -59,10 +62,11 @@ class User(NamedTuple):
 
 
 @pytest.fixture
-def user(platform: Embedded, tmp_path: Path) -> Iterator[User]:
+def user(platform: Virtual, tmp_path: Path) -> Iterator[User]:
     (tmp_path / "say.wasm").write_bytes(command("(call $say)"))
     small_models.save(small_models.dense(), tmp_path / "dense.onnx")
-    with platform.client(Wallet.open(tmp_path / "ue.key")[0]) as edge:
+    (wallet := platform.wallet()).save(tmp_path / "ue.key")
+    with platform.client(wallet) as edge:
         yield User(platform, edge, tmp_path)
 
 
@@ -107,7 +111,7 @@ def command_line(user: User, limits: Limits) -> None:
 
 def over_http(user: User, limits: Limits) -> None:
     offered = {"say": user.home / "say.wasm"}
-    with gateway(user.platform.urls, user.edge.wallet, is_play=True, limit=10**17, offered=offered) as http:
+    with user.platform.gateway(user.edge.wallet, is_play=True, limit=10**17, offered=offered) as http:
         answer = http.post("/v1/run/say", params=limits)
     if answer.is_error:
         raise EdgoraError(answer.text, field=answer.json()["field"])
@@ -119,8 +123,7 @@ class Case(NamedTuple):
     lost_tasks: int = 0
     blamed: str | None = None
     """The field of the error, if there is one."""
-    tasks: int | None = None
-    """None where a busy machine may add one: a slow task is started elsewhere too."""
+    tasks: int = 1
 
 
 CASES = {
@@ -128,7 +131,7 @@ CASES = {
     "too little money": Case({"max_cost": "0 wei"}, blamed="max_cost", tasks=0),
     "too low a price": Case({"max_price": "0.001"}, blamed="price", tasks=0),
     "too near a deadline": Case({"deadline": 0.002}, blamed="deadline", tasks=0),
-    "a lost task": Case({"max_cost": ALL["max_cost"]}, lost_tasks=1),
+    "a lost task": Case({"max_cost": ALL["max_cost"]}, lost_tasks=1, tasks=2),
     "a lost task with a deadline": Case({"deadline": 400}, lost_tasks=1, blamed="task", tasks=1),
 }
 
@@ -139,11 +142,10 @@ CASES = {
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 def test_the_same_limits_and_faults_have_the_same_outcome(user: User, monkeypatch, case: Case, way) -> None:
     async def losing(real, job) -> RunResult:
-        is_lost = case.lost_tasks and len(await asyncio.to_thread(user.tasks)) <= case.lost_tasks
+        is_lost = len(user.platform.simulated.events(TaskOpened)) <= case.lost_tasks
         return RunResult(ResultCode.WALL) if is_lost else await real(job)
 
-    for node in user.platform.cluster.nodes:
-        runner = node.api._ports.runner
+    for runner in user.platform.runners if case.lost_tasks else ():
         monkeypatch.setattr(runner, "run", partial(losing, runner.run))
     if case.blamed is None:
         way(user, case.limits)
@@ -152,7 +154,7 @@ def test_the_same_limits_and_faults_have_the_same_outcome(user: User, monkeypatc
             way(user, case.limits)
         assert raised.value.field == case.blamed, raised.value
     tasks = user.tasks()
-    assert len(tasks) > case.lost_tasks if case.tasks is None else len(tasks) == case.tasks
+    assert len(tasks) == case.tasks
     if case.blamed is not None:
         assert not any(int(task.amount) for task in tasks)
     for task in tasks if case.limits is ALL else ():
@@ -162,5 +164,34 @@ def test_the_same_limits_and_faults_have_the_same_outcome(user: User, monkeypatc
         assert offer.memory_pages <= 4_096
         assert offer.max_cost <= 10**15
         assert offer.price <= 50
-        assert 200_000 < offer.deadline_ms - task.opened_ms < 600_000  # without the limit, it is 900 s here
-        user.edge.finish(bytes.fromhex(task.id[2:]))  # so that no run of its audit meets the next test's fault
+        assert 390_000 < offer.deadline_ms - task.opened_ms <= 400_000
+
+
+def long_call(user: User, limits: Limits) -> None:
+    assert user.edge.limited(**limits).call(lambda: max(range(4_000_000))) == 3_999_999
+
+
+def long_map(user: User, limits: Limits) -> None:
+    assert list(user.edge.limited(**limits).map(lambda end: max(range(end)), [6_000_000])) == [5_999_999]
+
+
+@pytest.mark.parametrize("way", [long_call, long_map, run, command_line, over_http])
+def test_work_that_needs_a_second_attempt_gets_one_within_its_deadline(user: User, way) -> None:
+    (user.home / "say.wasm").write_bytes(longer_than_a_first_attempt(user.edge).module)
+    way(user, {"deadline": 30})
+    assert [task.offer.deadline_ms - task.opened_ms <= 30_000 for task in user.tasks()] == [True] * 2
+
+
+def test_operations_go_through_the_methods_of_a_subclass(user: User) -> None:
+    called = []
+
+    def overridden(name: str) -> Any:
+        return lambda *args, **options: called.append(name) or getattr(Client, name)(*args, **options)
+
+    own = type("Own", (Client,), {name: overridden(name) for name in ("submit", "deliver", "run", "map")})
+    with own(user.platform.urls, user.edge.wallet) as edge:
+        edge.compute(spin())
+        edge.call(abs, -7)
+        (dense := edge.model(user.home / "dense.onnx")).run(ROW)
+        dense.map([ROW])
+    assert called == ["submit", "deliver", "run", "run", "map"]

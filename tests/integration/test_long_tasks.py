@@ -1,20 +1,19 @@
 """Long tasks on servers that sell their processor, with the real sandbox: slow, cancelled, verified, large, restarted."""
 
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from edgora.client import Client
 from edgora.client.programs.program import Program
 from edgora.wire.market.transactions import ResultCode
-from embedded import Embedded, binary, spin
+from embedded import binary, spin
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 
-T = TypeVar("T")
 MIB = 2**20
 
 
@@ -48,41 +47,30 @@ def sum_below(times: int) -> bytes:
 ENDLESS = "(loop $next (br $next))"
 
 
-@pytest.fixture(scope="module")
-def platform() -> Iterator[Embedded]:
-    with Embedded(paced=False) as running:
-        yield running
-
-
 @pytest.fixture
-def ue(platform: Embedded) -> Iterator[Client]:
+def ue(platform: Virtual) -> Iterator[Client]:
     with platform.client(platform.funded(10**17)) as client:
         yield client
 
 
-def eventually(find: Callable[[], T | None]) -> T:
-    while not (found := find()):
-        time.sleep(0.1)  # progress has no event
-    return found
-
-
-def running_task(platform: Embedded, ue: Client) -> Any:
+def running_task(platform: Virtual, ue: Client) -> Any:
     """Wait until the client's newest task has used fuel, and return its progress."""
     path = f"/v1/tasks?ue=0x{ue.session.wallet.address.hex()}&state=ASSIGNED"
-    (task,) = eventually(lambda: platform.get(path).json()["items"])
-    return eventually(lambda: (p := platform.get(f"/v1/tasks/{task['id']}/progress").json())["fuel"] and p)
+    (task,) = platform.until(lambda: platform.get(path).json()["items"])
+    return platform.until(lambda: (p := platform.get(f"/v1/tasks/{task['id']}/progress").json())["fuel"] and p)
 
 
-def settled(platform: Embedded, task: bytes) -> Any:
-    return eventually(lambda: (t := platform.get(f"/v1/tasks/0x{task.hex()}").json())["state"] == "SETTLED" and t)
+def settled(platform: Virtual, task: bytes) -> Any:
+    platform.run(platform.simulated.until(lambda: platform.simulated.state(task) == "SETTLED"))
+    return platform.get(f"/v1/tasks/0x{task.hex()}").json()
 
 
-def assert_nobody_is_blamed(platform: Embedded) -> None:
+def assert_nobody_is_blamed(platform: Virtual) -> None:
     for server in platform.get("/v1/servers").json()["items"]:
         assert (server["live"], server["reputation"]["late"], server["reputation"]["disputed"]) == (True, 0, 0)
 
 
-def test_a_verified_result_comes_from_two_servers_and_pays_both(platform: Embedded, ue: Client) -> None:
+def test_a_verified_result_comes_from_two_servers_and_pays_both(platform: Virtual, ue: Client) -> None:
     result = ue.run(program(summing(10**6), verify=True))
     assert result.stdout == sum_below(10**6)
     assert len(set(result.servers)) == 2
@@ -90,7 +78,7 @@ def test_a_verified_result_comes_from_two_servers_and_pays_both(platform: Embedd
     assert_nobody_is_blamed(platform)
 
 
-def test_a_small_task_passes_an_endless_one_which_is_then_cancelled(platform: Embedded, ue: Client) -> None:
+def test_a_small_task_passes_an_endless_one_which_is_then_cancelled(platform: Virtual, ue: Client) -> None:
     with ThreadPoolExecutor(1) as pool, platform.client(ue.session.wallet) as other:
         endless = pool.submit(ue.run, program(ENDLESS, fuel_limit=10**12))
         before = running_task(platform, ue)
@@ -103,7 +91,7 @@ def test_a_small_task_passes_an_endless_one_which_is_then_cancelled(platform: Em
     assert_nobody_is_blamed(platform)
 
 
-def test_a_program_that_is_slow_for_its_fuel_ends_within_the_price_shown(platform: Embedded, ue: Client) -> None:
+def test_a_program_that_is_slow_for_its_fuel_ends_within_the_price_shown(platform: Virtual, ue: Client) -> None:
     """Each step waits for a cache miss."""
     wander = """
         (local.set $at (i32.add (i32.add (i32.mul (local.get $at) (i32.const 1664525)) (i32.const 1013904223))
@@ -117,7 +105,7 @@ def test_a_program_that_is_slow_for_its_fuel_ends_within_the_price_shown(platfor
     assert_nobody_is_blamed(platform)
 
 
-def test_a_run_is_stopped_at_its_seconds_and_paid(platform: Embedded, ue: Client) -> None:
+def test_a_run_is_stopped_at_its_seconds_and_paid(platform: Virtual, ue: Client) -> None:
     stalls = "(loop $next (local.set $x (i64.div_u (i64.const -1) (i64.or (local.get $x) (i64.const 3)))) (br $next))"
     result = ue.run(program(stalls, seconds=0.3))
     assert result.code is ResultCode.SLOW
@@ -125,7 +113,7 @@ def test_a_run_is_stopped_at_its_seconds_and_paid(platform: Embedded, ue: Client
     assert_nobody_is_blamed(platform)
 
 
-def test_memory_and_output_beyond_the_classic_limits(platform: Embedded, ue: Client) -> None:
+def test_memory_and_output_beyond_the_classic_limits(platform: Virtual, ue: Client) -> None:
     grows = "(if (i32.lt_s (memory.grow (i32.const 16384)) (i32.const 0)) (then unreachable)) " + summing(100)
     result = ue.run(program(grows, written=20 * MIB))
     assert result.stdout == sum_below(100).ljust(20 * MIB, b"\0")
@@ -134,17 +122,12 @@ def test_memory_and_output_beyond_the_classic_limits(platform: Embedded, ue: Cli
     assert_nobody_is_blamed(platform)
 
 
-def test_a_server_that_is_stopped_in_mid_run_comes_back_and_delivers(platform: Embedded, ue: Client) -> None:
-    cluster, times = platform.cluster, 2**31
-
-    async def restart(index: int) -> None:
-        await cluster.nodes[index].stop()
-        cluster.nodes[index] = await cluster.start_node(index)
-
+def test_a_server_that_is_stopped_in_mid_run_comes_back_and_delivers(platform: Virtual, ue: Client) -> None:
+    times = 2**31
     with ThreadPoolExecutor(1) as pool:
         run = pool.submit(ue.run, program(summing(times), fuel_limit=10**12))
         executor = running_task(platform, ue)["server"]
-        platform.run(restart(executor))
+        platform.run(platform.simulated.reboot(executor, 0))
         result = run.result()
     assert result.stdout == sum_below(times)
     assert settled(platform, result.task)["executor"] == executor

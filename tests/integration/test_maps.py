@@ -14,10 +14,13 @@ from typer.testing import CliRunner
 
 from edgora import Client, Journal, Program, ProgramFailed, Refused, Wallet
 from edgora.cli import app
-from edgora.client import tiles
-from edgora.client.kernels import order_for_kernel
+from edgora.client.kernels import from_kernel_output, order_for_kernel
 from edgora.kernels.images import photo
-from embedded import Embedded, binary
+from embedded import binary
+from integration.users import in_its_loop
+from virtual import Virtual
+
+pytestmark = pytest.mark.virtual
 
 REVERSE = """(module
   (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))
@@ -57,14 +60,7 @@ def failed_checks(*arguments: Any) -> list[str]:
     return [check["name"] for check in edgora("verify", *arguments, status=1)["checks"] if not check["ok"]]
 
 
-@pytest.fixture
-def long_packs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """These servers are paced so slowly that a second of theirs hardly covers the start of two runs."""
-    monkeypatch.setattr("edgora.client.maps.sizing.PACK_MS", 6_000)
-
-
-@pytest.mark.usefixtures("long_packs")
-def test_a_module_is_packed_and_one_proof_covers_it(platform: Embedded, rich: Wallet, tmp_path: Path) -> None:
+def test_a_module_is_packed_and_one_proof_covers_it(platform: Virtual, rich: Wallet, tmp_path: Path) -> None:
     items, proof = [*words(10), b"", {"no": "input"}, *words(10)], tmp_path / "proof.jsonl"
     with platform.client(rich) as ue:
         results = ue.map(reverse(), items, return_exceptions=True, proof=proof)
@@ -86,7 +82,7 @@ def test_a_module_is_packed_and_one_proof_covers_it(platform: Embedded, rich: Wa
     assert "ends early" in edgora("verify", proof, status=2)["error"]["detail"]
 
 
-def test_a_map_that_ran_out_of_money_goes_on_from_its_journal(platform: Embedded, rich: Wallet, tmp_path: Path) -> None:
+def test_a_map_that_ran_out_of_money_goes_on_from_its_journal(platform: Virtual, rich: Wallet, tmp_path: Path) -> None:
     items = [{"rounds": 1_000_000, "seed": seed} for seed in range(4)]
     order = order_for_kernel("spin", b"", items[0])  # with its fuel as the limit, each item is a task
     with platform.client(rich, journal=Journal(tmp_path / "journal")) as ue:
@@ -104,7 +100,7 @@ def test_a_map_that_ran_out_of_money_goes_on_from_its_journal(platform: Embedded
     assert not list((tmp_path / "journal.maps").iterdir())
 
 
-def test_ctrl_c_cancels_what_runs(platform: Embedded, rich: Wallet) -> None:
+def test_ctrl_c_cancels_what_runs(platform: Virtual, rich: Wallet) -> None:
     def interrupt(progress: Any) -> None:
         if progress.tasks == 2:
             raise KeyboardInterrupt
@@ -117,10 +113,9 @@ def test_ctrl_c_cancels_what_runs(platform: Embedded, rich: Wallet) -> None:
 
 @pytest.mark.slow
 def test_the_tasks_of_a_server_that_hangs_are_started_elsewhere_and_that_is_shown(
-    platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    platform: Virtual, rich: Wallet, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("edgora.client.maps.schedule._LATE_MS", 500)
-    cheapest = 3
+    cheapest = 0  # as the source, it needs no forwarding
     with platform.client(rich) as ue, platform.runs_held(cheapest):
         results = ue.map(
             "spin", [{"seed": seed} for seed in range(4)], fuel_limit=10**6, options={"rounds": 9}, progress=True
@@ -130,7 +125,7 @@ def test_the_tasks_of_a_server_that_hangs_are_started_elsewhere_and_that_is_show
     assert re.search(r"4 of 4, in .* spent, \d+ of\s+\d+ tasks repeated", capsys.readouterr().err)
 
 
-def test_an_endless_map_is_read_lazily_and_raises_in_order(platform: Embedded, rich: Wallet) -> None:
+def test_an_endless_map_is_read_lazily_and_raises_in_order(platform: Virtual, rich: Wallet) -> None:
     read = count()
     with platform.client(rich) as ue:
         results = ue.map(reverse(), (b"" if index == 2 else b"ab" for index in read))
@@ -141,9 +136,9 @@ def test_an_endless_map_is_read_lazily_and_raises_in_order(platform: Embedded, r
     assert next(read) < 10_000
 
 
-@pytest.mark.usefixtures("long_packs")
+@in_its_loop
 async def test_the_asynchronous_client_packs_a_kernel_over_an_asynchronous_iterable(
-    platform: Embedded, rich: Wallet
+    platform: Virtual, rich: Wallet
 ) -> None:
     is_answered = asyncio.Event()
 
@@ -164,24 +159,24 @@ async def test_the_asynchronous_client_packs_a_kernel_over_an_asynchronous_itera
 
 
 def test_a_folder_of_pictures_large_small_and_broken(
-    platform: Embedded, rich: Wallet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    platform: Virtual, rich: Wallet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     rich.save(tmp_path / "ue.key")
     Path("in/sub").mkdir(parents=True)
-    Path("in/large.png").write_bytes(photo())
+    Image.open(io.BytesIO(photo())).convert("L").resize((2_000, 1_600), Image.Resampling.NEAREST).save("in/large.png")
     for name in ("in/a.jpg", "in/sub/b.jpg"):
         Image.open(io.BytesIO(photo())).convert("RGB").resize((40, 30)).save(name)
     for name in ("in/notes.txt", "in/.DS_Store"):
         Path(name).write_text("no picture")
     with platform.client(rich) as ue:
-        whole = ue.run("sobel", Path("in/large.png"))
-    monkeypatch.setattr(tiles, "MAX_SAMPLES", 150_000)
+        whole = ue.compute(order_for_kernel("sobel", Path("in/large.png").read_bytes(), {}))
     places = ("--out-dir", "in/out", "--proof", "proof", "--key", "ue.key", "--node", platform.urls[0])
     monkeypatch.setenv("EDGORA_HOME", str(tmp_path / "home"))
     told = edgora("map", "in", "--kernel", "sobel", *places, status=1)
     assert (told["saved"], [failed["file"] for failed in told["failed"]]) == (3, ["in/notes.txt"])
-    assert Path("in/out/large.png").read_bytes() == whole.content
+    assert Path("in/out/large.png").read_bytes() == from_kernel_output("sobel", whole.output)[0]
+    assert Path("proof").read_text().count('"cuts"') > 1, "it went in tiles"
     assert Image.open("in/out/sub/b.png").size == (40, 30)
     assert edgora("verify", "proof", "--out-dir", "in/out")["ok"]
     Image.open("in/out/large.png").rotate(180).save("in/out/large.png")
@@ -199,7 +194,7 @@ def test_a_folder_of_pictures_large_small_and_broken(
         ("spin", [{}], {"max_cost": "5"}, "max_cost"),
     ],
 )
-def test_a_wrong_call_is_refused_at_once(platform: Embedded, what: Any, items: Any, options: Any, field: str) -> None:
+def test_a_wrong_call_is_refused_at_once(platform: Virtual, what: Any, items: Any, options: Any, field: str) -> None:
     with platform.client() as ue, pytest.raises(Refused) as refusal:
         ue.map(what, items, **options)
     assert refusal.value.field == field

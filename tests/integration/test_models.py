@@ -1,10 +1,8 @@
 """Small models from the SDK and the command line, on a platform that has some of them installed."""
 
-import asyncio
 import json
 import re
 import runpy
-import time
 from pathlib import Path
 
 import numpy as np
@@ -12,17 +10,20 @@ import onnx
 import pytest
 from onnx import helper
 from PIL import Image
+from rich.console import Console
 from typer.testing import CliRunner
 
 import small_models
 from edgora import AsyncClient, Client, ProgramFailed, Refused
 from edgora.cli import app
-from edgora.wire import rest
-from embedded import Embedded, wallet
+from edgora.compute.own_models.folder import ModelFolder
+from edgora.deploy.setup.own_models import install_model
+from integration.users import at_home
 from onnx_runtime import INSTALL_S, onnx_offered
 from small_models import FLOAT, model_of, reference, sample, save
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 RUNTIMES = pytest.mark.parametrize("runtime", ["native", "sandbox"])
 MANUAL = re.findall(
     r"^```python\n(.*?)^```$", (Path(__file__).parents[2] / "docs/models.md").read_text(), re.DOTALL | re.MULTILINE
@@ -37,25 +38,21 @@ def installed(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def servers(tmp_path_factory, installed):
-    home = tmp_path_factory.mktemp("home")
-    wallet().save(home / "ue.key")
-    models = json.dumps([str(path) for path in installed.values()])
-    with onnx_offered(), Embedded(f"models={models}", paced=False) as platform, pytest.MonkeyPatch.context() as env:
-        env.setenv("EDGORA_HOME", str(home))
-        env.setenv("EDGORA_NODE", " ".join(platform.urls))
-        with Client() as edge:
-            end_s = time.monotonic() + INSTALL_S
-            while sum(bool(one.model and one.engine) for one in edge.get("/v1/info", rest.Info).runtimes) < len(
-                installed
-            ):
-                assert time.monotonic() < end_s
-                time.sleep(0.1)
-        yield platform
+def platform(tmp_path_factory, installed):
+    home, folder = map(tmp_path_factory.mktemp, ("home", "own_models"))
+    for path in installed.values():
+        install_model(str(path), ModelFolder(folder), Console(quiet=True))
+    with onnx_offered(), Virtual(settings={"own_models_dir": folder}) as running, at_home(running, home):
+
+        def classes() -> int:
+            return sum(bool(one.get("model") and one["engine"]) for one in running.get("/v1/info").json()["runtimes"])
+
+        running.until(lambda: classes() == len(installed))
+        yield running
 
 
 @pytest.fixture
-def edge(servers, tmp_path, monkeypatch):
+def edge(platform, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with Client() as client:
         yield client
@@ -84,7 +81,7 @@ def test_the_manuals_programs(edge, capsys):
     assert len(capsys.readouterr().out.splitlines()) == 100
 
 
-def test_a_model_runs_natively_where_it_is_installed_and_says_so(servers, installed, tmp_path):
+def test_a_model_runs_natively_where_it_is_installed_and_says_so(platform, installed, tmp_path):
     other = save(small_models.dense(), tmp_path / "dense.onnx", external=True)
     told = []
     with Client(on_progress=told.append) as edge:
@@ -98,7 +95,7 @@ def test_a_model_runs_natively_where_it_is_installed_and_says_so(servers, instal
             assert (outputs.runtime, outputs.result.attempts) == (runtime, 1)
             assert bool(outputs.result.uploaded) == (runtime == "sandbox")
             outputs.save_proof(tmp_path / "proof.json")
-            edgora("verify", tmp_path / "proof.json", "--genesis-id", servers.genesis_id)
+            edgora("verify", tmp_path / "proof.json", "--genesis-id", platform.genesis_id)
         with pytest.raises(Refused, match=r"too few servers have dense\.onnx"):
             edge.model(other, runtime="native").run(inputs)
     assert [tell.sentence for tell in told if tell.stage == "runtime"] == [
@@ -108,13 +105,13 @@ def test_a_model_runs_natively_where_it_is_installed_and_says_so(servers, instal
 
 
 @pytest.mark.parametrize("public", [False, True])
-def test_a_model_is_uploaded_once_for_its_owner_or_for_all(edge, servers, public):
+def test_a_model_is_uploaded_once_for_its_owner_or_for_all(edge, platform, public):
     model = small_models.dense(width=10_000, seed=7 + public)
     path, inputs = save(model, "m.onnx"), sample(model)
     first, second = (edge.model(path, public=public) for _ in "12")
     sent = [one.run(inputs).result for one in (first, second)]
     assert sent[0].uploaded == path.stat().st_size
-    with servers.client() as stranger:
+    with platform.client() as stranger:
         theirs = stranger.model(path, public=public).run(inputs).result
     ids = [result.ticket.offer.files[0].id for result in (*sent, theirs)]
     assert (ids[0] == ids[1], ids[0] == ids[2]) == (True, public)
@@ -122,7 +119,7 @@ def test_a_model_is_uploaded_once_for_its_owner_or_for_all(edge, servers, public
 
 
 @RUNTIMES
-def test_a_map_joins_items_of_equal_shapes_and_finds_the_one_at_fault(edge, servers, installed, runtime):
+def test_a_map_joins_items_of_equal_shapes_and_finds_the_one_at_fault(edge, platform, installed, runtime):
     model = edge.model(installed["tokens"], runtime=runtime)
     items = [sample(small_models.tokens(), n, batch=1 + n % 3, tokens=4 if n < 60 else 5) for n in range(70)]
     items[5] = {"ids": items[5]["ids"]}
@@ -138,7 +135,7 @@ def test_a_map_joins_items_of_equal_shapes_and_finds_the_one_at_fault(edge, serv
     good = [answer for answer in answers if not isinstance(answer, Exception)]
     assert len({answer.result.task for answer in good}) < 35
     assert 0 < sum(answer.cost for answer in good) <= results.progress.cost
-    edgora("verify", "proof.jsonl", "--genesis-id", servers.genesis_id)
+    edgora("verify", "proof.jsonl", "--genesis-id", platform.genesis_id)
 
 
 def test_rows_that_affect_each_other_are_not_joined(edge):
@@ -176,7 +173,7 @@ def test_a_native_run_that_the_budget_cannot_cover_is_not_begun(edge, installed)
     assert (caught.value.field, len(edge.journal.tasks())) == ("max_cost", tasks)
 
 
-def test_the_ready_models_on_the_asynchronous_client(edge, installed):
+def test_the_ready_models_on_the_asynchronous_client(edge, platform, installed):
     texts = [" ".join(["red"] * (n % 7) + ["blue"] * (n % 11)) for n in range(600)]
     photo = Image.new("RGB", (300, 200), "blue")
 
@@ -193,7 +190,7 @@ def test_the_ready_models_on_the_asynchronous_client(edge, installed):
                 ],
             )
 
-    labels, boxes, vectors, counts = asyncio.run(ask())
+    labels, boxes, vectors, counts = platform.run(ask())
     assert ([label.label for label in labels], labels.runtime) == (["blue", "red"], "sandbox")
     assert [(box.label, *box[2:]) for box in boxes] == [("blue", 0, 0, 300, 200)]
     assert vectors.tolist() == [[0, n % 7, 0, n % 11] for n in range(600)]
@@ -201,13 +198,13 @@ def test_the_ready_models_on_the_asynchronous_client(edge, installed):
     assert edge.embed("green " * 20, model=installed["embed"]).tolist() == [0, 0, 16, 0]
 
 
-def test_the_command_line(edge, servers, installed):
+def test_the_command_line(edge, platform, installed):
     classifier, detector = (small_models.ready(task, task) for task in ("classify", "detect"))
     Image.new("RGB", (90, 60), "red").save("red.jpg")
     Path("notes.jpg").write_text("no picture")
     said = edgora("classify", "red.jpg", "--model", classifier, "--top", 1, "--proof", "proof.json")
     assert re.fullmatch(r"red.jpg, computed in the sandbox for .*:\n *99\.9%  red\nproof in proof.json\n", said)
-    edgora("verify", "proof.json", "--genesis-id", servers.genesis_id)
+    edgora("verify", "proof.json", "--genesis-id", platform.genesis_id)
     bad, good = json.loads(edgora("classify", "notes.jpg", "red.jpg", "--model", classifier, "--json", status=1))[
         "photos"
     ]

@@ -1,8 +1,10 @@
 """Your own program, from the SDK and from the command line: limits that grow, the total, files, proofs, interruptions."""
 
 import asyncio
+import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -13,10 +15,15 @@ from msgspec import structs
 from typer.testing import CliRunner, Result
 
 from edgora.cli import app
-from edgora.client import Client, Journal, Program, ProgramFailed, Tell, Wallet
+from edgora.client import Client, Journal, MemoryJournal, Program, ProgramFailed, Tell, Wallet
+from edgora.compute.limits import RunResult
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
-from embedded import ECHO, Embedded, binary, wallet
+from embedded import ECHO, binary
+from integration.users import in_its_loop
+from virtual import Virtual
+
+pytestmark = pytest.mark.virtual
 
 Edgora = Callable[..., Result]
 
@@ -74,7 +81,7 @@ def charged(ue: Client) -> int:
     return sum(int(ue.finish(task).amount) for task in ue.journal.tasks())
 
 
-def test_limits_grow_within_the_total_and_are_remembered(platform: Embedded, rich: Wallet, tmp_path: Path) -> None:
+def test_limits_grow_within_the_total_and_are_remembered(platform: Virtual, rich: Wallet, tmp_path: Path) -> None:
     with platform.client(rich, journal=Journal(tmp_path / "journal")) as ue:
         program = longer_than_a_first_attempt(ue)
         plan = ue.plan(program)
@@ -89,7 +96,7 @@ def test_limits_grow_within_the_total_and_are_remembered(platform: Embedded, ric
 
 
 @pytest.mark.parametrize("status", [0, 1])
-def test_a_program_whose_malloc_failed_gets_more_memory(platform: Embedded, rich: Wallet, status: int) -> None:
+def test_a_program_whose_malloc_failed_gets_more_memory(platform: Virtual, rich: Wallet, status: int) -> None:
     with platform.client(rich) as ue:
         result = ue.run(Program(command(MALLOC.format(status=status)))).check()
     assert (result.stdout, result.attempts, result.reason) == (b"answer\n", 2, "")
@@ -101,7 +108,7 @@ def with_log(change: Callable[[RunLog], RunLog]) -> AbstractContextManager[objec
     return mock.patch.object(RunLog, "pack", lambda log: pack(change(log)))
 
 
-def test_a_false_log_buys_no_second_attempt(platform: Embedded, rich: Wallet) -> None:
+def test_a_false_log_buys_no_second_attempt(platform: Virtual, rich: Wallet) -> None:
     program = Program(command("(call $say)"))
     with platform.client(rich) as ue, with_log(lambda log: structs.replace(log, memory_wanted=1)):
         result = ue.run(program)
@@ -112,14 +119,14 @@ def test_a_false_log_buys_no_second_attempt(platform: Embedded, rich: Wallet) ->
         assert (mapped.ok, len(ue.journal.tasks())) == (True, 2)
 
 
-def test_a_program_that_gave_up_is_not_ok_when_the_log_is_empty(platform: Embedded, rich: Wallet) -> None:
+def test_a_program_that_gave_up_is_not_ok_when_the_log_is_empty(platform: Virtual, rich: Wallet) -> None:
     with platform.client(rich) as ue, with_log(lambda _: RunLog()):
         cramped = ue.run(Program(command(MALLOC.format(status=0)), memory="64MiB"))
         assert (cramped.code, cramped.exit_status) == (ResultCode.MEMORY, 0)
         assert ue.run(Program(command(MALLOC.format(status=0)))).check().stdout == b"answer\n"
 
 
-def test_a_log_that_hides_the_memory_used_is_not_paid_for_again(platform: Embedded, rich: Wallet) -> None:
+def test_a_log_that_hides_the_memory_used_is_not_paid_for_again(platform: Virtual, rich: Wallet) -> None:
     program = Program(command(MALLOC.format(status=1)))
     with platform.client(rich) as ue, with_log(lambda log: structs.replace(log, peak_memory=1, cpu_ms=10**9)):
         fuel = ue.plan(program).first.fuel
@@ -127,7 +134,7 @@ def test_a_log_that_hides_the_memory_used_is_not_paid_for_again(platform: Embedd
         assert ue.plan(program).first.fuel < 4 * fuel, "nor does a false time raise the next reserve"
 
 
-def test_your_own_limit_is_named_with_its_numbers_and_its_option(platform: Embedded, rich: Wallet) -> None:
+def test_your_own_limit_is_named_with_its_numbers_and_its_option(platform: Virtual, rich: Wallet) -> None:
     with platform.client(rich) as ue:
         result = ue.run(Program(command(MALLOC.format(status=1)), memory="64MiB"))
     assert (result.code, result.attempts) == (ResultCode.MEMORY, 1)
@@ -136,7 +143,7 @@ def test_your_own_limit_is_named_with_its_numbers_and_its_option(platform: Embed
 
 
 @pytest.mark.slow
-def test_a_program_that_never_ends_costs_no_more_than_is_allowed(platform: Embedded, rich: Wallet) -> None:
+def test_a_program_that_never_ends_costs_no_more_than_is_allowed(platform: Virtual, rich: Wallet) -> None:
     with platform.client(rich) as ue:
         allowed = ue.plan(Program(command(FOREVER))).quote.maximum * 5
         result = ue.run(Program(command(FOREVER), max_cost=allowed))
@@ -146,13 +153,34 @@ def test_a_program_that_never_ends_costs_no_more_than_is_allowed(platform: Embed
 
 
 @pytest.mark.slow
-def test_each_attempt_is_paid_by_a_lock_of_its_own(platform: Embedded) -> None:
-    keys = wallet()
-    platform.give_ether(keys.address)
+def test_each_attempt_is_paid_by_a_lock_of_its_own(platform: Virtual) -> None:
+    keys = platform.wallet()
     with platform.client(keys, open_lock=platform.lock_opener(keys)) as ue:
         result = ue.run(Program(command(MALLOC.format(status=1)), lock=True))
         assert (result.stdout, result.attempts, charged(ue)) == (b"answer\n", 2, result.cost)
         assert ue.account().balance == "0"
+
+
+def test_a_lost_run_by_lock_is_repeated_and_all_callbacks_stay_in_the_callers_thread() -> None:
+    threads, lost = set[int](), list[object]()
+
+    def noted(call: Callable[..., Any]) -> Callable[..., Any]:
+        return lambda *args: threads.add(threading.get_ident()) or call(*args)
+
+    with Virtual() as platform:
+
+        async def lose_once(run: Any, job: object) -> RunResult:
+            return await run(job) if lost else RunResult(ResultCode.WALL)
+
+        for runner in platform.runners:
+            runner.run = partial(lose_once, runner.run)
+        keys, journal = platform.wallet(), MemoryJournal()
+        journal.note = noted(journal.note)
+        callbacks = {"open_lock": platform.lock_opener(keys), "on_done": lambda done: done.error and lost.append(done)}
+        callbacks = {name: noted(call) for name, call in {**callbacks, "on_progress": str}.items()}
+        with platform.client(keys, journal=journal, **callbacks) as ue:
+            result = ue.run(Program(command("(call $say)"), lock=True), on_result=noted(str))
+    assert (result.stdout, result.attempts, threads) == (b"answer\n", 2, {threading.get_ident()})
 
 
 def interrupt_at(stage: str, times: int = 1) -> Callable[[Tell], None]:
@@ -167,7 +195,7 @@ def interrupt_at(stage: str, times: int = 1) -> Callable[[Tell], None]:
 
 
 @pytest.mark.slow
-def test_ctrl_c_stops_the_task_for_less_than_its_limit(platform: Embedded, rich: Wallet) -> None:
+def test_ctrl_c_stops_the_task_for_less_than_its_limit(platform: Virtual, rich: Wallet) -> None:
     with platform.client(rich, on_progress=interrupt_at("running")) as ue:
         plan = ue.plan(Program(command(FOREVER)))
         with pytest.raises(KeyboardInterrupt):
@@ -180,7 +208,8 @@ def test_ctrl_c_stops_the_task_for_less_than_its_limit(platform: Embedded, rich:
 
 
 @pytest.mark.slow
-async def test_a_cancelled_call_cancels_its_task(platform: Embedded, rich: Wallet) -> None:
+@in_its_loop
+async def test_a_cancelled_call_cancels_its_task(platform: Virtual, rich: Wallet) -> None:
     submitted = asyncio.Event()
     async with platform.async_client(rich, on_progress=lambda told: told.stage == "task" and submitted.set()) as ue:
         plan = await ue.plan(Program(command(FOREVER)))
@@ -193,7 +222,7 @@ async def test_a_cancelled_call_cancels_its_task(platform: Embedded, rich: Walle
     assert ended.state == "REFUNDED" if ended.result is None else ended.result.code == "CANCELLED"
 
 
-def test_a_run_whose_client_died_goes_on_and_pays_once(platform: Embedded, rich: Wallet, tmp_path: Path) -> None:
+def test_a_run_whose_client_died_goes_on_and_pays_once(platform: Virtual, rich: Wallet, tmp_path: Path) -> None:
     with platform.client(rich, journal=Journal(tmp_path / "journal"), on_progress=interrupt_at("task", 2)) as ue:
         program = longer_than_a_first_attempt(ue)
         with pytest.raises(KeyboardInterrupt):
@@ -208,7 +237,7 @@ def test_a_run_whose_client_died_goes_on_and_pays_once(platform: Embedded, rich:
 
 
 @pytest.fixture
-def edgora(platform: Embedded, rich: Wallet, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Edgora:
+def edgora(platform: Virtual, rich: Wallet, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Edgora:
     rich.save(tmp_path / "ue.key")
     monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
     monkeypatch.setenv("EDGORA_NODE", " ".join(platform.urls))

@@ -15,33 +15,34 @@ from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
 from edgora.deploy.chaos.programs import copy_output, copy_program, find_plaintext
-from edgora.ports.faults import Act, FaultOrder, Lie
+from edgora.node.api.middleware.file_faults import FileFaults
+from edgora.ports.faults import Lie
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import LongOffer
 from edgora.wire.tasks.files import CHUNK_BYTES as MIB
-from embedded import Embedded
+from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 
 MARK = b"nobody but the program may read this"
 SIZE = 3 * MIB + 11
 
 
-@pytest.fixture(scope="module")
-def platform() -> Iterator[Embedded]:
-    with Embedded("faults.allowed=true", paced=False) as running:
+@pytest.fixture
+def platform() -> Iterator[Virtual]:
+    with Virtual() as running:
         yield running
 
 
-@pytest.fixture(scope="module")
-def wallets(platform: Embedded) -> list[Wallet]:
+@pytest.fixture
+def wallets(platform: Virtual) -> list[Wallet]:
     return platform.funded_all(2, 10**17)
 
 
 class User:
     """Each run has a new client, which has only the user's keys and journal. Its files go to node 1 first."""
 
-    def __init__(self, platform: Embedded, keys: Wallet, folder: Path) -> None:
+    def __init__(self, platform: Virtual, keys: Wallet, folder: Path) -> None:
         self.platform, self.keys, self.folder = platform, keys, folder
         self.path, self.told = folder / "data.bin", list[Tell]()
         self.write()
@@ -73,19 +74,22 @@ class User:
 
 
 @pytest.fixture
-def user(platform: Embedded, wallets: list[Wallet], tmp_path: Path) -> Iterator[User]:
-    yield User(platform, wallets[0], tmp_path)
-    for node in range(4):
-        act(platform, node, Act.HEAL)
+def user(platform: Virtual, wallets: list[Wallet], tmp_path: Path) -> User:
+    return User(platform, wallets[0], tmp_path)
 
 
-def act(platform: Embedded, node: int, what: Act, lie: Lie | None = None) -> None:
-    platform.run(platform.cluster.faults.act(FaultOrder(node=node, act=what, lie=lie)))
+def make_lie(platform: Virtual, node: int, lie: Lie) -> None:
+    hosts, name = platform.simulated.network.hosts, platform.urls[node].removeprefix("http://")
+    hosts[name] = node, FileFaults(hosts[name][1], lambda: lie)
 
 
-def copies(platform: Embedded, result: Result) -> list[Path]:
+def kill(platform: Virtual, node: int) -> None:
+    platform.run(platform.simulated.kill(node))
+
+
+def copies(platform: Virtual, result: Result) -> list[Path]:
     """Where servers keep the run's input file."""
-    return list(platform.cluster.folder.glob(f"node*/api/files/{result.ticket.offer.files[0].id.hex()}"))
+    return list(platform.simulated.folder.glob(f"*/files/{result.ticket.offer.files[0].id.hex()}"))
 
 
 def with_large_module(user: User, **options: Any) -> Program:
@@ -93,7 +97,7 @@ def with_large_module(user: User, **options: Any) -> Program:
     return Program(copy_program(user.path).module + padding, bytes(8), files={"data": user.path}, **options)
 
 
-def assert_nobody_was_fined(platform: Embedded) -> None:
+def assert_nobody_was_fined(platform: Virtual) -> None:
     servers = platform.get("/v1/servers").json()["items"]
     assert [(server["reputation"]["late"], server["reputation"]["disputed"]) for server in servers] == [(0, 0)] * 4
 
@@ -108,8 +112,7 @@ def test_no_disk_has_plaintext_and_no_file_passes_through_consensus(
     user: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     platform, carried = user.platform, Counter[str]()
-    for node in platform.cluster.nodes:
-        consensus = node.consensus.consensus
+    for consensus in platform.simulated.consensus:
 
         async def call(server: int, request: bytes, timeout_ms: int, real: Any = consensus.call) -> bytes:
             answer = await real(server, request, timeout_ms)
@@ -122,7 +125,7 @@ def test_no_disk_has_plaintext_and_no_file_passes_through_consensus(
     assert result.stdout == copy_output(user.path.read_bytes())
     assert len(copies(platform, result)) >= 2
     assert 0 < carried["bytes"] < SIZE // 32
-    assert not list(find_plaintext([platform.cluster.folder], MARK))
+    assert not list(find_plaintext([platform.simulated.folder], MARK))
 
 
 def test_an_offer_cannot_understate_its_module(user: User, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -138,7 +141,7 @@ def test_a_public_file_is_stored_as_it_is_and_once_for_all(user: User, wallets: 
     other = User(user.platform, wallets[1], tmp_path / "other")
     shutil.copy(user.path, other.path)
     assert [user.run(public=True, source=3).uploaded, other.run(public=True).uploaded] == [SIZE, 0]
-    assert list(find_plaintext([user.platform.cluster.folder], b"everybody may read this"))
+    assert list(find_plaintext([user.platform.simulated.folder], b"everybody may read this"))
 
 
 def test_a_folder_of_many_odd_files_is_one_upload(user: User) -> None:
@@ -163,7 +166,7 @@ def test_a_file_that_is_gone_is_uploaded_again(user: User) -> None:
 
 def test_an_executor_repairs_its_damaged_copy_from_another_server(user: User) -> None:
     first = user.run(verify=True)
-    (own,) = (path for path in copies(user.platform, first) if f"node{first.servers[0]}" in path.parts)
+    (own,) = (path for path in copies(user.platform, first) if path.parts[-3] == str(first.servers[0]))
     whole = own.read_bytes()
     own.write_bytes(whole[:-100] + bytes(100))
     assert len(copies(user.platform, first)) > 1
@@ -190,7 +193,7 @@ def test_a_result_comes_from_another_holder_if_one_loses_or_falsifies_a_chunk(us
             if filed is not None:
                 liars.extend(node for node in range(4) if node != filed["holders"][-1])
             for node in liars:
-                act(user.platform, node, Act.LIE, lie)
+                make_lie(user.platform, node, lie)
 
     tasks, liars = list[str](), list[int]()
     with user.client(lie_once_filed) as client:
@@ -199,7 +202,7 @@ def test_a_result_comes_from_another_holder_if_one_loses_or_falsifies_a_chunk(us
 
 
 def test_after_a_full_disk_in_mid_upload_another_server_takes_the_file(user: User) -> None:
-    act(user.platform, 1, Act.LIE, Lie.FULL_MID_UPLOAD)
+    make_lie(user.platform, 1, Lie.FULL_MID_UPLOAD)
     result = user.run()
     assert result.ticket.offer.source != 1
     assert result.attempts == 1
@@ -209,7 +212,7 @@ def test_after_a_full_disk_in_mid_upload_another_server_takes_the_file(user: Use
 def test_a_source_that_dies_after_the_upload_costs_one_more_upload(user: User) -> None:
     def kill_the_source(tell: Tell) -> None:
         if tell.stage == "uploaded" and tell.sentence.startswith(user.platform.urls[1]):
-            act(user.platform, 1, Act.KILL)
+            kill(user.platform, 1)
 
     with user.client(kill_the_source) as client:
         result = user.run(client)
@@ -222,7 +225,7 @@ def test_a_source_that_dies_with_the_task_costs_nothing_more(user: User) -> None
     def kill_the_source(tell: Tell) -> None:
         if tell.stage == "assigned" and not killed:
             killed.append(first.ticket.offer.source)
-            act(user.platform, killed[0], Act.KILL)
+            kill(user.platform, killed[0])
             held.close()
 
     killed: list[int] = []

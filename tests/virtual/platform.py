@@ -4,9 +4,10 @@ import asyncio
 import os
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, nullcontext
 from functools import partial
 from typing import Any, TypeVar
+from unittest import mock
 
 import httpx2
 
@@ -14,6 +15,8 @@ from edgora.client import Wallet
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.simulated import SimulatedPlatform, sandbox_runner
 from edgora.deploy.simulated.seeds import Entropy, known_sealing_key
+from edgora.gateway.access import AccessMiddleware
+from edgora.gateway.jobs import Job, Jobs
 from edgora.gateway.server import serve
 from edgora.gateway.settings import GatewaySettings
 from edgora.ports.runner import Runner
@@ -101,9 +104,26 @@ class Virtual(Hosted):
     def gateway(self, wallet: Wallet | None = None, **settings: Any) -> Iterator[httpx2.Client]:
         """Yield an HTTP client of a gateway. That has a real port, so other libraries' clients reach it too."""
         served = serve(GatewaySettings(**{"port": 0, **settings}), self.urls, wallet or self.wallet())
+        start, answer = Jobs.start, AccessMiddleware.__call__
+
+        async def answer_in_time(middleware: AccessMiddleware, scope: Any, *channel: Any) -> None:
+            async with self._time_passes() if scope["method"] == "GET" else nullcontext():  # it may ask a node
+                await answer(middleware, scope, *channel)
+
+        async def follow(task: asyncio.Task[None]) -> None:
+            async with self._time_passes():
+                await asyncio.wait([task])
+
+        def start_followed(*args: Any, **options: Any) -> Job:
+            """Nothing tells that a caller waits at its socket. If time always passed, a slow one would be timed out."""
+            job = start(*args, **options)
+            self.loop.create_task(follow(job.task))
+            return job
+
         with (
+            mock.patch.object(Jobs, "start", start_followed),
+            mock.patch.object(AccessMiddleware, "__call__", answer_in_time),
             self.entered(served) as url,
-            self.entered(self._time_passes()),  # nothing tells that a thread waits at its socket
             httpx2.Client(base_url=url, timeout=None, trust_env=False) as http,
         ):
             yield http

@@ -1,0 +1,44 @@
+"""Programs in processes of their own, which cannot reach a platform in virtual time."""
+
+import asyncio
+import random
+import subprocess
+import sys
+
+import pytest
+
+from edgora import AsyncClient
+from embedded import Embedded
+from integration.test_manual import blocks
+from integration.users import at_home
+from python_runtime import INSTALL_S, python_offered
+
+pytestmark = [pytest.mark.realtime, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def platform(tmp_path_factory):
+    with python_offered(), Embedded() as running, at_home(running, tmp_path_factory.mktemp("home")):
+        yield running
+
+
+async def test_programs_of_one_user_run_side_by_side() -> None:
+    program = (
+        "from edgora import Client\nimport random\nwith Client() as e: print(*(e.call(random.random) for _ in 'abcd'))"
+    )
+    with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE) as other:
+        async with AsyncClient() as first, AsyncClient() as second:
+            numbers = []
+            while other.poll() is None and len(numbers) < 40:
+                numbers += await asyncio.gather(first.call(random.random), second.call(random.random))
+        theirs = list(map(float, other.stdout.read().split()))
+    assert (other.returncode, len(theirs)) == (0, 4)
+    assert len({*numbers, *theirs}) == len(numbers) + 4
+
+
+def test_the_readmes_program(platform, tmp_path, monkeypatch):
+    [program] = blocks("README.md", "python")
+    (tmp_path / "first.py").write_text(program)
+    monkeypatch.setenv("EDGORA_HOME", str(tmp_path / "home"))
+    monkeypatch.setenv("EDGORA_NODE", platform.urls[0])
+    assert subprocess.check_output([sys.executable, "first.py"], cwd=tmp_path, text=True) == "478 5965321\n"
