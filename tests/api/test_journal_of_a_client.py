@@ -1,15 +1,16 @@
 """What a client takes up from its journal, and what a long journal costs it."""
 
+import asyncio
 import json
 import shutil
 import sqlite3
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 import pytest
 import pytest_asyncio
 
-from edgora import AsyncClient, Journal, Program
+from edgora import AsyncClient, Journal, Program, order_for_kernel
 from edgora.deploy.simulated import SimulatedPlatform, sandbox_runner
 from embedded import binary
 
@@ -59,6 +60,35 @@ async def test_results_are_taken_up_only_if_their_client_was_never_closed(platfo
     edge = restarted(platform, edge)
     others.append(await work(edge))
     assert sorted(edge.journal.tasks()) == sorted(got + others)
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+async def test_equal_runs_that_were_interrupted_together_each_go_on(platform, tmp_path: Path, is_stored: bool) -> None:
+    edge = platform.user(journal=Journal(tmp_path / "journal") if is_stored else None)
+    failing = [edge.run(PROGRAM, on_result=lambda _: 1 / 0) for _ in range(3)]
+    await asyncio.gather(*failing, program(edge), return_exceptions=True)
+    again = await asyncio.gather(*(program(edge) for _ in range(3)))
+    assert (len(set(again)), len(edge.journal.tasks())) == (3, 4)
+
+
+async def test_an_ended_map_takes_nothing_of_the_budget_of_another(platform, tmp_path: Path) -> None:
+    edge = platform.user(journal=Journal(tmp_path / "home/journal"))
+
+    async def cost(user: AsyncClient, seeds: Sequence[int], **limits: int) -> int:
+        items = [{"rounds": 100_000, "seed": seed} for seed in seeds]
+        results = user.map("spin", items, fuel_limit=order_for_kernel("spin", b"", items[0]).fuel_limit, **limits)
+        assert len([result async for result in results]) == len(seeds)
+        return results.progress.cost
+
+    whole = await cost(edge, range(12))
+    assert await cost(restarted(platform, edge), [0, 20, 21], max_cost=whole * 3 // 4) < whole // 2
+
+
+async def test_a_paid_task_stays_paid_when_it_is_taken_up(platform, tmp_path: Path) -> None:
+    edge = platform.user(journal=Journal(tmp_path / "home/journal"))
+    await edge.finish(task := await program(edge))
+    edge = restarted(platform, edge)
+    assert (await program(edge), await edge.resume()) == (task, [])
 
 
 async def test_a_client_that_lives_long_keeps_only_its_latest_results_on_disk(platform, tmp_path: Path) -> None:

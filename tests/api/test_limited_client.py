@@ -8,6 +8,7 @@ import pytest_asyncio
 
 from api.test_simulated_platform import ORDER
 from edgora import Program, Refused
+from edgora.client.tools import KernelWork
 from edgora.deploy.simulated import SimulatedPlatform, sandbox_runner
 from embedded import binary
 
@@ -57,6 +58,8 @@ async def test_no_argument_gets_around_a_limit(platform) -> None:
         ("price", lambda: thrifty.submit(ORDER, quote)),
         ("price", lambda: thrifty.run(Program(MODULE, price=3, max_price=9))),
         ("price", lambda: thrifty.run("spin", price=3)),
+        ("memory", lambda: edge.run(KernelWork("spin"), memory=1)),
+        ("typo", lambda: edge.run(KernelWork("spin"), typo=1)),
         ("memory", lambda: small.compute(ORDER)),
         ("memory", lambda: small.run(program)),
         ("memory", lambda: small.run("spin")),

@@ -290,11 +290,12 @@ export class Ticket {
         await this.journal.saveRecord(this.id, number, { ...record, stage: "delivered" });
         return { ...delivery, salt: record.salt };
       }
-      const { confirmLoss, isRepeated } = await import("./tasks/losses.js");
+      const { avoidSource, confirmLoss, isRepeated } = await import("./tasks/losses.js");
       const isWanted = orders && !this.entry.cancelled && isRepeated(delivery.reason, losses, this.entry.wishes);
       if (!isWanted || !(delivery.isCertain || (await confirmLoss(this.session, record.task)))) {
         throw refused(`the task ended without a result: ${delivery.why}`, { field: "task", fix: "nothing was charged; submit it again" });
       }
+      await this.#retry(() => avoidSource(this.session, JSON.parse(record.submission).offer.source, delivery.state));
       this.#report("again", `nothing was charged, and it is sent again: ${delivery.why}`);
       task = this.#retry(() => this.#submitTask(number, orders, record.task));
     }

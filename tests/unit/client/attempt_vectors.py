@@ -10,7 +10,7 @@ from edgora.client.maps.schedule import Ending, Schedule
 from edgora.client.maps.sizing import Declared, Place, Unit
 from edgora.client.programs.ladder import Ladder, Needs, Rung
 from edgora.client.programs.tops import payable_run_ms
-from edgora.client.tasks.losses import is_lost, may_repeat
+from edgora.client.tasks.losses import blames_source, is_lost, may_repeat
 from edgora.wire.market.transactions import MarketParams
 from edgora.wire.reasons import SENTENCES
 
@@ -36,7 +36,12 @@ def tasks_sent(reason: str | None, deadline_ms: int | None) -> int:
 
 def losses() -> Iterator[dict[str, Any]]:
     for reason, deadline_ms in product((*SENTENCES, None), (None, 60_000)):
-        yield {"reason": reason, "deadlineMs": deadline_ms, "tasks": tasks_sent(reason, deadline_ms)}
+        yield {
+            "reason": reason,
+            "deadlineMs": deadline_ms,
+            "tasks": tasks_sent(reason, deadline_ms),
+            "blamesSource": blames_source(reason),
+        }
 
 
 def ladders() -> Iterator[dict[str, Any]]:

@@ -107,7 +107,11 @@ def kernel_driver(
     """Return the driver of a map over one file. See `Client.run`."""
     options = dict(keywords)
     budget = _budget(options.pop("max_cost", None), limits)
-    work = _kernel_work(kernel, options, limits) if isinstance(kernel, str) else kernel_within(kernel, limits)
+    if isinstance(kernel, str):
+        work = _kernel_work(kernel, options, limits)
+    else:
+        refuse_unknown(options, "a KernelWork", fix="give it to the KernelWork")
+        work = kernel_within(kernel, limits.tightened(options))
     settings = Settings(
         budget=budget,
         total=1,

@@ -23,7 +23,7 @@ from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.results import ProgramFailed, needs_of, result_of
 from edgora.client.tasks.delivery import Delivery, NoResult, await_delivery, longest_wait_ms, most_cost
 from edgora.client.tasks.flow import RETENTION_MS, resend, submit_with_files
-from edgora.client.tasks.losses import confirm_loss, is_lost
+from edgora.client.tasks.losses import blames_source, confirm_loss, is_lost
 from edgora.client.tasks.offers import top_up
 from edgora.client.tasks.sources import bring_files
 from edgora.client.tasks.ticket import Ticket, ticket_of
@@ -298,7 +298,7 @@ class Attempts:
         ticket, has_ended = ticket_of(task, dict(fields)), "most" in fields
         settling = int(fields["reserve"]) - ticket.offer.max_cost
         is_kept = (yield UnixTime()) < ticket.offer.deadline_ms + RETENTION_MS
-        unknown = Ending(is_lost=True, cost=int(fields.get("cost", 0)), most=attempt.reserve)
+        unknown = Ending(is_lost=True, cost=min(int(fields.get("cost", 0)), attempt.reserve), most=attempt.reserve)
         if fields["units"] != units_field(attempt.start, attempt.units):  # the items have changed
             if is_kept and not has_ended:
                 yield from self.abandon([task])
@@ -359,7 +359,7 @@ class Attempts:
         if not (error.is_certain or (yield from confirm_loss(session, ticket.task))):
             return ending._replace(most=attempt.reserve)  # it may still be paid
         # The source may be gone, and servers that could not fetch from it get none of its tasks for a while.
-        if attempt.is_given_up or error.doubts_source or error.reason in {"EXPIRED", "UNAVAILABLE"}:
+        if attempt.is_given_up or error.doubts_source or blames_source(error.reason):
             for server in session.listing.servers if session.listing else ():
                 if server.id == source and (url := server_url(session, server)) is not None:
                     yield from demote_node(session, url)

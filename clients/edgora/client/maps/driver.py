@@ -20,7 +20,7 @@ from edgora.client.maps.attempts import Accepted, Attempts, Checked, Ended, Shor
 from edgora.client.maps.memory import Interrupted, ResultFolder, interrupted_map, units_field
 from edgora.client.maps.progress import Bar, MapProgress
 from edgora.client.maps.proof import ProofWriter
-from edgora.client.maps.resuming import with_outgrown
+from edgora.client.maps.resuming import with_outgrown, without_old_costs
 from edgora.client.maps.schedule import Schedule
 from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.work import Work
@@ -213,7 +213,8 @@ class Driver:
             earlier = interrupted_map((yield ReadJournal()), key, hex0x(trust.id), session.open_runs) or earlier
         session.open_runs.add(earlier.id)
         self._claims.append(earlier.id)
-        return with_outgrown(earlier)
+        earlier = with_outgrown(earlier)
+        return earlier if self.is_single else without_old_costs(earlier)
 
     def _begin(self, first: Unit, post: Callable[[Any], None]) -> Flow[tuple[Schedule, Attempts]]:
         session, work = self._session, self._work

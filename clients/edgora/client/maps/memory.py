@@ -30,7 +30,7 @@ from edgora.client.maps.schedule import Recalled
 from edgora.client.maps.sizing import Unit
 from edgora.client.programs.ladder import Rung
 from edgora.client.tasks.delivery import Delivery
-from edgora.client.tasks.records import Entries, Indexed, Record, all_with, newest_with
+from edgora.client.tasks.records import Entries, Indexed, Record, all_with, open_maps
 from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, results_folder
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import Refused
@@ -61,19 +61,18 @@ def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Claims
     """Return the map with this key that is to go on, if there is one that is not among those `running`.
 
     A program that was killed makes its calls again in their order. So the maps that it had ended come first, and then
-    the newest, unless that has ended.
+    the others, oldest first.
     """
     for map_id in entries.orphans(key) if isinstance(entries, Indexed) else ():
         own = {} if map_id in running else dict(all_with(entries, "map", map_id))
         if any(fields["genesis_id"] == genesis_id for fields in own.values()):
             return _recall(map_id, own)
-    _, newest = next(newest_with(entries, "map_key", key), (b"", None))
-    if newest is None or newest["map"] in running or newest["genesis_id"] != genesis_id:
-        return None
-    if any(fields.get("closed") for _, fields in newest_with(entries, "map", newest["map"])):
-        return None  # one of its last attempts says so, which spares reading the others
-    own = dict(all_with(entries, "map", newest["map"]))
-    return None if any(fields.get("closed") for fields in own.values()) else _recall(newest["map"], own)
+    for map_id in open_maps(entries, key):
+        own = {} if map_id in running else dict(all_with(entries, "map", map_id))
+        is_closed = any(fields.get("closed") for fields in own.values())  # another process may just have ended it
+        if not is_closed and any(fields["genesis_id"] == genesis_id for fields in own.values()):
+            return _recall(map_id, own)
+    return None
 
 
 def _recall(map_id: str, own: Mapping[bytes, Record]) -> Interrupted:

@@ -11,7 +11,7 @@ from edgora.client.programs.ladder import Rung
 from edgora.client.tasks.records import all_with, newest_with
 from edgora.client.tasks.ticket import ticket_of
 
-__all__ = ["adopt_released_run", "with_outgrown"]
+__all__ = ["adopt_released_run", "with_outgrown", "without_old_costs"]
 
 
 def with_outgrown(earlier: Interrupted) -> Interrupted:
@@ -30,6 +30,14 @@ def with_outgrown(earlier: Interrupted) -> Interrupted:
             outgrown.append(Recalled(start, start + 1, rung, int(fields["most"]), task))
             cost, most = cost - int(fields["cost"]), most - int(fields["most"])
     return Interrupted(earlier.id, [*spans, *outgrown], entries, cost, most)
+
+
+def without_old_costs(earlier: Interrupted) -> Interrupted:
+    """A map that had ended may be another one with the same first item. Only its tasks that are of use will count."""
+    if not any(fields.get("closed") for fields in earlier.entries.values()):
+        return earlier
+    recalled = [one._replace(reserve=0) if "most" in earlier.entries[one.task] else one for one in earlier.recalled]
+    return earlier._replace(recalled=recalled, cost=0, most=0)
 
 
 def adopt_released_run(session: Session, request: str, key: str, unit: Unit, settling: int) -> Flow[None]:

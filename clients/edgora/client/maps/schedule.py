@@ -339,6 +339,8 @@ class Schedule:
             return False
         if not span.recalled and any(a.accepted_ms is None and a.recalled is None for a in self._live):
             return False
+        if not span.recalled and any(a.recalled and not a.reserve for a in self._live):  # its cost is yet to be counted
+            return False
         packs = {attempt.span for attempt in self._live if attempt.is_wanted}
         if span in packs or not packs:
             return True

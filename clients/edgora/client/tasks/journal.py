@@ -16,7 +16,7 @@ from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 from typing import Any, cast
 
-from edgora.client.tasks.records import FINAL_STAGES, Entries, Indexed, Key, Record
+from edgora.client.tasks.records import FINAL_STAGES, Entries, Indexed, Key, Record, stage_after
 from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 from edgora.client.tasks.stored.handover import Handover, orphans
@@ -34,6 +34,7 @@ class MemoryJournal:
 
     def note(self, task: bytes, stage: str, fields: Mapping[str, Any]) -> None:
         """Record that a task has reached `stage`, and add `fields` to those noted earlier."""
+        stage = stage_after(self._tasks.get(task), stage)
         self._tasks.setdefault(task, {}).update(fields, stage=stage)
 
     def task(self, task: bytes) -> dict[str, Any] | None:
@@ -121,6 +122,11 @@ class _Stored(Indexed):
         # Left to itself, SQLite may read the whole table to save the sorting.
         clause = "INDEXED BY tasks_by_unfinished_until_ms WHERE unfinished_until_ms > ? ORDER BY number"
         return table.select(self._database, clause, (now_ms,))
+
+    def open_maps(self, key: str) -> list[str]:
+        return [
+            row[0] for row in self._database.run("SELECT map FROM open_maps WHERE map_key = ? ORDER BY number", (key,))
+        ]
 
     def orphans(self, key: str) -> Iterator[str]:
         return orphans(self._database, key, _unix_ms())

@@ -16,7 +16,7 @@ from edgora.client.tasks.watch import has_ended_empty
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NoRoute, NotFound
 
-__all__ = ["REPEATS", "confirm_loss", "is_lost", "may_repeat"]
+__all__ = ["REPEATS", "blames_source", "confirm_loss", "is_lost", "may_repeat"]
 
 REPEATS = 3
 """How often the same work is sent again with the same limits."""
@@ -34,6 +34,11 @@ def may_repeat(deadline: float | None, *, lock: bool = False) -> bool:
 def is_lost(reason: str | None) -> bool:
     """Return whether the ledger's reason for the end is not the work's, so that the same task may succeed."""
     return reason not in _LASTING_REASONS
+
+
+def blames_source(reason: str | None) -> bool:
+    """Return whether the repeat should have another source."""
+    return reason in {"EXPIRED", "UNAVAILABLE"}
 
 
 def confirm_loss(session: Session, task: bytes, *, or_unknown: bool = False) -> Flow[bool]:

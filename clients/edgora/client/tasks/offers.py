@@ -32,7 +32,7 @@ from edgora.client.network.steps import Entropy, Flow, Tell, UnixTime
 from edgora.client.tasks.inputs import cache_input, upload_input, upload_module_to, upload_options
 from edgora.crypto.seal import ContentKey, Context, Envelope, seal
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.errors import EdgoraError, NoSource, Refused
 from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.transactions import Offer, OfferFlag
 from edgora.wire.tasks.files import CHUNK_BYTES
@@ -155,7 +155,7 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
     platform = yield from get_listing(session, CACHE_TTL_MS)
     source = next((server for server in platform.servers if server.id == bid.source), None)
     if source is None:
-        raise Refused(f"there is no server {bid.source}", field="source", fix="leave the choice to the client")
+        raise NoSource(f"there is no server {bid.source}", field="source", fix="leave the choice to the client")
     source_key = trust.server_key(source)
     deadline_ms = bid.deadline_ms
     if bid.patience_ms:  # the time allowed until the deadline; count it from now, because the quote may be old

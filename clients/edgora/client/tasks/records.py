@@ -18,6 +18,8 @@ __all__ = [
     "holds_money",
     "is_under_way",
     "newest_with",
+    "open_maps",
+    "stage_after",
     "unfinished",
     "unfinished_until_ms",
 ]
@@ -102,6 +104,9 @@ class Indexed(Mapping[bytes, Mapping[str, Any]]):
     def unfinished(self, now_ms: int) -> list[tuple[bytes, Record]]: ...
 
     @abstractmethod
+    def open_maps(self, key: str) -> list[str]: ...
+
+    @abstractmethod
     def orphans(self, key: str) -> Iterator[str]:
         """Yield the maps of this key that have ended, but whose client was killed before it closed. Oldest first."""
 
@@ -123,6 +128,21 @@ def all_with(entries: Entries, field: Key, value: str) -> list[tuple[bytes, Reco
     if isinstance(entries, Indexed):
         return list(entries.newest_with(field, value))[::-1]
     return [(task, record) for task, record in _records(entries).items() if record.get(field) == value]
+
+
+def open_maps(entries: Entries, key: str) -> list[str]:
+    """Return the maps of this key that are not closed, oldest first."""
+    if isinstance(entries, Indexed):
+        return entries.open_maps(key)
+    recent = [record for _, record in newest_with(entries, "map_key", key)]
+    closed = {record["map"] for record in recent if record.get("closed")}
+    return list(dict.fromkeys(record["map"] for record in reversed(recent) if record["map"] not in closed))
+
+
+def stage_after(earlier: Mapping[str, Any] | None, stage: str) -> str:
+    """A task that is paid or refunded stays so, though its result is fetched again."""
+    is_over = earlier is not None and earlier["stage"] in {"settled", "refunded"}
+    return str(earlier["stage"]) if earlier and is_over and stage in {"accepted", "delivered"} else stage
 
 
 def unfinished(entries: Entries, now_ms: int) -> list[tuple[bytes, Record]]:

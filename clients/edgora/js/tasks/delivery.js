@@ -45,7 +45,7 @@ class Unconfirmed extends EdgoraError {}
  * Wait for the result, verify it against the quorum's certificate, and decrypt it. Dispute it if decryption fails.
  *
  * If the task ended without a result, return `why` in words, the ledger's `reason`, and `isCertain`: whether more nodes
- * have said so than may lie.
+ * have said so than may lie. `state` is the task's last.
  * @param {Session} session
  * @param {TaskRecord} record
  * @param {boolean} isOwnModule whether the module is the user's own; if so, the run's log is fetched too
@@ -106,7 +106,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
         session.demoteNode(sender); // or it stays ahead of all that were silent a moment ago
       }
     } else if (hasEndedEmpty(state)) {
-      if (endReports.recordReport()) return { why: lastWhy, reason: state.reason?.code ?? null, isCertain: endReports.isCertain };
+      if (endReports.recordReport()) return { why: lastWhy, reason: state.reason?.code ?? null, isCertain: endReports.isCertain, state };
     } else {
       endReports.recordDenial();
       failures = 0; // only all nodes in a row end the wait: one liar is asked many times during a long one

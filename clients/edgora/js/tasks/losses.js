@@ -45,3 +45,15 @@ export async function confirmLoss(session, task) {
   }
   return false;
 }
+
+/**
+ * Ask the source of a lost task last for a while, if it may be gone or have kept the task from the other servers.
+ * @param {import("../account/session.js").Session} session @param {number} source @param {any} state
+ */
+export async function avoidSource(session, source, { reason, executor, reopened }) {
+  if (!["EXPIRED", "UNAVAILABLE"].includes(reason?.code) && !(reopened && executor !== source)) return;
+  const server = (await session.getListing(Infinity)).servers.find(({ id }) => id === source);
+  const url = server && session.serverUrl(server);
+  if (url) session.demoteNode(url);
+  session.clearCache();
+}

@@ -7,7 +7,7 @@ import { test } from "node:test";
 
 import { firstRung, fuelSteps, ladderWithin, rungAbove } from "../../../../clients/edgora/js/programs/ladder.js";
 import { payableRunMs } from "../../../../clients/edgora/js/programs/plans.js";
-import { confirmLoss, isRepeated } from "../../../../clients/edgora/js/tasks/losses.js";
+import { avoidSource, confirmLoss, isRepeated } from "../../../../clients/edgora/js/tasks/losses.js";
 
 const { losses, ladders, vouchers } = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
 
@@ -16,6 +16,15 @@ test("work whose tasks end without a result is sent equally often", () => {
     let sent = 1;
     while (isRepeated(reason, sent, { deadlineMs })) sent += 1;
     assert.equal(sent, tasks, `${reason} ${deadlineMs}`);
+  }
+});
+
+test("the same losses make the client avoid their source", async () => {
+  for (const { reason, blamesSource } of losses) {
+    const demoted = [];
+    const session = { getListing: async () => ({ servers: [{ id: 1 }] }), serverUrl: () => "one", demoteNode: (url) => demoted.push(url), clearCache() {} };
+    await avoidSource(session, 1, { reason: reason && { code: reason }, executor: 2, reopened: 0 });
+    assert.deepEqual(demoted, blamesSource ? ["one"] : []);
   }
 });
 

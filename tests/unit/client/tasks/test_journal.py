@@ -127,7 +127,7 @@ def test_a_database_that_is_damaged_or_of_a_later_release_is_refused_and_left_al
     Journal(path).close()
     file = Path(f"{path}.sqlite")
     with closing(sqlite3.connect(file)) as database:
-        database.execute("PRAGMA user_version = 2")
+        database.execute("PRAGMA user_version = 3")
     for content, fix in ((file.read_bytes(), "upgrade"), (b"something else" * 100, "move the file away")):
         file.write_bytes(content)
         with pytest.raises(Refused, match=r"ue\.journal\.sqlite") as refused:
@@ -140,7 +140,7 @@ def test_other_columns_are_another_format(path: Path) -> None:
     Journal(path).close()
     with closing(sqlite3.connect(f"{path}.sqlite")) as database:
         query = "SELECT user_version, count(*) FROM pragma_user_version, pragma_table_info('tasks')"
-        assert database.execute(query).fetchone() == (1, 46)
+        assert database.execute(query).fetchone() == (2, 46)
 
 
 # ---- released clients

@@ -29,6 +29,7 @@ def forget_some(database: Database, now_ms: int) -> None:
             touched_ms = now_ms
         if touched_ms < due_ms:
             database.run(f"DELETE FROM tasks WHERE {together}", (name,))
+            database.run("DELETE FROM open_maps WHERE map = ?", (map_id,))
         else:
             database.run(f"UPDATE tasks SET touched_ms = ? WHERE {together}", (touched_ms, name))
 

@@ -5,13 +5,13 @@ from typing import Any, cast, get_args, get_origin, get_type_hints
 
 import msgspec
 
-from edgora.client.tasks.records import Key, Record, unfinished_until_ms
+from edgora.client.tasks.records import Key, Record, stage_after, unfinished_until_ms
 from edgora.client.tasks.stored.database import Database
 from edgora.wire.errors import Refused
 
 __all__ = ["newest_first", "prepare", "read", "select", "write"]
 
-_FORMAT = 1
+_FORMAT = 2
 """A change of `Record` or of `_SCHEMA` is a new format, and needs a step in `prepare`."""
 _KINDS: Mapping[str, type] = {name: get_origin(hint) or hint for name, hint in get_type_hints(Record).items()}
 _SQL_TYPES: Mapping[type, str] = {str: "TEXT", int: "INTEGER", bool: "INTEGER", list: "TEXT"}
@@ -34,6 +34,12 @@ _SCHEMA = (
     )""",
     "CREATE INDEX handed_by_client ON handed (client, map_key)",
     "CREATE INDEX handed_by_until_ms ON handed (until_ms)",
+)
+_SINCE_FORMAT_2 = (
+    "CREATE TABLE open_maps (number INTEGER PRIMARY KEY, map TEXT NOT NULL UNIQUE, map_key TEXT NOT NULL)",
+    "CREATE INDEX open_maps_by_map_key ON open_maps (map_key)",
+    """INSERT INTO open_maps (map, map_key) SELECT map, map_key FROM tasks WHERE map NOTNULL AND map_key NOTNULL
+        GROUP BY map HAVING total(closed) = 0 ORDER BY min(number)""",
     f"PRAGMA user_version = {_FORMAT}",
 )
 _MOST_ROWS = 1_024
@@ -45,9 +51,9 @@ def prepare(database: Database) -> None:
     if found > _FORMAT:
         detail = f"journal {database.path} has format {found}, and this release reads {_FORMAT}"
         raise Refused(detail, field="journal", fix="upgrade Edgora")
-    if not found:
+    if found < _FORMAT:
         with database.transaction():
-            for statement in _SCHEMA:
+            for statement in _SINCE_FORMAT_2 if found else (*_SCHEMA, *_SINCE_FORMAT_2):
                 database.run(statement)
 
 
@@ -77,7 +83,13 @@ def newest_first(
 def write(database: Database, task: bytes, fields: Mapping[str, Any], now_ms: int) -> None:
     """Add fields to a task's record, inside a transaction. They include the stage."""
     earlier = read(database, task)
+    fields = {**fields, "stage": stage_after(earlier, fields["stage"])}
     record = {**(earlier or {}), **fields}
+    if _has_column("map", map_id := record.get("map")):
+        if fields.get("closed"):
+            database.run("DELETE FROM open_maps WHERE map = ?", (map_id,))
+        elif _has_column("map_key", key := fields.get("map_key")):
+            _note_open(database, map_id, key)
     remarks = {name: value for name, value in record.items() if not _has_column(name, value)}
     cells = {name: None if name in remarks else _cell(value) for name, value in fields.items() if name in _KINDS}
     cells["remarks"] = _cell(remarks or None)
@@ -87,6 +99,12 @@ def write(database: Database, task: bytes, fields: Mapping[str, Any], now_ms: in
         database.run(f"INSERT INTO tasks ({names}, task) VALUES ({marks}, ?)", (*cells.values(), task))
     else:
         database.run(f"UPDATE tasks SET ({names}) = ({marks}) WHERE task = ?", (*cells.values(), task))
+
+
+def _note_open(database: Database, map_id: object, key: object) -> None:
+    known = "SELECT 1 FROM open_maps WHERE map = ?", "SELECT 1 FROM tasks WHERE map = ? AND closed LIMIT 1"
+    if not any(database.run(query, (map_id,)) for query in known):
+        database.run("INSERT INTO open_maps (map, map_key) VALUES (?, ?)", (map_id, key))
 
 
 def _has_column(name: str, value: object) -> bool:
