@@ -6,6 +6,7 @@ from pathlib import Path
 from consortium import SMALL_SEGMENTS, Consortium, Wires
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.wire.ledger.blocks import Certificate, SignedTx
+from waiting import eventually
 
 LIMIT_S = 800
 
@@ -63,9 +64,7 @@ class Cluster:
 
     async def certified(self, index: int) -> Certificate:
         """The first commit certificate that a node stores: a block may be stored before a later one's covers it."""
-        async with asyncio.timeout(LIMIT_S):
-            while (found := self.nodes[index].store.certificate_from(1)) is None:
-                await asyncio.sleep(0.01)  # no event tells of a certificate alone
+        found = await eventually(lambda: self.nodes[index].store.certificate_from(1), 0.01)
         return found[1]
 
     async def send(self, index: int, tx: SignedTx, tx_hash: bytes) -> None:

@@ -63,7 +63,7 @@ def folder(platform: Embedded, tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.mark.slow
+@pytest.mark.timeout(300)  # each of its commands is a process
 def test_every_command_of_the_page_works(platform: Embedded, folder: Path) -> None:
     script = "\n".join(re.findall(r"^```sh\n(.*?)^```$", PAGE.read_text(), re.DOTALL | re.MULTILINE))
     url = platform.cluster.chain.url or ""

@@ -196,10 +196,6 @@ class Bench:
     async def receive(self, message: Any, peer: int = 1, lane: TrafficClass = TrafficClass.CONSENSUS) -> None:
         await self.driver.received(peer, lane, encode_message(message))
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        while not condition():
-            await asyncio.sleep(0.001)
-
     def syncs(self) -> int:
         return sum(move[0] == "sync" for move in self.moves)
 

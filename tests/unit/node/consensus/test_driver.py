@@ -10,6 +10,7 @@ from edgora.node.consensus.driver import Driver
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.pbft import GetBody, TrafficClass, TxGossip, encode_message
 from unit.node.bench import STATE, TX, Bench, executed, image, numbered, record, vote
+from waiting import eventually
 
 
 async def test_boot_comes_first_and_the_links_after_it(bench: Bench) -> None:
@@ -24,7 +25,7 @@ def send_after_sync(number: int) -> Effects:
 async def test_a_send_follows_the_sync_of_its_step(bench: Bench) -> None:
     bench.core.reply = numbered(send_after_sync)
     await bench.receive(vote(1))
-    await bench.until(lambda: bench.sends() == [1])
+    await eventually(lambda: bench.sends() == [1], 0.001)
     assert bench.moves[1:] == [("sync", 1), ("send", 1, TrafficClass.CONSENSUS, 1)]
 
 
@@ -32,7 +33,7 @@ async def test_one_sync_covers_all_inputs_that_wait(bench: Bench) -> None:
     bench.core.reply = numbered(send_after_sync)
     for number in range(1, 9):
         await bench.receive(vote(number))
-    await bench.until(lambda: len(bench.sends()) == 8)
+    await eventually(lambda: len(bench.sends()) == 8, 0.001)
     assert bench.sends() == list(range(1, 9))
     assert bench.syncs() == 1
 
@@ -40,14 +41,14 @@ async def test_one_sync_covers_all_inputs_that_wait(bench: Bench) -> None:
 async def test_of_inputs_that_wait_only_the_last_one_has_none_behind_it(bench: Bench) -> None:
     for number in range(1, 5):
         await bench.receive(vote(number))
-    await bench.until(lambda: len(bench.core.inputs) == 5)
+    await eventually(lambda: len(bench.core.inputs) == 5, 0.001)
     assert bench.core.followed == [False, True, True, True, False]  # the first one is the boot
 
 
 async def test_a_commit_is_written_without_a_sync(bench: Bench) -> None:
     bench.core.reply = numbered(lambda n: Effects(persist=[record(n)], executed=[executed(n)]))
     await bench.receive(vote(1))
-    await bench.until(lambda: ("block", 1) in bench.moves)
+    await eventually(lambda: ("block", 1) in bench.moves, 0.001)
     assert bench.syncs() == 0
     assert bench.log.written == 1
 
@@ -60,14 +61,14 @@ async def test_a_step_that_writes_nothing_follows_those_before_it(bench: Bench) 
     bench.core.reply = numbered(reply)
     for number in (1, 2):
         await bench.receive(vote(number))
-    await bench.until(lambda: bench.sends() == [2])
+    await eventually(lambda: bench.sends() == [2], 0.001)
     assert bench.moves[1:] == [("sync", 1), ("send", 1, TrafficClass.CONSENSUS, 2)]
 
 
 async def test_without_records_nothing_is_synced(bench: Bench) -> None:
     bench.core.reply = numbered(lambda n: Effects(send=[Send(ALL, vote(n)), Send(2, vote(n + 1))]))
     await bench.receive(vote(1))
-    await bench.until(lambda: len(bench.moves) == 5)
+    await eventually(lambda: len(bench.moves) == 5, 0.001)
     assert bench.moves[1:] == [("send", p, TrafficClass.CONSENSUS, 1) for p in (1, 2, 3)] + [
         ("send", 2, TrafficClass.CONSENSUS, 2)
     ]
@@ -78,7 +79,7 @@ async def test_messages_travel_in_their_lanes(bench: Bench) -> None:
     fetch, gossip = GetBody(0, bytes(32)), TxGossip(0, (TX,))
     bench.core.reply = numbered(lambda _: Effects(send=[Send(1, gossip), Send(1, fetch)]))
     await bench.receive(vote(1))
-    await bench.until(lambda: len(bench.moves) == 3)
+    await eventually(lambda: len(bench.moves) == 3, 0.001)
     assert bench.moves[1:] == [("send", 1, TrafficClass.GOSSIP, gossip), ("send", 1, TrafficClass.SYNC, fetch)]
 
 
@@ -121,7 +122,7 @@ async def test_a_snapshot_lies_between_its_blocks_and_its_checkpoint(bench: Benc
     bench.core.reply = numbered(reply)
     for number in (1, 2):
         await bench.receive(vote(number))
-    await bench.until(lambda: len([move for move in bench.moves if move[0] != "sync"]) == 6)
+    await eventually(lambda: len([move for move in bench.moves if move[0] != "sync"]) == 6, 0.001)
     order = [move for move in bench.moves[1:] if move[0] != "sync" and move != ("send", 1, TrafficClass.CONSENSUS, 2)]
     assert order[:2] == [("block", 128), ("snapshot", 128)]
     assert set(order[2:]) == {("send", 1, TrafficClass.CONSENSUS, 128), ("drop", 1)}
@@ -145,10 +146,10 @@ async def test_timers_ring_once_unless_moved_or_cancelled(bench: Bench) -> None:
     bench.core.reply = numbered(lambda n: Effects(timers=timers[n]))
     for number in (1, 2):
         await bench.receive(vote(number))
-    await bench.until(lambda: len(bench.core.inputs) == 3)
+    await eventually(lambda: len(bench.core.inputs) == 3, 0.001)
     for now in (1_999, 2_500, 3_000, 9_000):
         bench.clock.advance(now)
-    await bench.until(lambda: len(bench.core.inputs) == 5)
+    await eventually(lambda: len(bench.core.inputs) == 5, 0.001)
     await asyncio.sleep(0)
     assert bench.core.inputs[3:] == [TimerFired("seal"), TimerFired("progress")]
 
@@ -161,7 +162,7 @@ async def test_signatures_are_checked_one_by_one(bench: Bench, count: int) -> No
     items = tuple(bad if i % 3 == 0 else good for i in range(count))
     bench.core.reply = numbered(lambda n: Effects(verify=[Verify(n, items), Verify(n + 1, items[:1])]))
     await bench.receive(vote(7))
-    await bench.until(lambda: len(bench.core.inputs) == 4)
+    await eventually(lambda: len(bench.core.inputs) == 4, 0.001)
     found = {event.token: event.ok for event in bench.core.inputs[2:] if isinstance(event, Verified)}
     assert found == {7: tuple(i % 3 != 0 for i in range(count)), 8: (False,)}
 
@@ -211,7 +212,7 @@ async def drive_through_shim(kind: type[Driver]) -> list[str]:
     for number in range(1, 200):
         await bench.receive(vote(number))
         await asyncio.sleep(0)
-    await bench.until(lambda: set(bench.sends()) == set(range(1, 200)))
+    await eventually(lambda: set(bench.sends()) == set(range(1, 200)), 0.001)
     await bench.driver.stop()
     return shim.violations
 

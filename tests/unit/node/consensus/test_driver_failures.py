@@ -8,6 +8,7 @@ from edgora.ledger.effects import Effects, Fault, Input, Send
 from edgora.wire.errors import Broken, Unavailable
 from edgora.wire.ledger.pbft import TrafficClass
 from unit.node.bench import STATE, TX, Bench, executed, numbered, record, vote
+from waiting import eventually
 
 
 async def test_after_a_failed_sync_nothing_leaves_any_more(bench: Bench) -> None:
@@ -44,7 +45,7 @@ async def test_a_disk_that_does_not_take_the_stored_blocks_stops_the_replica(ben
     bench.core.reply = numbered(lambda n: Effects(executed=[executed(n)]))
     for number in range(1, 100):
         await bench.receive(vote(number))
-        await bench.until(lambda number=number: ("block", number) in bench.moves or bench.driver.failed.done())
+        await eventually(lambda number=number: ("block", number) in bench.moves or bench.driver.failed.done(), 0.001)
     with pytest.raises(Broken, match="the disk is gone"):
         await bench.driver.failed
 
@@ -63,7 +64,7 @@ async def test_an_alarm_is_told_once_and_clients_are_refused(bench: Bench) -> No
     bench.core.reply = numbered(lambda n: Effects(alarm=f"results of {n} diverge"))
     for number in (1, 2):
         await bench.receive(vote(number))
-    await bench.until(lambda: len(bench.core.inputs) == 3)
+    await eventually(lambda: len(bench.core.inputs) == 3, 0.001)
     assert bench.alarms == ["results of 1 diverge"]
     assert (await bench.driver.submit(TX, bytes(32))).reason == "ALARM"
 
@@ -72,10 +73,10 @@ async def test_a_peer_that_sends_rubbish_loses_its_links_in_the_end(bench: Bench
     for _ in range(10):
         await bench.driver.received(2, TrafficClass.CONSENSUS, b"rubbish")
     await bench.receive(vote(1), peer=1)
-    await bench.until(lambda: len(bench.core.inputs) == 2)
+    await eventually(lambda: len(bench.core.inputs) == 2, 0.001)
     assert ("cut", 2) not in bench.moves
     await bench.driver.received(2, TrafficClass.CONSENSUS, b"rubbish")
-    await bench.until(lambda: ("cut", 2) in bench.moves)
+    await eventually(lambda: ("cut", 2) in bench.moves, 0.001)
     assert ("cut", 1) not in bench.moves
 
 
@@ -84,11 +85,11 @@ async def test_faults_that_the_core_finds_cost_credit_which_comes_back_with_time
     for number in range(30):
         bench.clock.now += 1_000
         await bench.receive(vote(number))
-        await bench.until(lambda number=number: len(bench.core.inputs) == number + 2)
+        await eventually(lambda number=number: len(bench.core.inputs) == number + 2, 0.001)
     assert ("cut", 3) not in bench.moves
     for number in range(11):
         await bench.receive(vote(number))
-    await bench.until(lambda: ("cut", 3) in bench.moves)
+    await eventually(lambda: ("cut", 3) in bench.moves, 0.001)
 
 
 async def test_stopping_leaves_no_waiter_behind() -> None:
