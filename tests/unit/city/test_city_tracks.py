@@ -61,6 +61,7 @@ def test_a_table_as_people_save_it_is_the_clean_one(tmp_path: Path, data: bytes)
 
 def test_an_id_that_counts_rows_makes_one_track_and_without_times_one_phone_each(tmp_path: Path) -> None:
     assert read(tmp_path, b"id,time,x,y\n1,0,0,0\n2,5,1,1\n") == [[[0, 0, 0], [5, 1, 1]]]
+    assert read(tmp_path, b"id,time,x,y\nann,0,0,0\nbob,5,1,1\n") == [[[0, 0, 0]], [[5, 1, 1]]]
     assert read(tmp_path, b"id,x,y\n1,0,0\n2,1,1\n") == [[[0, 0, 0]], [[0, 1, 1]]]
 
 
@@ -92,6 +93,9 @@ def test_degrees_are_centred_also_across_the_date_line(tmp_path: Path) -> None:
         (b"time (ticks),x,y\n0,1,2\n", "the time is in 'ticks'"),
         (b"time,x,y\n0,1,5,2,5\n", "line 2 has 5 cells under 3 headings"),
         (b"id,recorded_at,x,y\n1,0,1,2\n", "'recorded_at' may be the time"),
+        (f"{CLEAN}Ann,20,3,4\n".encode(), "'ann' and 'Ann' may be one person"),
+        (f"{CLEAN}Total,,11.5,14\n".encode(), "'Total' seems to be no person"),
+        (b"time,x,y\n45429.5,0,0\n45429.501,120,0\n", "a spreadsheet's days"),
         (TWO_PLATES, "'plate' seems to tell people apart"),
         (b"t,x,y\n0,0,0\n0,900,0\n1,1,0\n1,901,0\n", "no column that says who is where"),
         (b"$node_(0) set X_ 1\n$node_(0) random-motion 1\n", "line 2: '$node_(0) random-motion 1' is no movement"),

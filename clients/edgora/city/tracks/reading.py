@@ -26,6 +26,10 @@ MAX_BYTES = 128 * 2**20
 _EARTH_M = 6_371_000.0
 _SLOWEST_M_S = 0.005
 """Nobody walks so slowly, and in degrees it is faster than an airliner."""
+_FASTEST_M_S = 10_000
+"""More than a satellite."""
+_DAYS_OF_SPREADSHEETS = 25_000, 75_000
+"""From about 1970 to 2100."""
 _SAME_PLACE_M = 100
 """A logger that rounds its times has several positions at one time, but near each other."""
 
@@ -72,6 +76,10 @@ def read_tracks(
     ):
         detail = f"{path} has places far apart at the same time, and no column that says who is where"
         raise Refused(detail, field=f"{FIELD}.columns", fix='add a column `user`, or give columns = { who = "" }')
+    is_like_days = zero_s is not None and _DAYS_OF_SPREADSHEETS[0] < zero_s < _DAYS_OF_SPREADSHEETS[1]
+    if is_like_days and metres.sum() > _FASTEST_M_S * took_s.sum() > 0:
+        detail = f"{path}: times such as {zero_s:g} seem to be a spreadsheet's days, since nobody is so fast"
+        raise Refused(detail, field=FIELD, fix="write the heading as `time (days)`")
     found = found._replace(unit=unit, skipped=found.skipped + count - sum(map(len, tracks)))
     return Tracks(tracks, unit == DEGREES and origin is None, _summary(path, found, tracks, has_times=bool(starts)))
 

@@ -4,6 +4,7 @@ import csv
 import io
 import math
 import re
+import unicodedata
 from array import array
 from collections.abc import Mapping, Sequence
 from itertools import chain, islice
@@ -25,6 +26,7 @@ _LIKE_A_NAME = re.compile(
     r"(user|person|agent|subject|participant|individual|driver|car|taxi|bus|veh|ped|traj|trip|object).*"
 )
 _SINCE_1970 = frozenset(("", "utc", "unix", "epoch"))
+_SUMS = frozenset(("total", "grand total", "sum", "average", "mean"))
 _JUMP_FACTOR = 3
 """A column tells people apart if the steps within each of its values are so many times shorter."""
 
@@ -51,8 +53,11 @@ def read_table(text: str, file: str, columns: Columns) -> Found:
         for heading, labels in zip(unread, reader.labels, strict=True):
             if _tells_apart(heading, np.array(labels), points):
                 raise _question(file, heading, "who", "seems to tell people apart")
-        if (np.diff(points[:, 0]) > 0).all():  # ids that each occur once count the points of one track
+        is_numbered = all(any(map(str.isdigit, key.partition(" ")[2])) for key in tracks)
+        if is_numbered and (np.diff(points[:, 0]) > 0).all():  # ids that each occur once count the points of one track
             tracks = {"": array("d", points.ravel())}
+    if "who" not in columns:
+        _check_names(file, tracks)
     unit = DEGREES if "latitude" in table.groups[0] else table.unit_of("x")
     for axis in reader.axes:
         said = table.unit_of(axis)
@@ -65,6 +70,17 @@ def read_table(text: str, file: str, columns: Columns) -> Found:
 def _question(file: str, heading: str, role: Role, why: str) -> Refused:
     fix = f'give columns = {{ {role} = "{heading}" }}, or {role} = "" if there is no such column'
     return Refused(f"{file}: the column {heading!r} {why}", field=f"{FIELD}.columns", fix=fix)
+
+
+def _check_names(file: str, tracks: Rows) -> None:
+    spellings: dict[str, str] = {}
+    fix = "correct that, or name the column by columns = { who = ... } to take it as it is"
+    for key, track in tracks.items():
+        plain, name = unicodedata.normalize("NFKC", key).casefold().rstrip("."), key.partition(" ")[2]
+        if (other := spellings.setdefault(plain, name)) != name:
+            raise Refused(f"{file}: {other!a:.40} and {name!a:.40} may be one person", field=FIELD, fix=fix)
+        if name.casefold() in _SUMS and len(track) == 3:
+            raise Refused(f"{file}: the row {name!r} seems to be no person", field=FIELD, fix=fix)
 
 
 def _tells_apart(heading: str, labels: Floats, points: Floats) -> bool:
