@@ -168,7 +168,7 @@ def test_folders_of_geolife_and_t_drive(tmp_path, suffix, title, row, second_sta
         ("Calls in May\nArrival time (s)\n1\n0,5\n", [500, 1000]),
         ("time_ms\n500\n1000\n", [500, 1000]),
         ("timestamp\n1715940000000\n1715940001500\n", [0, 1500]),
-        ("2024-05-17 10:00:00\n2024-05-17 10:00:02\n", [0, 2000]),
+        ("2024-05-17T10:00:00\n2024-05-17 10:00:02\n", [0, 2000]),
     ],
 )
 def test_a_list_of_arrival_times_is_played_once(tmp_path, monkeypatch, text, expected_ms) -> None:

@@ -82,6 +82,7 @@ LAYOUTS = (
     Layout("arrivals", (_Column("end_timestamp", _parse_time), _Column("duration", float))),  # Azure Functions
 )
 _TIME_HEADING = re.compile(r"(t|at|(arrival|submit|start|date)?time(stamp)?|arrival|second)(?P<unit>|s|sec|seconds|ms)")
+_ONE_TIME = re.compile(r'\s*+[-+\d.:eETZ"]*+( \d+:\S++)?\s*')
 _MOST_SECONDS = 1e11
 """A larger time would be beyond the year 5000, so it counts milli-, micro- or nanoseconds."""
 _SYNONYMS = {
@@ -137,9 +138,8 @@ def read_trace_or_list(path: Path, field: str) -> tuple[Trace, bool]:
         # A layout with two columns gives the end and the duration.
         starts = values[:, 0] - values[:, 1] if values.shape[1] == 2 else values[:, 0]
         values = np.sort(starts)
-    return Trace(
-        TraceSource(file=str(path), sha256=digest, kind=layout.kind, rows=len(values)), values
-    ), layout not in LAYOUTS
+    source = TraceSource(file=str(path), sha256=digest, kind=layout.kind, rows=len(values))
+    return Trace(source, values), layout not in LAYOUTS
 
 
 def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Floats]:
@@ -181,10 +181,11 @@ def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Fl
 def _list_of_times(head: Sequence[str]) -> tuple[Layout, int] | None:
     """If a file has one column of times, return its layout and the number of lines above the first time."""
     for index, line in enumerate(head):
-        if heading := _TIME_HEADING.fullmatch(re.sub(r"[^a-z,;\t]", "", line.casefold())):
+        heading = _TIME_HEADING.fullmatch(re.sub(r'[ _"()\[\]\r\n]', "", line.casefold()))
+        if heading and _ONE_TIME.fullmatch("".join(head[index + 1 :]).strip().partition("\n")[0].replace(",", ".")):
             read = partial(_parse_listed, per_second=1000 if heading["unit"] == "ms" else 1)
             return Layout("arrivals", (_Column("the time", read),)), index + 1
-    is_bare = all(re.fullmatch(r"[-+\d.:eETZ]*( [-+\d.]+:\S+)?", line.strip()) for line in head)
+    is_bare = all(map(_ONE_TIME.fullmatch, head))
     return (Layout("arrivals", (_Column("the time", _parse_listed),)), 0) if is_bare else None
 
 
