@@ -58,6 +58,11 @@ MARGINS = (
         Fraction(1, 2),
         ("dispute program verify", "audit-input audit-files audit-module"),
     ),
+    Margin(
+        "an auditor waits longer for a rebooted executor, and is the first to be paid",
+        Fraction(1, 2),
+        ("dispute program verify", "audited-executor", "audit-advert:no-uplink"),
+    ),
 )
 UNPAID_WORK = "a server leaves out a run that would not have paid"
 """The margin whose bound is computed for each case: what honest work would have lost on such runs."""
