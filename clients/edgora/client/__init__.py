@@ -11,6 +11,8 @@ JavaScript, without functions and maps.
 from edgora.client.account.budget import Bill, Budget, BudgetHeld, BudgetSpent
 from edgora.client.account.orders import Order, Quote
 from edgora.client.aio import AsyncClient
+from edgora.client.channels.asynchronous import AsyncChannel
+from edgora.client.channels.blocking import Channel
 from edgora.client.functions.values import RemoteError
 from edgora.client.keys.trust import Trust, Untrusted
 from edgora.client.keys.wallet import Wallet
@@ -30,6 +32,7 @@ from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import Journal, MemoryJournal
 
 __all__ = [
+    "AsyncChannel",
     "AsyncClient",
     "AsyncMap",
     "Bill",
@@ -37,6 +40,7 @@ __all__ = [
     "Budget",
     "BudgetHeld",
     "BudgetSpent",
+    "Channel",
     "Client",
     "Delivery",
     "Done",

@@ -7,6 +7,7 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
@@ -15,6 +16,10 @@ import msgspec
 
 from edgora.client.account import exits, funding, holds, orders, session
 from edgora.client.account.session import Session
+from edgora.client.channels.asynchronous import AsyncChannel
+from edgora.client.channels.dispatch import Dispatcher
+from edgora.client.channels.packs import ClientAccess
+from edgora.client.channels.socket import Socket
 from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
 from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
@@ -34,6 +39,7 @@ from edgora.client.network.steps import (
     ReleaseMutex,
     Reply,
     Together,
+    UnixTime,
     Unreachable,
     Work,
 )
@@ -58,11 +64,11 @@ P = ParamSpec("P")
 T = TypeVar("T")
 _EVENT_TIMEOUT = httpx2.Timeout(10.0, read=60.0)
 _MAX_QUEUED_EVENTS = 128
-_TYPES = {"ItemsT": Items, "MapT": AsyncMap[Any], "ModelT": "AsyncModel"}
+_TYPES = {"ItemsT": Items, "MapT": AsyncMap[Any], "ModelT": "AsyncModel", "ChannelT": AsyncChannel}
 
 
 @dataclass
-class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel"]):
+class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel", AsyncChannel]):
     maps: AsyncMaps
 
     async def perform(self, steps: Flow[T]) -> T:
@@ -80,6 +86,9 @@ class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel"]):
             async for result in results:
                 await each(result)
         return results.progress
+
+    def new_channel(self, dispatcher: Callable[[ClientAccess], Dispatcher]) -> AsyncChannel:
+        return AsyncChannel(dispatcher(self.client._channel_access()), self.maps.channels)  # noqa: SLF001 - its own client
 
     def new_model(self, models: "Models[AsyncMap[Any]]", caller: "Caller") -> "AsyncModel":
         from edgora.client.models.asynchronous import AsyncModel
@@ -149,6 +158,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     detect = _operation(_Asynchronous.detect)
     embed = _operation(_Asynchronous.embed)
     map = _at_once(_Asynchronous.map)
+    channel = _at_once(_Asynchronous.channel)
 
     if TYPE_CHECKING:  # a wrapper would lose the overloads
 
@@ -178,15 +188,25 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     def _operations(self) -> _Asynchronous:
         return _Asynchronous(self.session, self.journal, self._limits, self._ready_models, self, self._maps)
 
+    def _channel_access(self) -> ClientAccess:
+        return ClientAccess(
+            self.session,
+            self._run,
+            partial(Socket.open, self._http, self._logins.arguments),
+            partial(self._perform_common, UnixTime()),
+        )
+
     def _new_maps(self) -> AsyncMaps:
         return AsyncMaps(self._run)
 
     async def aclose(self) -> None:
         """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""
-        await self._maps.close()
-        self._close_journal()
-        if self._owns_http:
-            await self._http.aclose()
+        try:
+            await self._maps.close()
+        finally:
+            self._close_journal()
+            if self._owns_http:
+                await self._http.aclose()
 
     async def __aenter__(self) -> Self:
         return self

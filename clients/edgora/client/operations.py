@@ -14,11 +14,22 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 from edgora.client.account import orders
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.session import Session
+from edgora.client.channels.dispatch import Dispatcher
+from edgora.client.channels.packs import ClientAccess
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import fix_shown, single_call
 from edgora.client.limits import Limits
 from edgora.client.maps import kernels
-from edgora.client.maps.arguments import Mappable, ProofPath, ShowsProgress, kernel_driver, kernel_within, map_driver
+from edgora.client.maps.arguments import (
+    Mappable,
+    ProofPath,
+    ShowsProgress,
+    budget_within,
+    kernel_driver,
+    kernel_within,
+    map_driver,
+    work_of,
+)
 from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
 from edgora.client.maps.progress import MapProgress
@@ -37,6 +48,7 @@ from edgora.client.tasks.journal import MemoryJournal
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
+    from edgora.client.models.blocking import ModelBase
     from edgora.client.models.calls import Caller
     from edgora.client.models.operations import Models
     from edgora.client.models.ready import Ready, Vectors
@@ -48,11 +60,12 @@ Items = Iterable[Any] | AsyncIterable[Any]
 ItemsT = TypeVar("ItemsT", bound=Items)
 MapT = TypeVar("MapT")
 ModelT = TypeVar("ModelT")
+ChannelT = TypeVar("ChannelT")
 
 
 @dataclass
-class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
-    """The type variables are what a client's `map` takes and returns, and what its `model` returns."""
+class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
+    """The type variables are what a client's `map` takes and returns, and what its `model` and `channel` return."""
 
     session: Session
     journal: MemoryJournal
@@ -77,6 +90,9 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
 
     @abstractmethod
     def new_model(self, models: "Models[MapT]", caller: "Caller") -> ModelT: ...
+
+    @abstractmethod
+    def new_channel(self, dispatcher: Callable[[ClientAccess], Dispatcher]) -> ChannelT: ...
 
     @documented_by(orders.quote)
     async def quote(self, order: Order, patience_ms: int = 30_000) -> Quote:
@@ -231,6 +247,31 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT]):
             options=options,
         )
         return self.new_map(driver, items)
+
+    def channel(
+        self, what: "Mappable | ModelBase", /, *, max_cost: int | str | None = None, audit: bool = False, **options: Any
+    ) -> ChannelT:
+        """Return a channel to the nearest server, for a `with` block. Each call of it takes one round trip.
+
+        An answer is that server's signed word when it arrives. It is certified some seconds later, in a pack that is
+        audited and paid like any task. If it is not, the next call or the close raises Untrusted. The first call opens it.
+
+        what: A function, which may be a generator; a `Program`; the name of a kernel; or a model. The last three are
+        called with what an item of their `map` would be.
+        max_cost: The most to pay for all calls, in wei or as "0.001 ether".
+        audit: Whether f + 1 servers compute every pack, and not only a sample. Each of them is paid.
+        options: Those of `map`, and `outputs` for a model. `verify` and `deadline` are refused.
+        """
+        with fix_shown():
+            if not isinstance(audit, bool):
+                raise Refused(f"audit is {audit!r:.60}", field="audit", fix="give True or False")
+            if hasattr(what, "channel_work"):  # a model, whose class needs libraries that may be missing
+                work, own_cost = what.channel_work(options)
+            else:
+                work = work_of(what, dict(options), self.limits, for_channel=True)
+                own_cost = what.max_cost if isinstance(what, Program) else None
+            budget = budget_within(own_cost if max_cost is None else max_cost, self.limits)
+        return self.new_channel(partial(Dispatcher, work=work, budget=budget, audits_all=audit))
 
     async def model(
         self,

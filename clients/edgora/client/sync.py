@@ -21,6 +21,10 @@ import msgspec
 
 from edgora.client.account import exits, funding, holds, orders, session
 from edgora.client.account.session import Session
+from edgora.client.channels.blocking import Channel, in_own_thread
+from edgora.client.channels.dispatch import Dispatcher
+from edgora.client.channels.packs import ClientAccess
+from edgora.client.channels.socket import Socket
 from edgora.client.limits import refuse_unknown
 from edgora.client.maps.arguments import budget_of
 from edgora.client.maps.blocking import Map, Maps, pull_from
@@ -42,6 +46,7 @@ from edgora.client.network.steps import (
     ReleaseMutex,
     Reply,
     Together,
+    UnixTime,
     Unreachable,
     Work,
 )
@@ -52,7 +57,7 @@ from edgora.client.programs.results import Result, fetch_result
 from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.locks import unless_open
-from edgora.outbound.clients import http_client
+from edgora.outbound.clients import async_http_client, http_client
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 
@@ -67,11 +72,11 @@ P = ParamSpec("P")
 T = TypeVar("T")
 _TURN = threading.RLock()
 """Flows in different threads share a session. They take turns between their steps, as under asyncio."""
-_TYPES = {"ItemsT": Iterable[Any], "MapT": Map[Any], "ModelT": "Model"}
+_TYPES = {"ItemsT": Iterable[Any], "MapT": Map[Any], "ModelT": "Model", "ChannelT": Channel}
 
 
 @dataclass
-class _Blocking(Operations[Iterable[Any], Map[Any], "Model"]):
+class _Blocking(Operations[Iterable[Any], Map[Any], "Model", Channel]):
     maps: Maps
 
     async def perform(self, steps: Flow[T]) -> T:
@@ -91,6 +96,10 @@ class _Blocking(Operations[Iterable[Any], Map[Any], "Model"]):
             for result in results:
                 await each(result)
         return results.progress
+
+    def new_channel(self, dispatcher: Callable[[ClientAccess], Dispatcher]) -> Channel:
+        http = async_http_client()
+        return Channel(dispatcher(self.client._channel_access(http)), http.aclose, self.maps.channels)  # noqa: SLF001 - its own client
 
     def new_model(self, models: "Models[Map[Any]]", caller: "Caller") -> "Model":
         from edgora.client.models.blocking import Model
@@ -159,6 +168,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     detect = _operation(_Blocking.detect)
     embed = _operation(_Blocking.embed)
     map = _at_once(_Blocking.map)
+    channel = _at_once(_Blocking.channel)
 
     if TYPE_CHECKING:  # a wrapper would lose the overloads
 
@@ -202,15 +212,26 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     def _operations(self) -> _Blocking:
         return _Blocking(self.session, self.journal, self._limits, self._ready_models, self, self._maps)
 
+    def _channel_access(self, http: httpx2.AsyncClient) -> ClientAccess:
+        if not self._owns_http:
+            fix = "use AsyncClient with an httpx2.AsyncClient, or leave http= out"
+            raise Refused("a channel cannot connect through a blocking HTTP client", field="http", fix=fix)
+        connect = partial(Socket.open, http, self._logins.arguments)
+        return ClientAccess(
+            self.session, partial(in_own_thread, self._run), connect, partial(self._perform_common, UnixTime())
+        )
+
     def _new_maps(self) -> Maps:
         return Maps(self._run)
 
     def close(self) -> None:
         """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""
-        self._maps.close()
-        self._close_journal()
-        if self._owns_http:
-            self._http.close()
+        try:
+            self._maps.close()
+        finally:
+            self._close_journal()
+            if self._owns_http:
+                self._http.close()
 
     def __enter__(self) -> Self:
         return self

@@ -20,10 +20,10 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, PackedRun, PackInput, PackOutput
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["run_pack"]
+__all__ = ["RunProgress", "run_pack"]
 
 
-class _RunProgress(Progress):
+class RunProgress(Progress):
     """The progress of one run, which it passes on as that of its pack."""
 
     def __init__(self, pack: Progress, fuel: int, cpu_ms: int) -> None:
@@ -31,6 +31,7 @@ class _RunProgress(Progress):
         self._pack, self._before = pack, (fuel, cpu_ms)
 
     def advance(self, fuel: int, cpu_ms: int) -> None:
+        super().advance(fuel, cpu_ms)
         self._pack.stage = "running"
         self._pack.advance(self._before[0] + fuel, self._before[1] + cpu_ms)
 
@@ -83,7 +84,7 @@ def run_pack(
         room = Octets(limits.output_octets - size)
         left = Limits(Fuel(limits.fuel - fuel), limits.memory_pages, room, Millis(wall_ms), cpu_ms, stop_fuel)
         began_s = time.thread_time()
-        result = run(one_input, left, _RunProgress(progress, fuel, cpu_us // 1000))
+        result = run(one_input, left, RunProgress(progress, fuel, cpu_us // 1000))
         # A run reports whole milliseconds, which a short one does not reach. A long one is in another process.
         cpu_us += max(1000 * result.cpu_ms, int(10**6 * (time.thread_time() - began_s)))
         if result.tariff_fuel is not None:

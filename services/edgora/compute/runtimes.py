@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from edgora.compute.installed.in_use import BuildsInUse
     from edgora.compute.own_models.runtime import ClassesInUse
 
-__all__ = ["Runtime", "engine_ids", "open_runtime"]
+__all__ = ["CommandRuntime", "Runtime", "engine_ids", "open_runtime"]
 
 
 class Runtime(Protocol):
@@ -51,6 +51,14 @@ class Runtime(Protocol):
         progress: Progress,
     ) -> RunResult:
         """Prepare and run a module. The caller fills in `wall_ms`."""
+        ...
+
+
+class CommandRuntime(Runtime, Protocol):
+    """One whose runs are WASI commands, which can stay resident."""
+
+    def machine_code(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> tuple[Path, ModuleDigest]:
+        """Prepare a module. Return the file and the digest of what a worker runs for it."""
         ...
 
 

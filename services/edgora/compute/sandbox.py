@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from edgora import kernels
 from edgora.compute.cache import ArtifactCache
@@ -20,13 +20,14 @@ from edgora.compute.generations import FIRST, as_ended_in
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.onnx_runtime.snapshots import Snapshots
 from edgora.compute.packs import run_pack
-from edgora.compute.runtimes import Runtime, open_runtime
+from edgora.compute.resident import Resident
+from edgora.compute.runtimes import CommandRuntime, Runtime, open_runtime
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
 from edgora.wire.tasks.packs import is_pack
-from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.runtimes import CLASSIC, PYTHON, WASI
 from edgora.wire.units import Millis, ModuleDigest
 
 if TYPE_CHECKING:
@@ -107,6 +108,7 @@ class Sandbox:
         runtime: str = CLASSIC,
         files: Sequence[Readable] = (),
         progress: Progress | None = None,
+        resident: Resident | None = None,
     ) -> RunResult:
         """Run a module on a task's plaintext, its decrypted input, and on the files of its offer. This blocks.
 
@@ -116,11 +118,25 @@ class Sandbox:
         stop, progress = stop or Stop(), progress or Progress()
         progress.stage = "compiling"
 
+        def run_resident(handle: Resident) -> RunResult:
+            if handle.go_on is not None:
+                progress.stage = "running"
+                return handle.go_on(plaintext, limits, stop, progress)
+            if runtime not in {WASI, PYTHON}:
+                raise BadModule(f"nothing stays resident in the runtime {runtime!r}")
+            from edgora.compute.wasi_runtime.worker import run_in_worker  # a device that runs kernels need not load it
+
+            code = cast("CommandRuntime", self._runtime(runtime)).machine_code(digest, wasm, stop)
+            progress.stage = "running"
+            return run_in_worker(*code, plaintext, files, limits, stop, progress, resident=handle)
+
         def run_once(one_input: bytes, own_limits: Limits, own_progress: Progress) -> RunResult:
             return self._runtime(runtime).run(digest, wasm, one_input, files, own_limits, stop, own_progress)
 
         try:
-            if runtime != CLASSIC and is_pack(plaintext):
+            if resident is not None:
+                result = run_resident(resident)
+            elif runtime != CLASSIC and is_pack(plaintext):
                 self._runtime(runtime).prepare(digest, wasm, stop)
                 result = run_pack(run_once, plaintext, limits, stop, progress)
             else:

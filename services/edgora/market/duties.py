@@ -10,6 +10,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from edgora.market.audits.auditors import budget_ms_at, fetch_ms_at
+from edgora.market.audits.channels import is_abandoned
 from edgora.market.machine import BatchView, Market
 from edgora.market.model import rules
 from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, Lock, Task
@@ -34,11 +35,13 @@ __all__ = [
     "AuditDuty",
     "RunDuty",
     "SettlementDuty",
+    "abandoned_packs",
     "advert_due",
     "audits_owed",
     "draw_due",
     "forwards_owed",
     "head_due",
+    "last_call_ms",
     "may_fetch_input",
     "may_hold_result",
     "may_serve_result",
@@ -155,6 +158,18 @@ def runs_owed(market: Market, server: int) -> list[RunDuty]:
     return sorted(owed, key=lambda duty: (duty.offer.deadline_ms, duty.offer_id))
 
 
+def last_call_ms(market: Market, duty: RunDuty) -> int:
+    """Until when a call may begin in a channel's pack. A near deadline must not make answers late, and so free."""
+    done_by_ms = market.execution.state.tasks[duty.offer_id].file_by_ms - market.params.file_ms
+    return duty.assigned_ms + times.OPEN_MS - max(0, done_by_ms - duty.offer.deadline_ms)
+
+
+def abandoned_packs(market: Market) -> dict[bytes, int]:
+    """The executor of each pack that its channel has cancelled, by offer id."""
+    packs = filter(is_abandoned, market.tasks(TaskState.ASSIGNED))
+    return {task.offer_id: task.executor for task in packs if task.executor is not None}
+
+
 def forwards_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
     """Return (offer id, executor) for each task of which this server is the source and another one is the executor."""
     return [
@@ -185,9 +200,9 @@ def _audit_duty(market: Market, task: Task, server: int, by_ms: int) -> AuditDut
     assert task.audit is not None
     needs_proof = task.offer_id in execution.state.run_proofs
     duty = AuditDuty(task.offer_id, offer, task.executor, by_ms, needs_proof, execution.engine_of(task), advert.speed)
-    duty = duty._replace(fetch_ms=fetch_ms_at(execution, task, advert, offer.file_bytes))
+    duty = duty._replace(fetch_ms=fetch_ms_at(execution, task, advert, offer.file_bytes + offer.call_bytes))
     if market.rules.grace:
-        octets = offer.input_octets + offer.file_bytes + (offer.module_bytes or MAX_MODULE)
+        octets = offer.input_octets + offer.file_bytes + offer.call_bytes + (offer.module_bytes or MAX_MODULE)
         patience_ms = AUDIT_RUN_FACTOR * fetch_ms_at(execution, task, advert, octets) + AUDIT_EXTRA_MS
         if task.audit.number == LAST_DRAW:  # the executor's advert, which it can change, has no say any more
             patience_ms = AUDIT_RUN_FACTOR * times.transfer_ms(octets, advert.uplink) + AUDIT_EXTRA_MS

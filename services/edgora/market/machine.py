@@ -16,11 +16,11 @@ from typing import Self, TypeVar
 
 from msgspec.structs import replace
 
-from edgora.market.audits import admission, audit, engines
+from edgora.market.audits import admission, audit, channels, engines
 from edgora.market.mining import grants, rewards, work_rounds
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import Conviction, Server, Task
-from edgora.market.model.rules import Refusal
+from edgora.market.model.rules import Refusal, require
 from edgora.market.payments import facts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
 from edgora.market.tasks import absence, checks, debts, lifecycle, rounds, standstills
@@ -47,8 +47,10 @@ from edgora.wire.market.transactions import (
     Dispute,
     Draw,
     Reason,
+    Refute,
     ResultHash,
     SettlementPayload,
+    Silent,
     TaskPayload,
     TaskState,
     VoucherPart,
@@ -90,6 +92,8 @@ class Market(MarketView):
             Kind.RAISE: self._with_payload(RaiseCredit, self._raise),
             Kind.GAS: self._with_payload(GasReport, self._gas),
             Kind.ADMIT: self._with_payload(Admit, self._admit),
+            Kind.SILENT: self._with_payload(Silent, self._silent),
+            Kind.REFUTE: self._with_payload(Refute, self._refute),
         }
 
     @classmethod
@@ -118,6 +122,7 @@ class Market(MarketView):
             self._round_cache = round_cache
         freeze_ms = settlement.freeze(execution)
         lifecycle.delete_old_tasks(execution)
+        channels.delete_old_reports(execution)
         return Applied(outcomes, self._drain_writes(freeze_ms), execution.events)
 
     def follow(self, block: BlockContext, writes: Writes) -> None:
@@ -327,6 +332,15 @@ class Market(MarketView):
 
     def _admit(self, sender: bytes, vote: Admit, dry: bool) -> bytes:
         admission.vote(self.execution, checks.sender_validator(self.execution, sender).id, vote, dry=dry)
+        return b""
+
+    def _silent(self, sender: bytes, report: Silent, dry: bool) -> bytes:
+        channels.report_silence(self.execution, checks.sender_validator(self.execution, sender).id, report, dry=dry)
+        return b""
+
+    def _refute(self, sender: bytes, proof: Refute, dry: bool) -> bytes:
+        require(sender == proof.offer.ue, Code.NOT_YOUR_TASK)
+        channels.refute(self.execution, proof, dry=dry)
         return b""
 
     # ---- time

@@ -17,7 +17,7 @@ import uvicorn
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
-from edgora.adapters.net.http_connections import HttpConnection
+from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
 from edgora.adapters.system_clock import SystemClock
 from edgora.compute.installed.in_use import BuildsInUse
 from edgora.compute.own_models.runtime import ClassesInUse
@@ -150,6 +150,7 @@ async def _serve_http(node: ApiNode, settings: NodeSettings, stop: asyncio.Event
         timeout_graceful_shutdown=5,
         server_header=False,
         proxy_headers=False,  # uvicorn would trust any client on 127.0.0.1; see settings.client_header
+        **WEBSOCKETS,
     )
     server = uvicorn.Server(config)
     serving = asyncio.ensure_future(server._serve())  # noqa: SLF001 - serve() would take over the signals

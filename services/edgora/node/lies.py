@@ -304,6 +304,7 @@ class FalsifyingRunner:
             return outcome
         if (
             job.runtime != CLASSIC
+            and job.resident is None
             and not is_pack(job.plaintext)
             and isinstance(unpack_input(job.plaintext), ProgramInput)
         ):

@@ -15,6 +15,8 @@ class StorageArea(StrEnum):
     RESULTS = "results"
     LOGS = "logs"
     """The sealed logs of runs on this server. Each is meant for the UE that owns the task."""
+    CALLS = "calls"
+    """The sealed calls of the packs that this server has answered in channels, for their auditors."""
 
 
 class Stored(NamedTuple):

@@ -11,6 +11,7 @@ from typing import Protocol
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.meter import SlotSpeed
+from edgora.compute.resident import Resident
 from edgora.compute.stop import Stop
 from edgora.wire.tasks.module import ModuleInfo
 from edgora.wire.tasks.runtimes import CLASSIC
@@ -37,6 +38,7 @@ class Job:
     progress: Progress = field(default_factory=Progress, compare=False)
     stop: Stop = field(default_factory=Stop, repr=False, compare=False)
     """After `stop.cancel()`, `run` soon returns CANCELLED with the fuel reached, unless the run had ended."""
+    resident: Resident | None = field(default=None, repr=False, compare=False)
 
 
 class Runner(Protocol):

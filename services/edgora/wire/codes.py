@@ -189,6 +189,16 @@ class Code(_ReceiptCode):
     FILING_CLOSED = 119, "filing for this task closed at {0}"
     AUDIT_CLOSED = 120, "the audit of this task is over, or this server's deadline for it has passed"
     GRACE_RUNS = 121, "the executor has until {0} to hand over what the audit needs; keep asking for it"
+    CHANNEL_FORM = (
+        122,
+        "a channel's pack is auditable, is paid from a deposit, names a runtime, and has at most {0} bytes",
+    )
+    NOT_ABANDONED = (
+        123,
+        "the task is not a channel's pack that runs although it was cancelled, or this was reported already",
+    )
+    NOT_REFUTED = 124, "no verified pack has other answers to these calls than a server has signed"
+    REFUTED_ALREADY = 125, "server {0} has been fined for this pack, or the time for that ended at {1}"
 
     # Settlement of a batch of finished tasks. A batch is frozen once its tasks are fixed.
     NO_BATCH = 128, "no batch is frozen; wait for one"

@@ -83,6 +83,8 @@ class RuleSet:
     """A run that began late, because an earlier server lost the task, is not paid if its deadline stops it."""
     audits_what_few_can_run: bool = False
     """If too few servers can run a task to convict a liar, its result is always audited, so that no lie is paid."""
+    channels: bool = False
+    """A task may be a pack whose calls go straight to its executor."""
     even_draws: bool = False
     """A draw starts at neither executor nor source, whose neighbour would get their share of the paid audits."""
 
@@ -142,12 +144,14 @@ _FOURTH = replace(
     changes="Only validators, and servers that a quorum has admitted, audit and count towards a verdict. "
     "An executor that owes its auditors something gets no work, and is fined only after a grace of up to half an hour. "
     "The least fine follows the asks. "
+    "Channels answer calls in one round trip, and file them in packs. "
     "A task that few servers can run is always audited. "
     "A server that stops hands its tasks over. "
     "An executor whose source withholds the input can get it from the user. "
     "A missed deadline is free if an earlier server had lost the task. "
     "A server that was slow, busy or away pays nothing, and a standstill of the ledger makes no server late.",
-    last_kind=Kind.ADMIT,
+    last_kind=Kind.REFUTE,
+    channels=True,
     admission=True,
     grace=True,
     fines_follow_asks=True,

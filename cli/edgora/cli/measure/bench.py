@@ -278,7 +278,7 @@ def bench_calls(
     item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
 ) -> CommandResult:
-    """Measure Python calls and maps on a platform with default settings, beside Dask with two local workers."""
+    """Measure Python calls, maps and channels on a platform with default settings, beside Dask with two local workers."""
     from edgora.deploy.benchmarks.work.calls import Sizes
     from edgora.deploy.benchmarks.work.calls import bench_calls as measure
 
@@ -286,11 +286,21 @@ def bench_calls(
         Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds), progress
     )
     rows = [(r.what, f"{r.edgora:,g}", f"{r.dask:,g}", r.goal, "yes" if r.holds else "NO") for r in result.rows]
+    channels = [
+        (
+            r.what,
+            *("" if x is None else f"{x:,g}" for x in (r.channel, r.plain, r.dask, r.ray)),
+            r.bound,
+            "yes" if r.holds else "NO",
+        )
+        for r in result.channels
+    ]
     parts = list(result.rows[0].cpu_s)
     causes = [(row.name, row.tasks, *(f"{row.cpu_s.get(part, 0):.2f}" for part in parts)) for row in result.rows]
     return CommandResult(
         result,
         build_table("calls", "what | Edgora | Dask | goal | holds", rows),
+        build_table("channels", "what | channel | plain calls | Dask | Ray | bound | holds", channels),
         build_table("Edgora's processor time, in seconds", ["row", "tasks", *parts], causes),
     )
 
@@ -332,6 +342,10 @@ def bench_models(
     rows = list(zip([*names, f"embed of {bulk.sentences:,} sentences, {bulk.cores} cores"], figures, strict=True))
     times = [(name, *(f"{ms:,.0f}" for ms in row[:3]), "yes" if row[3] else "NO") for name, row in rows]
     causes = [(name, *(f"{row[4].get(part, 0):,.0f}" for part in parts)) for name, row in rows]
+    channels = [
+        (name, row.alone_ms, row.channel_ms, {True: "yes", False: "NO", None: ""}[row.channel_holds])
+        for name, row in zip(names, result.rows, strict=True)
+    ]
     links = [f"{link.mbit:g} Mbit/s, {link.round_trip_ms} ms" for link in LINKS]
     gains = [
         (name, row.requests, f"{row.sent_bytes:,}", *row.pays_from.values())
@@ -340,6 +354,7 @@ def bench_models(
     return CommandResult(
         result,
         build_table("models, in ms", "what | onnxruntime | Edgora | goal | holds", times),
+        build_table("in a channel, in ms", "what | onnxruntime | Edgora | within 1.1 times + 10 ms", channels),
         build_table("processor time, in ms", ["what", *parts], causes),
         build_table(
             "offloading pays for a device that is so many times slower", ["what", "requests", "bytes", *links], gains

@@ -120,6 +120,8 @@ class Order:
     """Whether the client picks a price that every server within `max_price` accepts, for many tasks at once."""
     at_source: bool = False
     """Whether only the `source` may compute the task."""
+    channel: bool = False
+    """Whether the task is a pack of a channel. `channel` sets it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -183,7 +185,7 @@ def quoted_price(fine: int) -> float:
 def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
     """Return the order's offer as far as prices and limits go. It is a `LongOffer` unless `run_ms` is 0."""
     flags = OfferFlag.AUDITABLE * order.auditable | OfferFlag.BY_LOCK * order.lock | OfferFlag.VERIFY * order.verify
-    flags |= OfferFlag.AT_SOURCE * order.at_source
+    flags |= OfferFlag.AT_SOURCE * order.at_source | OfferFlag.CHANNEL * order.channel
     offer = Offer(
         ue=bytes(20),
         nonce=0,
@@ -354,7 +356,7 @@ def _generous_ms(taker: Seller, offer: Offer, source: Seller) -> int:
     """Return a time to the deadline that a busy server keeps, even with a module that is slow for its fuel."""
     sent_ms = times.transfer_ms(offer.input_octets + offer.file_bytes + offer.module_bytes, source.advert.uplink)
     transfers_ms = sent_ms + times.transfer_ms(offer.output_octets, taker.advert.uplink)
-    return _WAITING_MS + taker.allowed_ms(offer) + _TRANSFER_FACTOR * transfers_ms
+    return _WAITING_MS + times.OPEN_MS * offer.is_channel + taker.allowed_ms(offer) + _TRANSFER_FACTOR * transfers_ms
 
 
 def _choose_price(
@@ -391,7 +393,8 @@ def _choose_price(
         ceiling = exact_price(order.max_price, "max_price")
         ceiling = ceiling // step * step or ceiling  # below one step, the refusal quotes it as it was given
     wanted = sorted(costs[s.id] for s in voters if s.id in costs)[: max_faulty(len(validators)) + 1]
-    wanted += [cost for server, cost in costs.items() if order.spread or (order.at_source and server == source.id)]
+    wants_source = order.at_source or order.channel
+    wanted += [cost for server, cost in costs.items() if order.spread or (wants_source and server == source.id)]
     return max((price for price in wanted if price <= ceiling), default=ceiling), ceiling
 
 

@@ -29,7 +29,7 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import ceil_div
 
-__all__ = ["Batch", "Function", "Outcome", "RemoteTraceback", "fix_shown", "single_call"]
+__all__ = ["Batch", "Function", "Outcome", "RemoteTraceback", "fix_shown", "single_call", "stages_of"]
 
 _PARTS = ("arrays", "classes", "errors", "instances", "objects", "values")
 _MAX_INLINE_BYTES = 64 * 1024
@@ -147,6 +147,7 @@ class Function:
         files: Files = (),
         *,
         calls: Literal["one", "some", "many"] = "many",
+        may_yield: bool = False,
     ) -> None:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
@@ -155,9 +156,12 @@ class Function:
         while isinstance(inner, functools.partial):
             inner = inner.func
         self.name: str = getattr(inner, "__name__", type(inner).__name__).strip("<>")
-        if inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner):
+        self.is_generator = inspect.isgeneratorfunction(inner)
+        if (self.is_generator and not may_yield) or inspect.isasyncgenfunction(inner):
             detail = f"{self.name} is a generator, which cannot come back"
-            raise Refused(detail, field="function", fix="return a list of what it yields")
+            raise Refused(
+                detail, field="function", fix="return a list of what it yields; a channel takes a plain generator"
+            )
         self._files = listed_files(files)
         self._calls, self._is_called_once, self._has_encoded = calls, calls == "one", False
         first = capture(function, self.name, Packages(packages))
@@ -232,15 +236,20 @@ class Function:
         stop_after_fuel: int | None = None,
         stop_after_bytes: int | None = None,
         salt: int | None = None,
+        is_resident: bool = False,
         **limits: Any,
     ) -> Batch:
         """Return the task that makes these calls. `limits` are those of a `Program`.
 
         stop_after_fuel, stop_after_bytes: The task leaves the remaining calls out once it has used or written so much.
         salt: What its random numbers follow from, besides the calls. None gives each task its own, and today's date.
+        is_resident: The program makes none of these calls, but waits for such as these in a channel.
         """
-        stages = self._stages[: max((int.from_bytes(item[1:5]) for item in items if not item[0]), default=1)]
+        stages = self._stages[: max(map(stages_of, items), default=1)]
         main, parts = _guest()
+        calls = len(items)
+        if is_resident:
+            parts, items = {**parts, "channel": _guest_text("channel")}, []
         stop_ns = ceil_div(stop_after_fuel or 0, _FUEL_PER_NS)
         given = parts, [stage.stream for stage in stages], list(items), stop_ns, stop_after_bytes or 0
         packages = stages[-1].capture.packages.modules
@@ -263,9 +272,14 @@ class Function:
         classes = {key: kind for stage in stages for key, kind in stage.capture.classes.items()}
         return Batch(
             program,
-            len(items),
+            calls,
             Sent(classes, self._functions, stages[-1].capture.streams, self._factories, frozenset(packages)),
         )
+
+
+def stages_of(item: bytes) -> int:
+    """Return how many stages a guest must have loaded for this item."""
+    return 1 if item[0] else int.from_bytes(item[1:5])
 
 
 def _refuse_used_up(function: Capture) -> None:
@@ -278,9 +292,12 @@ def _refuse_used_up(function: Capture) -> None:
 
 @functools.cache
 def _guest() -> tuple[bytes, dict[str, str]]:
-    folder = resources.files("edgora.client.functions.guest")
-    main, *parts = ((folder / f"{name}.py").read_text(encoding="utf-8") for name in ("calls", *_PARTS))
-    return main.encode(), dict(zip(_PARTS, parts, strict=True))
+    return _guest_text("calls").encode(), {name: _guest_text(name) for name in _PARTS}
+
+
+@functools.cache
+def _guest_text(name: str) -> str:
+    return (resources.files("edgora.client.functions.guest") / f"{name}.py").read_text(encoding="utf-8")
 
 
 @contextmanager

@@ -28,9 +28,11 @@ __all__ = [
     "ProofPath",
     "ShowsProgress",
     "budget_of",
+    "budget_within",
     "kernel_driver",
     "kernel_within",
     "map_driver",
+    "work_of",
 ]
 
 Mappable = Callable[..., Any] | Program | str | os.PathLike[str] | KernelWork | ProgramWork
@@ -67,8 +69,8 @@ def map_driver(
 ) -> tuple[Driver, Iterable[Any] | AsyncIterable[Any]]:
     """Return the driver, and its items. See `Client.map`."""
     with fix_shown():
-        work = _work_of(what, dict(options), limits)
-        budget = _budget(what.max_cost if max_cost is None and isinstance(what, Program) else max_cost, limits)
+        work = work_of(what, dict(options), limits)
+        budget = budget_within(what.max_cost if max_cost is None and isinstance(what, Program) else max_cost, limits)
     if not iterables or (len(iterables) > 1 and work.form != "function"):
         detail = f"{work.name} is given {len(iterables)} iterables"
         raise Refused(detail, field="items", fix="give one; only a function takes several, one for each argument")
@@ -106,7 +108,7 @@ def kernel_driver(
 ) -> Driver:
     """Return the driver of a map over one file. See `Client.run`."""
     options = dict(keywords)
-    budget = _budget(options.pop("max_cost", None), limits)
+    budget = budget_within(options.pop("max_cost", None), limits)
     if isinstance(kernel, str):
         work = _kernel_work(kernel, options, limits)
     else:
@@ -128,7 +130,7 @@ def kernel_within(work: KernelWork, limits: Limits) -> KernelWork:
     return work if _of_a_task(limits) == Limits() else work.within(_of_a_task(limits).keywords)
 
 
-def _budget(max_cost: int | str | None, limits: Limits) -> int | None:
+def budget_within(max_cost: int | str | None, limits: Limits) -> int | None:
     return budget_of(limits.keywords({"max_cost": max_cost})["max_cost"])
 
 
@@ -137,11 +139,11 @@ def _of_a_task(limits: Limits) -> Limits:
     return replace(limits, max_cost=None)
 
 
-def _work_of(what: object, options: dict[str, Any], limits: Limits) -> Work:
+def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channel: bool = False) -> Work:
     if callable(what):
         kwargs = options.pop("kwargs", None)
         with_kwargs = partial(what, **kwargs) if kwargs else what
-        function = Function(with_kwargs, options.pop("packages", ()), options.pop("files", ()))
+        function = Function(with_kwargs, options.pop("packages", ()), options.pop("files", ()), may_yield=for_channel)
         refuse_unknown(options, "a function", fix="its own keywords go into kwargs={...}")
         return FunctionWork(function, _of_a_task(limits).keywords(options))
     if isinstance(what, ProgramWork):
@@ -151,13 +153,13 @@ def _work_of(what: object, options: dict[str, Any], limits: Limits) -> Work:
             raise Refused(f"{name}= is not an option for a Program", field=name, fix="give it to the Program")
         if isinstance(what, KernelWork):
             return kernel_within(what, limits)
-        return ModuleWork(_of_a_task(limits).program(what))
+        return ModuleWork(_of_a_task(limits).program(what), inline=for_channel)
     if isinstance(what, str) and not Path(what).suffix and not Path(what).is_file():
         return _kernel_work(what, options, limits)
     if not isinstance(what, str | os.PathLike):
         fix = "give a function, a Program, the path of a module, or the name of a kernel"
         raise Refused(f"a {type(what).__name__} cannot be mapped", field="function", fix=fix)
-    return ModuleWork(Program(what, **_of_a_task(limits).keywords(options)))
+    return ModuleWork(Program(what, **_of_a_task(limits).keywords(options)), inline=for_channel)
 
 
 def _kernel_work(kernel: str, keywords: Mapping[str, Any], limits: Limits) -> KernelWork:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
@@ -26,6 +26,7 @@ class AsyncMaps:
         self.run = run
         self.running: dict[Driver, _Pairs] = {}
         self.left: list[Driver] = []
+        self.channels: set[Any] = set()
 
     async def close(self, *, is_interrupted: bool = False) -> None:
         for pairs in list(self.running.values()):
@@ -35,6 +36,9 @@ class AsyncMaps:
             if not is_interrupted:
                 await self.run(driver.forget())
             driver.release()
+        async with AsyncExitStack() as channels:
+            for channel in list(self.channels):
+                channels.push_async_callback(channel.aclose, is_interrupted=is_interrupted)
 
 
 class AsyncMap(Generic[T]):

@@ -3,7 +3,7 @@
 import sys
 import threading
 from collections.abc import Callable, Generator, Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from contextvars import copy_context
 from queue import Empty, SimpleQueue
 from types import TracebackType
@@ -31,11 +31,12 @@ class _Closing(Protocol):
 
 
 class Maps:
-    """The maps of one client."""
+    """The maps and channels of one client."""
 
     def __init__(self, run: Callable[[Flow[Any]], Any]) -> None:
         self.run = run
         self.running = WeakSet[_Closing]()
+        self.channels: set[Any] = set()
         self.left: list[Driver] = []
         """Those that the caller left before their end: on purpose, unless an exception ends the client too."""
 
@@ -47,6 +48,9 @@ class Maps:
             if not is_interrupted:
                 self.run(driver.forget())
             driver.release()
+        with ExitStack() as channels:  # each may raise
+            for channel in list(self.channels):
+                channels.callback(channel.close, is_interrupted=is_interrupted)
 
 
 class Map(Generic[T]):

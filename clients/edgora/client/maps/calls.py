@@ -5,7 +5,7 @@ from hashlib import sha256
 from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
-from edgora.client.functions.calls import Function, Outcome
+from edgora.client.functions.calls import Batch, Function, Outcome
 from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
 from edgora.client.network.steps import Flow
@@ -58,6 +58,11 @@ class CallWork(ProgramWork):
         remark = {"run": run, "name": function.name}
         return Draft(lambda uploaded: self.order(program, rung, uploaded), program.files, remark)
 
+    def resident(self, unit: Unit) -> Batch:
+        """Return the program that answers a channel's calls, if they need no more classes and packages than this one."""
+        function: Function = unit.payload.function
+        return function.batch([unit.payload.arguments], is_resident=True, **self._limits)
+
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Outcome]:
         self.checked(self._program, ticket, delivery)
         function: Function = units[0].payload.function
@@ -81,10 +86,11 @@ class FunctionWork(CallWork):
         super().__init__(limits)
         function.batch([], **limits)  # raises Refused for a wrong limit
         self._function = function
+        self.is_generator = function.is_generator
         self.name, self.fingerprint = function.name, f"{function.fingerprint} {limits.get('verify', False)}"
 
     def _function_of(self, _item: Any, /) -> Function:
         return self._function
 
-    def units(self, index: int, item: Any) -> Iterator[Unit]:
-        return super().units(index, Call(self._function, self._function.encode(item)))
+    def units(self, index: int, item: Any, kwargs: Mapping[str, Any] | None = None) -> Iterator[Unit]:
+        return super().units(index, Call(self._function, self._function.encode(item, kwargs)))

@@ -31,7 +31,7 @@ from edgora.kernels import load
 from edgora.kernels.bundled import Options, parse_options
 from edgora.user_files import read_file
 from edgora.wire.errors import Refused
-from edgora.wire.market.transactions import MAX_INPUT, ResultCode
+from edgora.wire.market.transactions import MAX_INPUT, MAX_PACK_BYTES, MAX_PAGES, ResultCode
 from edgora.wire.tasks.packs import PackInput
 from edgora.wire.tasks.runtimes import PAGE, WASI
 from edgora.wire.units import Wei, ceil_div
@@ -208,6 +208,12 @@ class KernelWork:
         self._speed = min(seller.advert.speed for seller in sellers)
         self._may_pack &= any(seller.terms.engine(WASI) for seller in sellers)
         self._trust, _ = session.known()
+
+    @property
+    def top(self) -> Rung:
+        """What no task of it exceeds, once it is open."""
+        pages = MAX_PAGES if self._memory is None else ceil_div(self._memory, PAGE)
+        return Rung(self._fuel_limit or self._most_fuel, pages, MAX_PACK_BYTES)
 
     def new_sizer(self) -> Sizer:
         return Declared(min(self._speed, self._most_fuel))

@@ -29,8 +29,8 @@ class ModuleWork(ProgramWork):
     reads_files = True
     surcharge = START_FUEL
 
-    def __init__(self, program: Program) -> None:
-        self._program = program
+    def __init__(self, program: Program, *, inline: bool = False) -> None:
+        self._program, self._inline = program, inline
         self.name, self.fingerprint = program.name, f"{program.fingerprint()} {program.verify}"
         self.may_repeat = may_repeat(program.patience_ms, lock=program.lock)
 
@@ -72,9 +72,9 @@ class ModuleWork(ProgramWork):
 
     def _given(self, item: Any) -> Program:
         if isinstance(item, bytes | bytearray | memoryview):
-            return self._program.given(stdin=bytes(item))
+            return self._program.given(stdin=bytes(item), inline=self._inline)
         if isinstance(item, os.PathLike):
-            return self._program.given(stdin=item)
+            return self._program.given(stdin=item, inline=self._inline)
         words = item if isinstance(item, list | tuple) else [item]
         if not all(isinstance(word, str | int | float | os.PathLike) for word in words):
             raise Refused(

@@ -10,7 +10,7 @@ A quorum certified each task with its output. Inputs are sealed, so which items 
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import partial, reduce
 from pathlib import Path
 from typing import Annotated, BinaryIO, Literal, TypeVar
 
@@ -24,9 +24,10 @@ from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tiles import TilePosition
 from edgora.user_files import open_text
-from edgora.wire.encoding.codec import encode
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.tasks.packs import MAX_RUNS, PackOutput
+from edgora.wire.tasks.channels import MAX_CALLS, SUMMARY_BYTES, ChannelOutput, chained
+from edgora.wire.tasks.packs import PackOutput
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.text import check_json_depth
 
@@ -48,7 +49,7 @@ class Header(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=Tr
 
 class Part(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     first: _Count
-    count: Annotated[int, msgspec.Meta(ge=1, le=MAX_RUNS)]
+    count: Annotated[int, msgspec.Meta(ge=1, le=MAX_CALLS)]
     """The task has the items from `first` on, or a tile of that one."""
     tile: TilePosition | None = None
     packed: bool = False
@@ -58,6 +59,8 @@ class Part(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True
     """Without the genesis document, which the header has."""
     output: bytes
     """Compressed with zlib."""
+    answers: bytes = b""
+    """For a channel's pack: the first digest of its chains, and the summary of each answer that `output` does not hold."""
 
 
 class Footer(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
@@ -131,6 +134,8 @@ def check_map_proof(
     """
     lines = iter(partial(open_text(file).readline, _MAX_LINE_LENGTH), "")
     header = _decode(next(lines, ""), Header, 1)
+    if header.form == "channel" and compare is not None:
+        raise Refused("the proof of a channel names no files", field="out_dir", fix="leave --out-dir out")
     genesis: Check | None = None
     faults: list[Check] = []
     differing: list[str] = []
@@ -161,6 +166,8 @@ def check_map_proof(
             try:
                 if header.form in {"module", "kernel"} and len(outputs_of(line, output)) != line.count:
                     raise Refused(f"the task has fewer than {line.count} results")
+                if header.form == "channel":
+                    _check_answers(line, decode(output, ChannelOutput))
                 differing += () if compare is None else compare(header, line, output)
             except EdgoraError as error:
                 faults.append(Check(f"item {line.first}: output", ok=False, sentence=error.detail))
@@ -181,6 +188,13 @@ def check_map_proof(
         )
         checks.append(Check("files", ok=not names, sentence=sentence))
     return checks
+
+
+def _check_answers(part: Part, output: ChannelOutput) -> None:
+    summaries = [part.answers[start : start + SUMMARY_BYTES] for start in range(32, len(part.answers), SUMMARY_BYTES)]
+    is_whole = len(summaries) == output.received == part.count - len(output.rest)
+    if not is_whole or reduce(chained, summaries, part.answers[:32]) != output.answers:
+        raise Refused("the answers here are not the certified ones")
 
 
 def _decode(line: str, kind: type[T], number: int) -> T:

@@ -24,7 +24,7 @@ from edgora.wire.units import Wei
 
 __all__ = ["Draft", "Form", "ProgramWork", "TaskFailed", "Work", "unpacked_results"]
 
-Form = Literal["function", "module", "kernel", "model"]
+Form = Literal["function", "module", "kernel", "model", "channel"]
 
 
 class Draft(NamedTuple):
@@ -58,6 +58,10 @@ class Work(Protocol):
     def open(self, session: Session, first: Any, /) -> Flow[None]:
         """Learn what the servers allow, given the first item. Raises Refused if none would take this work."""
 
+    @property
+    def top(self) -> Rung:
+        """What no task of it exceeds, once it is open."""
+
     def new_sizer(self) -> Sizer: ...
 
     def units(self, index: int, item: Any) -> Iterator[Unit]:
@@ -78,6 +82,10 @@ class ProgramWork:
 
     plan: Plan
     surcharge = 0
+
+    @property
+    def top(self) -> Rung:
+        return self.plan.ladder.top
 
     def make_plan(self, session: Session, program: Program) -> Flow[None]:
         self.plan = yield from plan(session, program)

@@ -4,11 +4,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from edgora.client.maps.blocking import Map
+from edgora.client.maps.work import Work
 from edgora.client.methods import to_its_end
 from edgora.client.models.calls import Caller
 from edgora.client.models.graphs import TensorInfo
 from edgora.client.models.operations import Models
 from edgora.client.models.results import Outputs, Where
+from edgora.client.models.work import ModelWork
+from edgora.wire.errors import Refused
 
 __all__ = ["Model", "ModelBase"]
 
@@ -33,6 +36,13 @@ class ModelBase:
     def runtime(self) -> Where | None:
         """Where its latest task went: "native" or "sandbox". None before the first."""
         return self._caller.used
+
+    def channel_work(self, options: Mapping[str, Any]) -> tuple[Work, int | str | None]:
+        for name in sorted(options.keys() - {"outputs"}):
+            raise Refused(
+                f"{name}= is not an option of a model's channel", field=name, fix="give limits to `edge.model`"
+            )
+        return ModelWork(self._caller, options.get("outputs", ()), batches=False), self._caller.max_cost
 
     def __repr__(self) -> str:
         inputs, outputs = (", ".join(map(str, infos)) for infos in (self.inputs, self.outputs))

@@ -15,7 +15,7 @@ from edgora.client.programs.history import Entries, Known, known_needs
 from edgora.user_files import read_file
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.market.transactions import MAX_FILES, MAX_RUN_MS
+from edgora.wire.market.transactions import MAX_FILES, MAX_INPUT, MAX_RUN_MS
 from edgora.wire.tasks.files import chunk_count
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import Form, ModuleInfo, inspect, module_digest, strip_custom_sections
@@ -175,12 +175,17 @@ class Program:
             self._check_files()
             self.plaintext()  # raises Refused for a name that is taken
 
-    def given(self, stdin: os.PathLike[str] | bytes | None = None, args: Sequence[object] = ()) -> "Program":
-        """Return this program with another standard input, or with further arguments. Raises Refused."""
+    def given(
+        self, stdin: os.PathLike[str] | bytes | None = None, args: Sequence[object] = (), *, inline: bool = False
+    ) -> "Program":
+        """Return this program with another standard input, or with further arguments. Raises Refused.
+
+        inline: Whether megabytes of input travel with the task, and not as a file.
+        """
         other = copy(self)
         other.args += tuple(map(str, args))
         if stdin is not None:
-            other.stdin = _open_stdin(stdin)
+            other.stdin = _open_stdin(stdin, MAX_INPUT // 2 if inline else _MAX_INLINE_STDIN)
             other.files = tuple(file for _, file in self._named)
             if isinstance(other.stdin, LocalFile):
                 other.files += (other.stdin,)
@@ -284,15 +289,15 @@ def _variable(name: str, value: str) -> str:
     return f"{name}={value}"
 
 
-def _open_stdin(stdin: os.PathLike[str] | bytes) -> bytes | LocalFile:
+def _open_stdin(stdin: os.PathLike[str] | bytes, inline_bytes: int = _MAX_INLINE_STDIN) -> bytes | LocalFile:
     if isinstance(stdin, str):
         raise Refused("stdin is a str", field="stdin", fix="give text.encode(), or Path(name) for a file")
     if isinstance(stdin, os.PathLike):
         path = Path(stdin)
-        if path.is_file() and path.stat().st_size > _MAX_INLINE_STDIN:
+        if path.is_file() and path.stat().st_size > inline_bytes:
             return LocalFile.open(path)
         stdin = read_file(path, _LIMITS.file_bytes, "stdin")
-    return bytes(stdin) if len(stdin) <= _MAX_INLINE_STDIN else LocalFile.of_bytes(stdin)
+    return bytes(stdin) if len(stdin) <= inline_bytes else LocalFile.of_bytes(stdin)
 
 
 def listed_files(files: Files) -> _Listed:

@@ -310,7 +310,7 @@ def _verify_and_open(
         raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
     log = None
     is_bundled = bool(ticket.label)  # the label is the kernel's name, and empty for the user's own program
-    if certified.code is not ResultCode.OK or not is_bundled:  # bundled kernels log nothing on success
+    if certified.code is not ResultCode.OK or not (is_bundled or offer.is_channel):  # those log nothing on success
         timeout_ms = _PROGRAM_LOG_MS if offer.runtime else PROBE_TIMEOUT_MS
         log = yield from _fetch_log(session, ticket.task, certified.executor, context, timeout_ms)
     was_slow = yield from _was_slow(session, offer, certified)

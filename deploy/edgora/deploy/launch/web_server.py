@@ -11,7 +11,7 @@ from typing import Any, Literal, Self
 
 import uvicorn
 
-from edgora.adapters.net.http_connections import HttpConnection
+from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
 from edgora.adapters.net.loopback import describe_listener
 from edgora.wire.errors import Refused
 
@@ -89,6 +89,7 @@ class WebServer:
             timeout_graceful_shutdown=_GRACE_S,
             ssl_certfile=certificate,
             proxy_headers=False,  # otherwise any local client could spoof its address
+            **WEBSOCKETS,
         )
         server = Uvicorn(config)
         serving = asyncio.create_task(server.serve(sockets=[sock]))

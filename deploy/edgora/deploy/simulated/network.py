@@ -3,11 +3,13 @@
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, MutableMapping
+from functools import partial
 from typing import Any, TypeVar
 
 import httpx2
 
 from edgora.deploy.simulated.seeds import Delays
+from edgora.deploy.simulated.sockets import SimulatedSocket
 
 __all__ = ["Application", "Message", "Network", "OpenRequests", "Receive", "Send"]
 
@@ -88,6 +90,11 @@ class _Transport(httpx2.AsyncBaseTransport):
             "client": (self._address, 40_000),
             "root_path": "",
         }
+        if request.headers.get("upgrade") == "websocket":
+            socket = SimulatedSocket(partial(network.delays.wait, "http", self._address, url.host))
+            served = application({**scope, "type": "websocket"}, socket.receive, socket.send)
+            network.requests.start(node, served).add_done_callback(socket.end)
+            return await socket.response()
         exchange = _Exchange(await request.aread())
         network.requests.start(node, application(scope, exchange.receive, exchange.send)).add_done_callback(
             exchange.end

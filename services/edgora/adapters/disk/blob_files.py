@@ -21,7 +21,8 @@ GIB = 1024**3
 DEFAULT_QUOTA: Mapping[StorageArea, int] = {
     StorageArea.MODULES: GIB,
     StorageArea.INPUTS: 4 * GIB,
-    StorageArea.RESULTS: 4 * GIB,
+    StorageArea.RESULTS: 3 * GIB,
+    StorageArea.CALLS: GIB,
     StorageArea.LOGS: GIB,
 }
 """The disk quota for each kind of blob, in bytes. A node divides its own disk limit in these proportions."""

@@ -7,16 +7,26 @@ that does not read its response.
 import asyncio
 import os
 from collections import Counter
+from collections.abc import Mapping
 from ipaddress import IPv6Address, IPv6Network
+from typing import Any
 
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
-__all__ = ["HttpConnection", "client_key"]
+from edgora.wire.tasks.channels import MAX_MESSAGE_BYTES
+
+__all__ = ["WEBSOCKETS", "HttpConnection", "client_key"]
 
 HEAD_SECONDS = 15.0
 """The timeout for a request's headers, counted from the connection's opening or the request's first byte."""
 MAX_HEADER_OCTETS = 64 * 1024
 """The limit on consecutive bytes outside a body: path, headers and trailers."""
+WEBSOCKETS: Mapping[str, Any] = {
+    "ws": "websockets-sansio",
+    "ws_max_size": MAX_MESSAGE_BYTES,
+    "ws_per_message_deflate": False,  # what is sealed does not shrink
+}
+"""The options of `uvicorn.Config` for a node."""
 TAKE_SECONDS = 30.0
 """How long a client may leave a pending response unread before its connection is aborted."""
 
@@ -69,11 +79,19 @@ class HttpConnection(HttpToolsProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._stop_header_timer()
+        self._count_out()
+        super().connection_lost(exc)
+        self._stop_write_timer()
+
+    def handle_websocket_upgrade(self) -> None:
+        """Another protocol takes the connection, and its end is not reported here. It lasts seconds, or one pack."""
+        self._count_out()
+        super().handle_websocket_upgrade()
+
+    def _count_out(self) -> None:
         self.open_per_client[self._client_key] -= 1
         if not self.open_per_client[self._client_key]:
             del self.open_per_client[self._client_key]
-        super().connection_lost(exc)
-        self._stop_write_timer()
 
     def data_received(self, data: bytes) -> None:
         self._head_octets += len(data)

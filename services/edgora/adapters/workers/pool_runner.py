@@ -234,6 +234,8 @@ class PoolRunner:
             files=job.files,
             progress=job.progress,
         )
+        if job.resident is not None:  # a caller's own sandbox need not know the argument
+            call = partial(call, resident=job.resident)
         future = asyncio.get_running_loop().run_in_executor(self._pool, call)
         future.add_done_callback(_retrieve_exception)
         try:

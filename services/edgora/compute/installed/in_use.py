@@ -1,6 +1,7 @@
 """The builds with which one server runs the tasks of installed runtimes."""
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 from edgora.compute.installed.builds import Build
@@ -61,6 +62,10 @@ class InstalledRuntime:
         folder, build = in_use
         folder.compile(self._name, build, stop)  # somebody may have cleared the machine code
         return in_use
+
+    def machine_code(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> tuple[Path, ModuleDigest]:
+        folder, build = self.prepare(digest, wasm, stop)
+        return folder.wasi.machine_code(build.digest, None, stop)
 
     def run(
         self,

@@ -155,6 +155,8 @@ _HOST_CALLBACK: Final = native.HostCallback(_on_host_call)
 class Run:
     """A store with one module. It is also the host's Account. A module that is no command needs a subclass."""
 
+    _host_class = Host
+
     def __init__(
         self,
         code: Code,
@@ -175,7 +177,7 @@ class Run:
         self._file_bytes = self._peak_bytes = self._wanted_bytes = 0
         self._refused_bytes = 0
         """The memory that the last refused `memory.grow` would have led to."""
-        self._host = Host(task, sources, seed, limits.output_octets, self)
+        self._host = self._host_class(task, sources, seed, limits.output_octets, self)
         self._store = wasmtime.Store(shared_engine())
         self._fuel = native.FuelGauge(self._store)
         _RUNS[id(self)] = self

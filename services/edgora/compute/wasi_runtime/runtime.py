@@ -57,6 +57,10 @@ class WasiRuntime:
         """Return the file of a prepared module's machine code."""
         return self._cache.path(digest)
 
+    def machine_code(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> tuple[Path, ModuleDigest]:
+        self.prepare(digest, wasm, stop)
+        return self.code_path(digest), digest
+
     def prepare(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> Code:
         def make(target: Path) -> None:
             if wasm is None:

@@ -20,7 +20,7 @@ import threading
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -28,11 +28,13 @@ import msgspec
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.priority import LONG_RUN_MS, lower_thread_priority
+from edgora.compute.resident import Resident
 from edgora.compute.stop import Stop, Stopped
 from edgora.compute.wasi_runtime.code_cache import load
 from edgora.compute.wasi_runtime.compiler import yield_to_node
 from edgora.compute.wasi_runtime.execution import execute
 from edgora.compute.wasi_runtime.file_system import BLOCK_BYTES
+from edgora.compute.wasi_runtime.resident import ResidentRun
 from edgora.wire.errors import Unavailable
 
 __all__ = ["Entry", "run_in_worker"]
@@ -61,6 +63,24 @@ class _Job(msgspec.Struct):
     limits: Limits
     function: str | None
     """That of an Entry. Its file then follows the job."""
+    is_resident: bool = False
+
+
+class _Call(msgspec.Struct):
+    """The next input of a resident program."""
+
+    plaintext: bytes
+    limits: Limits
+
+
+class _Piece(msgspec.Struct, tag=True):
+    output: bytes
+
+
+class _Answer(msgspec.Struct, tag=True):
+    """A resident program waits for its next call."""
+
+    result: RunResult
 
 
 class _Read(msgspec.Struct, tag=True):
@@ -78,13 +98,15 @@ class _Done(msgspec.Struct, tag=True):
     result: RunResult
 
 
-_FROM_WORKER: Final = msgspec.msgpack.Decoder(_Read | _Report | _Done)
+_FROM_WORKER: Final = msgspec.msgpack.Decoder(_Read | _Report | _Piece | _Answer | _Done)
+_CALL: Final = msgspec.msgpack.Decoder(_Call)
 
 
 def _send(channel: socket.socket, message: bytes | msgspec.Struct) -> None:
     data = msgspec.msgpack.encode(message) if isinstance(message, msgspec.Struct) else message
-    channel.sendall(len(data).to_bytes(8, "little"))
-    channel.sendall(data)
+    size = len(data).to_bytes(8, "little")
+    for part in (size + data,) if len(data) < BLOCK_BYTES else (size, data):  # each part wakes the other side
+        channel.sendall(part)
 
 
 def _receive(channel: socket.socket) -> bytes:
@@ -112,6 +134,7 @@ class _Worker:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[theirs.fileno()])
         self.cancelled = False
         self.idle_since_s = 0.0
+        self.awaits_call = False
 
     def cancel(self) -> None:
         self.cancelled = True
@@ -198,32 +221,43 @@ def run_in_worker(
     stop: Stop,
     progress: Progress,
     entry: Entry | None = None,
+    resident: Resident | None = None,
 ) -> RunResult:
     """Run a module in a worker, and serve its reads in this thread. Raises Unavailable or Stopped."""
     try:
         worker = _IDLE.take()
     except OSError as error:
         raise Unavailable(f"no worker process can be started: {error.strerror}") from None
-    reusable = False
-    try:
-        sizes = [source.size for source in sources]
-        _send(worker.channel, _Job(str(code_path), digest, sizes, limits, entry.function if entry else None))
-        if entry is not None:
-            socket.send_fds(worker.channel, [b"\0"], [entry.file])
-        _send(worker.channel, plaintext)
-        result = _attend(worker, _ReadAhead(worker.channel, sources), limits, stop, progress)
-        reusable = not worker.cancelled
-    except ConnectionError:
-        raise Unavailable(f"the worker process ended with status {worker.process.wait()}") from None
-    finally:
-        if reusable:
-            _IDLE.give(worker)
-        else:
-            worker.end()
-    return result
+    reads = _ReadAhead(worker.channel, sources)
+
+    def go_on(given: bytes, own_limits: Limits, own_stop: Stop, own_progress: Progress) -> RunResult:
+        reusable, has_begun, worker.awaits_call = False, worker.awaits_call, False
+        try:
+            if has_begun:
+                _send(worker.channel, _Call(given, own_limits))
+            else:
+                sizes, function = [source.size for source in sources], entry.function if entry else None
+                _send(worker.channel, _Job(str(code_path), digest, sizes, own_limits, function, resident is not None))
+                if entry is not None:
+                    socket.send_fds(worker.channel, [b"\0"], [entry.file])
+                _send(worker.channel, given)
+            result = _attend(worker, reads, own_limits, own_stop, own_progress, resident)
+            reusable = not worker.cancelled
+        except ConnectionError:
+            raise Unavailable(f"the worker process ended with status {worker.process.wait()}") from None
+        finally:
+            if resident is not None:
+                resident.go_on, resident.close = (go_on, worker.end) if worker.awaits_call else (None, lambda: None)
+            if not worker.awaits_call:
+                (_IDLE.give if reusable else _Worker.end)(worker)
+        return result
+
+    return go_on(plaintext, limits, stop, progress)
 
 
-def _attend(worker: _Worker, reads: _ReadAhead, limits: Limits, stop: Stop, progress: Progress) -> RunResult:
+def _attend(
+    worker: _Worker, reads: _ReadAhead, limits: Limits, stop: Stop, progress: Progress, resident: Resident | None
+) -> RunResult:
     end_s = time.monotonic() + limits.wall_ms / 1000
     with selectors.DefaultSelector() as selector:
         selector.register(worker.channel, selectors.EVENT_READ)
@@ -242,6 +276,11 @@ def _attend(worker: _Worker, reads: _ReadAhead, limits: Limits, stop: Stop, prog
                     reads.serve(read)
                 case _Report(fuel, cpu_ms):
                     progress.advance(fuel, cpu_ms)
+                case _Piece(output) if resident is not None:
+                    resident.on_piece(output)
+                case _Answer(result):
+                    worker.awaits_call = True
+                    return result
                 case _Done(result):
                     return replace(result, output=_receive(worker.channel))
 
@@ -258,6 +297,19 @@ class _RemoteFile:
     def read(self, offset: int, count: int) -> bytes:
         _send(self.channel, _Read(self.index, offset, count))
         return _receive(self.channel)
+
+
+@dataclass(slots=True)
+class _RemoteCaller:
+    channel: socket.socket
+
+    def piece(self, output: bytes) -> None:
+        _send(self.channel, _Piece(output))
+
+    def next_call(self, answer: RunResult) -> tuple[bytes, Limits]:
+        _send(self.channel, _Answer(answer))
+        call = _CALL.decode(_receive(self.channel))
+        return call.plaintext, call.limits
 
 
 _load_cached: Final = lru_cache(maxsize=8)(load)
@@ -281,7 +333,8 @@ def _run_job(channel: socket.socket, cancelled: threading.Event) -> None:
     files = socket.recv_fds(channel, 1, 1)[1] if job.function else []
     plaintext, code = _receive(channel), _load_cached(Path(job.code_path))
     if job.function is None:
-        result = execute(code, job.digest, plaintext, sources, job.limits, watch)
+        new_run = partial(ResidentRun, _RemoteCaller(channel)) if job.is_resident else None
+        result = execute(code, job.digest, plaintext, sources, job.limits, watch, new_run=new_run)
     else:
         result = pkgutil.resolve_name(job.function)(code, plaintext, sources, job.limits, watch, *files)
         os.close(*files)

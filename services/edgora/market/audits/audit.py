@@ -54,6 +54,8 @@ __all__ = ["dispute", "draw", "end_late", "file_audit", "file_result", "handle_t
 _BAD_TASK_CODES = frozenset((ResultCode.BAD_INPUT, ResultCode.BAD_MODULE))
 _DISPUTE_WINDOW_MS = 2_000
 """The time a UE has to learn of a result, decrypt it and dispute it. Each KiB of the output limit adds 1 ms."""
+_REFUTING_WINDOW_MS = 20_000
+"""The same for a channel's pack, whose UE may first have its calls repeated."""
 
 
 # ---- the executor ----------------------------------------------------------------------------------------------------
@@ -145,7 +147,7 @@ def _handle_paid_code(execution: Execution, task: Task, executor: int) -> None:
 
 def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: ResultCode) -> None:
     """Handle an unpaid result code: a timeout, a bad input or module, or a failed fetch. One retry is possible."""
-    if task.run.cancel_ms:
+    if task.run.cancel_ms or code == ResultCode.CANCELLED:  # or a channel's pack that got no call
         lifecycle.end_cancelled(execution, task)
         return
     now_ms = execution.now_ms
@@ -230,6 +232,8 @@ def _skip_audit(execution: Execution, task: Task, seed: bytes) -> None:
     assert result is not None
     assert audit is not None
     window_ms = min(execution.params.batch_ms, _DISPUTE_WINDOW_MS + task.offer.output_octets // 1024)
+    if task.offer.is_channel:
+        window_ms = min(execution.params.batch_ms, _REFUTING_WINDOW_MS)
     until_ms = result.filed_ms + window_ms
     if not execution.rules.dispute_window or execution.now_ms >= until_ms:
         lifecycle.finalise(execution, task)

@@ -160,7 +160,7 @@ def _audit_duration_ms(execution: Execution, task: Task, auditor: Server) -> int
     run_time_ms = times.allowed_ms(offer.fuel_limit, offer.run_ms, offer.module_bytes, advert, cores)
     if task.run.cores and not offer.run_ms:  # its budget follows its price too
         run_time_ms = max(run_time_ms, budget_ms_at(task, advert.speed))
-    fetch_ms = fetch_ms_at(execution, task, advert, offer.input_octets + offer.file_bytes)
+    fetch_ms = fetch_ms_at(execution, task, advert, offer.input_octets + offer.file_bytes + offer.call_bytes)
     duration_ms = AUDIT_RUN_FACTOR * (run_time_ms + fetch_ms) + AUDIT_EXTRA_MS
     return min(duration_ms, times.audit_max_ms(execution.params, offer.run_ms, offer.file_bytes))
 

@@ -106,7 +106,7 @@ def _payable(task: Task, fuel: int) -> int:
     """The part of `fuel` that the UE pays for. After a CANCEL it is that until then, so going on gains nothing."""
     assert task.result is not None
     run, fuel = task.run, min(fuel, task.offer.fuel_limit)
-    if not run.cancel_ms:
+    if not run.cancel_ms or task.offer.is_channel:  # its UE has had the answers
         return fuel
     paid_ms, took_ms = run.cancel_ms + _STOP_MS - task.assigned_ms, task.result.done_ms - task.assigned_ms
     fuel = fuel * paid_ms // max(paid_ms, took_ms)

@@ -21,7 +21,15 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import STOPPED_CODES, Reason, ResultCode, TaskState, audit_digest
 from edgora.wire.tasks.classes import stops_at_fuel
 
-__all__ = ["close_auditors", "end_without_verdict", "evaluate_filings", "file_audit", "run_out_of_time"]
+__all__ = [
+    "close_auditors",
+    "end_without_verdict",
+    "evaluate_filings",
+    "file_audit",
+    "fine_executor",
+    "fine_server",
+    "run_out_of_time",
+]
 
 _WRONG_RESULT_FACTOR = 4
 """For the executor's reputation, a lost audit counts as having taken this many times the desired time."""
@@ -98,11 +106,9 @@ def evaluate_filings(execution: Execution, task: Task) -> None:
         without_key += sum(filing != result.filing for _, filing in claims)
     gave_up = [a for a, filing in filings.items() if filing.code == ResultCode.WALL] if task.run.cores else []
     if without_key > execution.f:
-        _fine_executor(execution, task, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key)))
+        fine_executor(execution, task, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key)))
     elif len(gave_up) > execution.f:  # otherwise the result of a very slow module could be made up without risk
-        _fine_executor(
-            execution, task, Reason("NOT_REPEATABLE", task.offer_id.hex(), (executor, len(gave_up))), gave_up
-        )
+        fine_executor(execution, task, Reason("NOT_REPEATABLE", task.offer_id.hex(), (executor, len(gave_up))), gave_up)
     elif _is_draw_over(execution, audit):
         if audit.number == 1:  # it was the first draw
             _draw_again(execution, task, 2)
@@ -127,7 +133,7 @@ def _go_on_with_grace(execution: Execution, task: Task) -> None:
     if len(complaints) > execution.f:
         lacked = any(filing.code == ResultCode.NO_KEY for filing in complaints.values())
         code = "NO_KEY" if lacked else "NOT_REPEATABLE"
-        _fine_executor(execution, task, Reason(code, task.offer_id.hex(), (executor, len(complaints))))
+        fine_executor(execution, task, Reason(code, task.offer_id.hex(), (executor, len(complaints))))
         return
     last = [a for a in audit.auditors if a.number == LAST_DRAW and _could_audit(execution, task, a.server)]
     silent = sorted(a.server for a in last if a.filing is None)
@@ -166,17 +172,19 @@ def _draw_again(execution: Execution, task: Task, number: int) -> None:
     draw_auditors(execution, task, number, seed=keccak(task.audit.seed + execution.block_hash), witness=None)
 
 
-def _fine_executor(execution: Execution, task: Task, reason: Reason, auditors: Sequence[int] = ()) -> None:
-    """End the task as DISPUTED, because f + 1 auditors could not repeat its run. `auditors` get a part of the fine."""
+def fine_executor(execution: Execution, task: Task, reason: Reason, auditors: Sequence[int] = ()) -> None:
+    """End the task as DISPUTED, because f + 1 servers could not repeat its run. `auditors` get a part of the fine."""
     executor = task.executor
     assert executor is not None
     task = _release_auditors(execution, task)
-    lifecycle.lose_dispute(execution, executor)
-    fines = stakes.split_fine(execution, task, executor, auditors) if execution.rules.deterrent_fines else ()
-    lifecycle.update_reputation(
-        execution, task, executor, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines
-    )
+    fine_server(execution, task, executor, auditors)
     lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, reason)
+
+
+def fine_server(execution: Execution, task: Task, server: int, auditors: Sequence[int] = ()) -> None:
+    lifecycle.lose_dispute(execution, server)
+    fines = stakes.split_fine(execution, task, server, auditors) if execution.rules.deterrent_fines else ()
+    lifecycle.update_reputation(execution, task, server, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines)
 
 
 def _count_without_key(execution: Execution, audit: Audit) -> int:

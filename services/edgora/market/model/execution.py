@@ -15,7 +15,7 @@ from msgspec.structs import astuple, replace
 
 from edgora.crypto.sign import recover
 from edgora.market.model.records import LAST_DRAW, Account, Server, Task, ValidatorSet
-from edgora.market.model.rules import memory_weight
+from edgora.market.model.rules import memory_weight, pair_ok, room_of
 from edgora.market.model.state import State
 from edgora.wire.consortium.genesis import Genesis, work_params
 from edgora.wire.encoding.codec import to_u96
@@ -291,9 +291,25 @@ class Execution:
             excluded.update(server.id for server in self.live() if not self.counts(server.id))
         servers = self.live() if offer.files else ()
         kept = tuple((server.id, size) for server in servers if (size := self.terms_of(server).kept_bytes(offer)))
-        return LongOpenTask(
+        seen = LongOpenTask(
             *leading, tuple(sorted(excluded)), offer.fine_price, offer.run_ms, memory_mib(offer), offer.file_bytes, kept
         )
+        return self._as_open_pack(seen) if offer.is_channel else seen
+
+    def _as_open_pack(self, pack: LongOpenTask) -> LongOpenTask:
+        """A channel is worth having because it is near: only if its source cannot take a pack may the others."""
+        sellers = {seller.id: seller for seller in self.sellers()}
+        if (source := sellers.get(pack.source)) is None:
+            return pack
+        speed = sorted(seller.speed for seller in sellers.values())[len(sellers) // 2]
+        if times.promised_ms(pack.fuel_limit, pack.run_ms, speed, cores=1) <= times.OPEN_MS:
+            pack = replace(
+                pack, run_ms=min(pack.run_ms, times.LONG_MS)
+            )  # it waits between short calls, and needs no seat
+        closes_ms = self.now_ms + self.params.proposal_ms
+        if pair_ok(pack, source, source, now_ms=closes_ms, slack_ms=self.params.slack_ms, room=room_of(source)):
+            return replace(pack, excluded=tuple(sorted({*pack.excluded, *sellers} - {source.id})))
+        return pack
 
     # ---- time
 

@@ -37,6 +37,7 @@ __all__ = [
     "Lock",
     "LongTask",
     "Meta",
+    "PackRecord",
     "Result",
     "RoundRecord",
     "Run",
@@ -98,6 +99,16 @@ class Absence(_Record, frozen=True):
 
     reports: tuple[tuple[U16, U48], ...] = ()
     """Pairs of (server id of the reporter, time of the report in ms)."""
+
+
+class PackRecord(_Record, frozen=True):
+    """What was reported about a pack of a channel. Few packs have one."""
+
+    until_ms: U64
+    silent_to: tuple[U16, ...] = ()
+    """The validators that its executor does not answer."""
+    fined: tuple[U16, ...] = ()
+    """The servers whose answers were refuted."""
 
 
 class AdmissionRecord(_Record, frozen=True):

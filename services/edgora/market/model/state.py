@@ -105,6 +105,7 @@ class State:
         self.gas_reports = int_keyed_table("G", 2, GasReport)
         self._withdrawn = bytes_keyed_table("B", records.BatchRecord)
         self.admissions = int_keyed_table("A", 2, records.AdmissionRecord)
+        self.packs = bytes_keyed_table("P", records.PackRecord)
         self._standstill = bytes_keyed_table("S", records.Standstill)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}

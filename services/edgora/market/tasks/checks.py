@@ -38,6 +38,7 @@ from edgora.wire.market.transactions import (
     MAX_OPEN,
     MAX_OPEN_PER_UE,
     MAX_OUTPUT,
+    MAX_PACK_BYTES,
     MAX_PAGES,
     MAX_RUN_MS,
     MAX_SERVERS,
@@ -158,9 +159,13 @@ def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
     require(1 <= offer.run_ms <= MAX_RUN_MS, Code.RUN_TIME, offer.run_ms, MAX_RUN_MS)
     require(offer.price == whole_price(offer.fine_price), Code.PRICE_FORM, offer.price, whole_price(offer.fine_price))
     long_flags = OfferFlag.VERIFY | OfferFlag.DEAR_GAS | OfferFlag.AT_SOURCE
+    long_flags |= OfferFlag.CHANNEL * execution.rules.channels
     require(not offer.flags & ~(_ALL_FLAGS | int(long_flags)), Code.FLAGS, offer.flags)
     pays_auditors = auditable(offer) and not is_paid_by_lock(offer)
     require(pays_auditors or not offer.flags & OfferFlag.VERIFY, Code.VERIFY_FLAGS)
+    if offer.is_channel:  # a classic run cannot be stopped where another was
+        is_pack = pays_auditors and offer.runtime != CLASSIC and offer.output_octets <= MAX_PACK_BYTES
+        require(is_pack, Code.CHANNEL_FORM, MAX_PACK_BYTES)
     # Any run may turn out slow and is then audited. With a smaller reserve, a UE could have auditors work for nothing.
     min_runs = execution.f + 1 if pays_auditors else 1
     require(offer.runs >= min_runs, Code.RUNS, offer.runs, min_runs)
@@ -419,12 +424,12 @@ def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorF
 def _check_executor_filing(execution: Execution, server: Server, task: Task, filing: ResultHash) -> ExecutorFiling:
     require(task.result is None, Code.RESULT_GIVEN, server.id)
     may_stop = task.run.cancel_ms if filing.code == ResultCode.CANCELLED else task.run.speed
-    is_stop = filing.code in STOPPED_CODES and bool(may_stop)
+    has_not_begun = filing.code == ResultCode.CANCELLED and filing.cipher_digest is None
+    is_stop = (filing.code in STOPPED_CODES and bool(may_stop)) or (has_not_begun and task.offer.is_channel)
     lacks_input = filing.code == ResultCode.NO_KEY and execution.rules.second_fetches
     require(filing.code in EXECUTOR_CODES or is_stop or lacks_input, Code.RESULT_CODE, filing.code)
     closes_ms = task.offer.deadline_ms + execution.params.file_ms
     require(task.state == TaskState.ASSIGNED and execution.now_ms <= closes_ms, Code.FILING_CLOSED, closes_ms)
-    has_not_begun = filing.code == ResultCode.CANCELLED and filing.cipher_digest is None
     if filing.code not in SEALED_CODES or has_not_begun:  # there is no result that others could hold
         return ExecutorFiling(task, filing, done_ms=execution.now_ms, holders=())
     if filing.cipher_digest is None:

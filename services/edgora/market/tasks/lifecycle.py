@@ -226,7 +226,7 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
     """OPEN -> ASSIGNED. A task is reassigned only once, so a reopened one gets a `file_by_ms` of 0, meaning never."""
     params = execution.params
     server = execution.state.servers[executor]
-    done_by_ms = execution.now_ms + expected_ms
+    done_by_ms = execution.now_ms + expected_ms + times.OPEN_MS * task.offer.is_channel
     if execution.rules.timed_runs:
         run = _new_run(execution, task.offer, server, done_by_ms)
         done_by_ms = run.excused_ms
@@ -267,6 +267,8 @@ def _new_run(execution: Execution, offer: Offer, server: Server, expected_at_ms:
 
 def can_reassign(execution: Execution, task: Task, without: int) -> bool:
     """Whether a live server other than `without` could take the task in the next round."""
+    if task.offer.is_channel:  # its calls are with its executor, and its UE orders the next pack by itself
+        return False
     candidate = execution.as_open(replace(task, excluded=(*task.excluded, without)))
     sellers = {seller.id: seller for seller in execution.sellers()}
     source = sellers.get(candidate.source)
@@ -294,7 +296,7 @@ def reopen(execution: Execution, task: Task, reason: str, *, accused: bool = Fal
 def can_fetch_again(execution: Execution, task: Task) -> bool:
     """Whether the first executor, which lacks the input for the first time, could still run the task in time."""
     return (
-        not (task.excluded or task.run.cancel_ms or task.executor == task.offer.source)
+        not (task.excluded or task.run.cancel_ms or task.offer.is_channel or task.executor == task.offer.source)
         and any(seller.id == task.executor for seller in execution.sellers())
         and task.executor not in execution.as_open(task).excluded
         and execution.now_ms + task.expected_ms + execution.params.slack_ms <= task.offer.deadline_ms
@@ -437,6 +439,8 @@ def measured_ms(task: Task) -> int:
     A second fetch renews the assignment, which must not make a server look quicker than was desired.
     """
     assert task.result is not None
+    if task.offer.is_channel:  # it lasts as long as its UE likes
+        return task.offer.desired_ms
     return max(1, task.offer.desired_ms * task.is_fetched_again, task.result.done_ms - task.assigned_ms)
 
 

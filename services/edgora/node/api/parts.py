@@ -9,7 +9,7 @@ from edgora.node.api.app import build_app, prepare_schemas
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.api.routes import bulk as bulk_routes
-from edgora.node.api.routes import events, files, ledger, market, operations, tasks, tx
+from edgora.node.api.routes import channels, events, files, ledger, market, operations, tasks, tx
 from edgora.node.api.routes import work as work_routes
 from edgora.node.chain.parts import ChainParts
 from edgora.node.data.parts import DataParts
@@ -61,6 +61,7 @@ def create_app(
             development=services.faucet is not None,
         ),
         work_routes.router(member),
+        channels.router(member, services.runs),
         ledger.router(member.genesis, member.follower, consensus, services.proofs, member.clock),
         events.router(services.streams),
         tx.router(services.gateway, rate_limits.txs),

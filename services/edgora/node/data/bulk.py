@@ -105,13 +105,17 @@ class Bulk:
 
     async def module_part(self, digest: bytes, offset: int, count: int) -> tuple[int, bytes] | None:
         """Return a local module's size and up to `count` of its bytes, without reading the rest. None if it is not here."""
-        size = self.size_of(StorageArea.MODULES, digest)
-        if size is None:
-            return (
-                await asyncio.to_thread(_part_of, self.builds[digest], offset, count) if digest in self.builds else None
-            )
+        part = await self.part(StorageArea.MODULES, digest, offset, count)
+        if part is None and digest in self.builds:
+            return await asyncio.to_thread(_part_of, self.builds[digest], offset, count)
+        return part
+
+    async def part(self, area: StorageArea, key: bytes, offset: int, count: int) -> tuple[int, bytes] | None:
+        """Like `module_part`, for any blob."""
+        if (size := self.size_of(area, key)) is None:
+            return None
         offset, count = min(offset, size), min(count, size)
-        part = await to_thread_if_large(count, self._storage.blobs.read, StorageArea.MODULES, digest, offset, count)
+        part = await to_thread_if_large(count, self._storage.blobs.read, area, key, offset, count)
         return None if part is None else (size, part)
 
     async def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
@@ -185,6 +189,10 @@ class Bulk:
         with contextlib.suppress(TooMany):  # the caller has the input; the stored copy only serves other servers
             await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=durable)
         return record
+
+    async def sealed_calls(self, offer_id: bytes, offer: Offer, executor: int) -> bytes:
+        """Return what an executor has kept of a channel's pack, for the caller to check. Raises Unavailable."""
+        return await self._peers.calls(executor, offer_id, offer.call_bytes + 1024)
 
     async def _misfit(self, record: InputRecord) -> str:
         part = await to_thread_if_large(record.offer.input_octets, misfit, self._member.genesis, record)

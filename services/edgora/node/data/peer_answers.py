@@ -86,6 +86,8 @@ class PeerAnswers:
                 return await self._serve_module(request)
             case peer.GetInput() | peer.GetInputShared():
                 return await self._serve_input(caller, request)
+            case peer.GetCalls():
+                return await self._serve_calls(caller, request)
             case peer.HoldResult():
                 return await self._hold_result(caller, request)
             case peer.GetResult():
@@ -136,6 +138,15 @@ class PeerAnswers:
             head = encode(await self._reseal(caller, record, metadata, shared=isinstance(request, peer.GetInputShared)))
         chunk = ciphertext[request.offset : request.offset + peer.CHUNK]
         return peer.InputAnswer(head, len(ciphertext), chunk, record.result_key)
+
+    async def _serve_calls(self, caller: int, request: peer.GetCalls) -> peer.Chunk:
+        member, offer_id = self._member, request.offer_id
+        reason = f"server {caller} has no audit of this task"
+        await self._wait_until(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
+        part = await self._bulk.part(StorageArea.CALLS, offer_id, request.offset, peer.CHUNK)
+        if part is None:
+            raise NotFound(f"the calls of task 0x{offer_id.hex()} are not here")
+        return peer.Chunk(*part)
 
     async def _reseal(self, caller: int, record: InputRecord, metadata: Envelope, *, shared: bool) -> Envelope:
         """Reseal the envelope for the caller only.

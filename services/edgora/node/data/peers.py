@@ -111,6 +111,10 @@ class Peers:
             raise Unavailable(f"server {server} sent a module that does not match {digest.hex()}")
         return data
 
+    async def calls(self, server: int, offer_id: bytes, limit: int) -> bytes:
+        _, data = await self._download(server, lambda offset: peer.GetCalls(offer_id, offset), peer.Chunk, limit)
+        return data
+
     async def sealed_input(self, server: int, offer_id: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
         """Fetch an input that `server` reseals for our node alone. Return it and the key (SPKI) for the result."""
         if server not in self._legacy_servers:

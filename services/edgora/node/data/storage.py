@@ -20,6 +20,7 @@ from edgora.node.view.member import Member
 from edgora.ports.blobs import Blobs, StorageArea
 from edgora.wire.errors import TooMany
 from edgora.wire.market.events import TaskOpened
+from edgora.wire.market.transactions import TaskState
 
 __all__ = ["Storage"]
 
@@ -38,6 +39,7 @@ class Storage:
         """`quota` is the size of each storage area in bytes."""
         self._member, self.blobs = member, blobs
         is_needed = dict.fromkeys(StorageArea, self._is_task_unfinished) | {StorageArea.MODULES: self._is_module_in_use}
+        is_needed[StorageArea.CALLS] = self._may_be_audited
         self._account_quotas = {
             area: Quota(quota[area] - quota[area] // STRANGER_DIVISOR, is_needed[area]) for area in StorageArea
         }
@@ -140,6 +142,10 @@ class Storage:
     def _is_task_unfinished(self, key: bytes) -> bool:
         task = self._member.market.task(key)
         return task is not None and task.state not in FINISHED
+
+    def _may_be_audited(self, key: bytes) -> bool:
+        task = self._member.market.task(key)
+        return task is not None and task.state in {TaskState.ASSIGNED, TaskState.DONE}
 
     def _is_module_in_use(self, module: bytes) -> bool:
         height = self._member.follower.height

@@ -39,7 +39,7 @@ class Cleanup:
         keep_ms = self._member.genesis.market.keep_ms
         # A result's file was last seen to be needed up to one sweep before its task ended.
         deleted = 0 if self._files is None else self._files.sweep(keep_ms + keep_ms // 10)
-        for area in (StorageArea.INPUTS, StorageArea.RESULTS, StorageArea.LOGS):
+        for area in (StorageArea.INPUTS, StorageArea.RESULTS, StorageArea.LOGS, StorageArea.CALLS):
             for stored in await asyncio.to_thread(self._list_blobs, area):
                 if self._is_expired(stored):
                     await self._storage.delete(area, stored.key)

@@ -13,6 +13,7 @@ from edgora.node.duties.duty import Duty
 from edgora.node.duties.mining import MiningDuty
 from edgora.node.duties.old_keys import OldKeyCleanup
 from edgora.node.duties.rounds import Rounds
+from edgora.node.duties.silences import Silences
 from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import PACED_SLOTS, Supply
 from edgora.node.view.member import Member
@@ -53,6 +54,7 @@ class MarketParts:
             self.adverts,
             self.rounds,
             AbsenceDuty(member, consensus),
+            Silences(member, data.peers),
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),
             Cleanup(member, data.storage, data.files.kept),
         ]

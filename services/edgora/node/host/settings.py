@@ -122,7 +122,7 @@ class LimitSettings(BaseModel):
     """Maximum number of open event streams. One client address can hold at most half of them."""
     # A stranger is whoever uploads without the signature of an account that the ledger knows.
     disk_octets: Annotated[int, Field(ge=2**30)] = 10 * 2**30
-    """Disk quota for user data, in bytes: 40 % for inputs, 40 % for results, 10 % for modules and 10 % for logs.
+    """Disk quota for user data, in bytes: 40 % for inputs, 30 % for results, and 10 % each for modules, logs and calls.
     Compiled modules do not count: they take up to another 10 %. At the minimum of 1 GiB, the share of strangers still
     holds an input of the maximum size.
     """

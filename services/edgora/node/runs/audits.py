@@ -14,18 +14,20 @@ task whose engine it does not have, because a wrong result would cost its stake.
 
 import asyncio
 import logging
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from edgora.crypto.results import proof_of_run
+from edgora.crypto.seal import SealError
 from edgora.market.duties import AuditDuty, audits_owed, draw_due
 from edgora.node.data.bulk import Bulk
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.records import InputRecord
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.workers import TaskWorkers
+from edgora.node.runs.channels.audit import PackAudit
 from edgora.node.runs.control import AuditControl
 from edgora.node.runs.task_run import NO_DIGEST, RunOutcome, TaskRunner
 from edgora.node.view.engines import has_engine
@@ -158,7 +160,10 @@ class Audits:
 
     async def _audit_and_file(self, duty: AuditDuty) -> None:
         began_ms = self._member.clock.now_ms()
-        offer_id, control = duty.offer_id, AuditControl(duty)
+        offer_id, control = (
+            duty.offer_id,
+            PackAudit(duty, self._member) if duty.offer.is_channel else AuditControl(duty),
+        )
         try:
             result = await self._run_again(duty, control)
         except Exception:
@@ -205,7 +210,7 @@ class Audits:
         slow_code = ResultCode.NO_KEY if began_ms + duty.fetch_ms <= last_ms else ResultCode.UNAVAILABLE
         async with AsyncExitStack() as pins:  # keeps the task's files on disk
             try:
-                fetched = await self._fetch_until(duty, pins, ask_until_ms)
+                fetched = await self._fetch_until(duty, control, pins, ask_until_ms)
             except NoSpace as error:  # our own disk is the cause
                 return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
             except Unavailable as error:
@@ -229,7 +234,9 @@ class Audits:
             return RunOutcome(ResultCode.NO_KEY, detail=result.detail)
         return result
 
-    async def _fetch_until(self, duty: AuditDuty, pins: AsyncExitStack, until_ms: int) -> _Fetched:
+    async def _fetch_until(
+        self, duty: AuditDuty, control: AuditControl, pins: AsyncExitStack, until_ms: int
+    ) -> _Fetched:
         """Try again and again. Raises the last failure, or TimeoutError if the first attempt has not ended."""
         failure: Unavailable | None = None
         pause_s = RETRY_S
@@ -237,7 +244,7 @@ class Audits:
             async with asyncio.timeout(max(RETRY_S, (until_ms - self._member.ledger_ms()) / 1000)):
                 while True:
                     try:
-                        return await self._fetch(duty, pins)
+                        return await self._fetch(duty, control, pins)
                     except Unavailable as error:
                         if isinstance(error, NoSpace) and not duty.grace_ends_ms:
                             raise
@@ -248,10 +255,14 @@ class Audits:
         except TimeoutError as timeout:
             raise failure or timeout from None
 
-    async def _fetch(self, duty: AuditDuty, pins: AsyncExitStack) -> _Fetched:
+    async def _fetch(self, duty: AuditDuty, control: AuditControl, pins: AsyncExitStack) -> _Fetched:
         offer = duty.offer
         holders = list(dict.fromkeys((duty.executor, offer.source)))
         record = await self._bulk.sealed_input(duty.offer_id, offer, holders)
+        if isinstance(control, PackAudit):
+            with suppress(SealError):  # the run finds that too, and files it
+                opened = await self._runner.open(record)
+                control.take_calls(opened, await self._bulk.sealed_calls(duty.offer_id, offer, duty.executor))
         async with AsyncExitStack() as attempt:
             files = await attempt.enter_async_context(self._bulk.files_of(offer, holders))
             wasm = None

@@ -10,6 +10,7 @@ from msgspec import structs
 from edgora.compute.limits import Progress, RunResult
 from edgora.compute.stop import Stop
 from edgora.market.duties import AuditDuty
+from edgora.ports.runner import Job, Runner
 from edgora.wire.market.transactions import PAID_CODES, STOPPED_CODES, ResultCode
 from edgora.wire.tasks.classes import stops_at_fuel
 from edgora.wire.units import Fuel
@@ -36,6 +37,9 @@ class RunControl:
         """Stop the run because its UE asks for that."""
         self.cancelled = True
         self.stop.cancel()
+
+    async def compute(self, runner: Runner, job: Job) -> RunResult:
+        return await runner.run(job)
 
     def meet_deadline(self) -> None:
         self.stop.cancel()

@@ -30,6 +30,7 @@ from edgora.node.data.bulk import Bulk, has_stated_size
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.records import InputRecord, ResultRecord, context_of
 from edgora.node.duties.workers import TaskWorkers
+from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.runs.control import RunControl
 from edgora.node.runs.pacing import FILE_LEAD_MS, Pacing
 from edgora.node.runs.task_run import RunOutcome, TaskRunner
@@ -131,6 +132,10 @@ class Runs:
         stage = run.stage if work.stage == "running" and run.stage != "done" else work.stage
         return peer.Progress(stage, run.fuel, run.cpu_ms, work.done, work.total)
 
+    def pack_of(self, offer_id: bytes) -> OpenPack | None:
+        work = self._works.get(offer_id)
+        return work.control if work is not None and isinstance(work.control, OpenPack) else None
+
     async def run(self) -> None:
         """Start a worker for each assigned task, and cancel the workers of tasks that were taken away."""
         member = self._member
@@ -144,6 +149,8 @@ class Runs:
                 for offer_id, duty in owed.items():
                     if offer_id not in self._workers and self._claim_start(duty):
                         control = RunControl(duty.budget_ms or None, duty.promised_ms)
+                        if duty.offer.is_channel:
+                            control = OpenPack(duty, member, self._bulk)
                         work = self._works[offer_id] = _Work(control, member.ledger_ms())
                         self._workers.start(offer_id, self._serve_traced(duty, work))
                     if duty.cancelled and offer_id in self._works:
@@ -194,7 +201,7 @@ class Runs:
         """Fetch, run, replicate and file one task. Return why the run is not paid, or None if it is paid."""
         now_ms = self._member.clock.now_ms
         began_ms = now_ms()
-        for may_repair in (True, False):
+        for may_repair in (not duty.offer.is_channel, False):
             async with AsyncExitStack() as pins:  # keeps the task's files on disk
                 fetched = await self._fetch_in_time(duty, work, pins)
                 if isinstance(fetched, RunOutcome):

@@ -14,7 +14,16 @@ from edgora.compute.limits import MAX_WALL_MS, Limits, Readable, RunResult
 from edgora.crypto.files import SealedBytes
 from edgora.crypto.keys import parse_public_key
 from edgora.crypto.results import SealedOutput, result_secret, run_key, seal_output, seal_result, travels_as_file
-from edgora.crypto.seal import ContentKey, Envelope, KeyMismatch, NotRecipient, SealError, open_with_key, result_digest
+from edgora.crypto.seal import (
+    ContentKey,
+    Envelope,
+    KeyMismatch,
+    NotRecipient,
+    Opened,
+    SealError,
+    open_with_key,
+    result_digest,
+)
 from edgora.crypto.sign import SigningKey
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.file_reader import HeldFiles
@@ -24,7 +33,7 @@ from edgora.node.runs.control import RunControl
 from edgora.ports.runner import Job, Runner
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable, WireError
-from edgora.wire.market.transactions import SEALED_CODES, STOPPED_CODES, ResultCode, filed_code
+from edgora.wire.market.transactions import SEALED_CODES, STOPPED_CODES, Offer, ResultCode, filed_code
 from edgora.wire.tasks.classes import stops_at_fuel
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import file_keys
@@ -55,8 +64,8 @@ class RunOutcome:
     """A large output, to which `sealed_output` only refers."""
 
 
-def _readers(files: HeldFiles, plaintext: bytes, owner: bytes) -> Sequence[Readable]:
-    return files.readers(file_keys(plaintext), owner)
+def _readers(files: HeldFiles, plaintext: bytes, offer: Offer) -> Sequence[Readable]:
+    return files.readers(file_keys(plaintext, is_channel=offer.is_channel), offer.ue)
 
 
 def _unpaid(key: ContentKey, code: ResultCode, detail: str, log: RunLog | None = None) -> RunOutcome:
@@ -107,7 +116,7 @@ class TaskRunner:
         try:
             readers: Sequence[Readable] = ()
             if files is not None and offer.files:
-                readers = await asyncio.to_thread(_readers, files, decrypted.plaintext, offer.ue)
+                readers = await asyncio.to_thread(_readers, files, decrypted.plaintext, offer)
         except (Refused, WireError) as error:
             return _unpaid(key, ResultCode.BAD_INPUT, error.detail)
         except Unavailable as error:
@@ -117,13 +126,17 @@ class TaskRunner:
             module, wasm, decrypted.plaintext, limits, speed, offer.runtime, readers, control.progress, control.stop
         )
         try:
-            result = control.conclude(await self._runner.run(job))
+            result = control.conclude(await control.compute(self._runner, job))
         except Unavailable as error:  # the runner is closed
             return _unpaid(key, ResultCode.UNAVAILABLE, error.detail)
         has_not_begun = result.code is ResultCode.CANCELLED and control.cancelled and not result.fuel_used
         if result.code not in SEALED_CODES or has_not_begun:
             return _unpaid(key, result.code, result.reason, result.log)
         return await to_thread_if_large(len(result.output), self._paid, record, key, result)
+
+    async def open(self, record: InputRecord) -> Opened:
+        """Decrypt an input. Raises SealError."""
+        return open_with_key(record.envelope, await self._keys.unwrap(record), context_of(self._genesis, record.offer))
 
     async def give_up(self, record: InputRecord, detail: str) -> RunOutcome:
         """Return the outcome for a task whose input has arrived, and which this server itself has no room for."""

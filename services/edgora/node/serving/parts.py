@@ -42,6 +42,7 @@ class Services:
         self.queries = Queries(member, runs.progress)
         self.progresses = Progresses(member, self.queries, data.peers, runs.progress_of)
         self.proofs = Proofs(follower)
+        self.runs = runs
         self.gateway = Gateway(member.genesis, follower, consensus, tx_limits)
         self.submissions = Submissions(member, self.gateway, chain.facts, self.queries, shedder)
         self.health = Health(member, consensus, duties, lambda: runs.running)

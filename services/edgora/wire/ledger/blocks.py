@@ -73,6 +73,10 @@ class Kind(IntEnum):
     """What a validator has measured of the chain's gas."""
     ADMIT = 19
     """A validator's vote that a server may audit, or may no longer."""
+    SILENT = 20
+    """A report that the server of a channel's cancelled pack does not answer."""
+    REFUTE = 21
+    """The proof that a server has signed wrong answers in a channel."""
 
 
 class Phase(IntEnum):

@@ -11,6 +11,7 @@ from edgora.wire.units import ceil_div
 __all__ = [
     "BASE_MS",
     "LONG_MS",
+    "OPEN_MS",
     "allowed_ms",
     "audit_max_ms",
     "budget_ms",
@@ -33,6 +34,8 @@ BASE_MS = 250
 """Processor time that any run may need without using fuel: making its memory, and copying input and output."""
 LONG_MS = 2_000
 """A run that is expected to take longer gets a core to itself. Shorter ones share cores."""
+OPEN_MS = 30_000
+"""How long after its assignment the pack of a channel takes calls."""
 _COMPILED_BYTES_PER_MS = 100
 """A busy core compiles a large C++ program at about 170, which leaves time to fetch the module."""
 _AUDIT_RUNS = 3

@@ -50,6 +50,7 @@ __all__ = [
     "MAX_OPEN",
     "MAX_OPEN_PER_UE",
     "MAX_OUTPUT",
+    "MAX_PACK_BYTES",
     "MAX_PAGES",
     "MAX_RUN_MS",
     "MAX_SERVERS",
@@ -86,6 +87,7 @@ __all__ = [
     "OfferRefunded",
     "OpenTask",
     "Reason",
+    "Refute",
     "ResultCode",
     "ResultHash",
     "RoundInstance",
@@ -94,6 +96,7 @@ __all__ = [
     "ServerSlashed",
     "ServerUnbonding",
     "SettlementPayload",
+    "Silent",
     "Stored",
     "TaskPayload",
     "TaskState",
@@ -165,6 +168,8 @@ MAX_MODULE = RUNTIMES[CLASSIC].module_bytes
 MAX_PAGES = RUNTIMES[CLASSIC].memory_pages
 MAX_INPUT = 16 * 1024 * 1024
 """The largest sealed input, in bytes. Servers hold it in memory; anything larger travels as a file."""
+MAX_PACK_BYTES = 64 * 1024 * 1024
+"""The largest output limit of a channel's pack. Its executor holds calls and answers in memory."""
 MAX_FILES = 64
 """The most files of an offer, which every node keeps in its state. A folder of any size is one file."""
 MAX_RUN_MS = 600_000
@@ -256,6 +261,11 @@ class OfferFlag(IntFlag):
     """The UE reserves more for settling, because the chain charges more gas than the model says (since version 3)."""
     AT_SOURCE = 16
     """Only the source may run the task, as when it repeats one that another server delays. Only for a `LongOffer`."""
+    CHANNEL = 32
+    """The task is a pack of a channel: its inputs go straight to the executor, one by one (since version 4)."""
+
+
+_CHANNEL = int(OfferFlag.CHANNEL)
 
 
 # ---- signed structures -----------------------------------------------------------------------------------------------
@@ -332,6 +342,15 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     @property
     def file_bytes(self) -> int:
         return sum(file.size for file in self.files) if self.files else 0
+
+    @property
+    def is_channel(self) -> bool:
+        return bool(self.flags & _CHANNEL)
+
+    @property
+    def call_bytes(self) -> int:
+        """The most that an auditor fetches of a channel's calls and answers."""
+        return 2 * self.output_octets * self.is_channel
 
     def line(self, fuel: int) -> tuple[int, int]:
         """Return the fuel and the price of the contract's line that pays for `fuel`."""
@@ -562,6 +581,28 @@ class Absent(WireStruct, frozen=True):
     """A validator reports that it has lost contact with a server that has tasks assigned."""
 
     server: U16
+
+
+class Silent(WireStruct, frozen=True):
+    """A validator reports that the executor of a channel's cancelled pack does not answer it."""
+
+    offer_id: B32
+
+
+class Refute(WireStruct, frozen=True):
+    """Shows that a server has signed wrong answers in a channel: a verified pack has others for the same calls."""
+
+    offer: LongOffer
+    """The pack in which it answered."""
+    calls: B32
+    answers: B32
+    signature: B65
+    """The server's, over `Answered`."""
+    repeat: B32
+    """The verified pack. The other fields open the digest of its result."""
+    salt: B32
+    count: U32
+    right_answers: B32
 
 
 class Admit(WireStruct, frozen=True):

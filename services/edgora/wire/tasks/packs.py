@@ -8,10 +8,10 @@ from typing import Annotated, Final
 
 import msgspec
 
-from edgora.wire.encoding.codec import U32, U64, WireStruct, decode, encode
+from edgora.wire.encoding.codec import B20, B32, U32, U64, WireStruct, decode, encode
 from edgora.wire.tasks.inputs import ProgramInput
 
-__all__ = ["MAX_RUNS", "START_FUEL", "PackInput", "PackOutput", "PackedRun", "file_keys", "is_pack"]
+__all__ = ["MAX_RUNS", "START_FUEL", "ChannelInput", "PackInput", "PackOutput", "PackedRun", "file_keys", "is_pack"]
 
 MAX_RUNS: Final = 10_000
 """With this many, even the smallest runs take far longer than the ledger does for their task."""
@@ -66,10 +66,27 @@ class PackOutput(WireStruct, frozen=True):
         return f"PackOutput({len(self.runs)} runs, hidden)"
 
 
+class ChannelInput(WireStruct, frozen=True):
+    """The plaintext of a pack whose inputs come later (`channels`)."""
+
+    signer: B20
+    """The address of the key that signs its calls."""
+    key: B32
+    """Seals its calls and answers."""
+    is_resident: bool
+    """Whether the first call starts a program that reads the others from its standard input."""
+    file_keys: tuple[bytes, ...]
+
+    def __repr__(self) -> str:
+        return "ChannelInput(hidden)"
+
+
 def is_pack(plaintext: bytes) -> bool:
     return plaintext.startswith(_ARRAY_OF_THREE)
 
 
-def file_keys(plaintext: bytes) -> tuple[bytes, ...]:
+def file_keys(plaintext: bytes, *, is_channel: bool = False) -> tuple[bytes, ...]:
     """Return the keys of a task's files: those of its ProgramInput, or of a pack's first. Raises WireError."""
+    if is_channel:
+        return decode(plaintext, ChannelInput).file_keys
     return ProgramInput.unpack(PackInput.unpack(plaintext).inputs[0] if is_pack(plaintext) else plaintext).keys

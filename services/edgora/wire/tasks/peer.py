@@ -16,6 +16,7 @@ __all__ = [
     "Chunk",
     "Describe",
     "Description",
+    "GetCalls",
     "GetInput",
     "GetInputShared",
     "GetModule",
@@ -95,7 +96,16 @@ class GetPrepared(msgspec.Struct, frozen=True, array_like=True, tag=7, forbid_un
     """Asks a validator how far the ledger may have got, for a linear read. Answered by Prepared."""
 
 
-Request = Describe | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared
+class GetCalls(msgspec.Struct, frozen=True, array_like=True, tag=8, forbid_unknown_fields=True):
+    """An auditor asks the executor for the sealed calls of a channel's pack. Answered by Chunk."""
+
+    offer_id: B32
+    offset: U32
+
+
+Request = (
+    Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared
+)
 
 # ---- answers ---------------------------------------------------------------------------------------------------------
 

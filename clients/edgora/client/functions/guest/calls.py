@@ -22,6 +22,9 @@ compiled: dict[Any, CodeType] = {}
 when_loaded: list[tuple[Any, str, Any]] = []
 blobs: list[bytes] = []
 """The binary data of the answer, in the order in which its JSON mentions them."""
+out, err = io.BytesIO(), io.BytesIO()
+stdout, stderr = (io.TextIOWrapper(kept, "utf-8", "backslashreplace", write_through=True) for kept in (out, err))
+to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
 def part(name: str) -> Any:
@@ -122,30 +125,46 @@ def load(item: bytes) -> Any:
     return Loader(io.BytesIO(item[5:])).whole()
 
 
+def set_clock(unix_ms: int) -> None:
+    time.sleep(max(0, unix_ms / 1000 - time.time()))  # only sets it forward
+
+
 def main() -> None:
     sys.modules[GUEST + "calls"] = sys.modules["__main__"]
     sys.dont_write_bytecode = True
     texts, streams, items, stop_ns, stop_bytes = load(sys.stdin.buffer.read())
     parts.update(texts)
-    time.sleep(max(0, int(os.environ.get("EDGORA_TIME_MS", "0")) / 1000 - time.time()))  # only sets the clock forward
-    answer, out, err = sys.stdout, io.BytesIO(), io.BytesIO()
-    sys.stdout = stdout = io.TextIOWrapper(out, "utf-8", "backslashreplace", write_through=True)
-    sys.stderr = stderr = io.TextIOWrapper(err, "utf-8", "backslashreplace", write_through=True)
-    began_ns = checked_ns = time.monotonic_ns() if stop_ns else 0
-    values, errors, printed, broken, status = [], [], [], None, 0
-    size, next_check, stride, to_json = 0, 0, 1, json.JSONEncoder(separators=(",", ":")).encode
+    set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
+    real_stdout = sys.stdout
+    sys.stdout, sys.stderr = stdout, stderr
+    began_ns = time.monotonic_ns() if stop_ns else 0
     try:
         loaders.extend(Loader(io.BytesIO(s) if type(s) is bytes else io.BufferedReader(io.FileIO(s))) for s in streams)
         call, *_ = [loader.whole() for loader in loaders]
         for variable in when_loaded:
             type.__setattr__(*variable)
     except BaseException as error:
-        broken = error
+        call = error
+    if "channel" in parts:
+        part("channel").serve(call)
+    output, status = answer(call, items, began_ns, stop_ns, stop_bytes)
+    real_stdout.flush()
+    real_stdout.buffer.write(output)
+    real_stdout.flush()
+    os._exit(status)  # nobody sees what an orderly end would tidy up
+
+
+def answer(
+    call: Any, items: list[bytes], began_ns: int = 0, stop_ns: int = 0, stop_bytes: int = 0
+) -> tuple[bytes, int]:
+    """Return the output and the exit status. `call` may be what the loading of the function has raised."""
+    values, errors, printed, status = [], [], [], 0
+    size, next_check, stride, checked_ns = 0, 0, 1, began_ns
     for index, item in enumerate(items):
         mark = len(blobs)
         try:
-            if broken is not None:
-                raise broken
+            if isinstance(call, BaseException):
+                raise call
             args, kwargs = load(item)
             value = call(*args, **kwargs)
             if type(value) is CoroutineType:
@@ -176,10 +195,8 @@ def main() -> None:
             stride = min(2 * stride, 16) if now_ns - checked_ns < stop_ns >> 8 else 1
             checked_ns, next_check = now_ns, index + stride
     data, document = b"".join(blobs), f"[[{','.join(values)}],{errors},[{','.join(printed)}]]".encode()
-    answer.flush()
-    answer.buffer.write(b"".join((data, document, len(data).to_bytes(4), len(document).to_bytes(4))))
-    answer.flush()
-    os._exit(status)  # nobody sees what an orderly end would tidy up
+    blobs.clear()
+    return b"".join((data, document, len(data).to_bytes(4), len(document).to_bytes(4))), status
 
 
 if __name__ == "__main__":

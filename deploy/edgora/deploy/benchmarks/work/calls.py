@@ -26,6 +26,7 @@ from edgora.compute.sandbox import Sandbox
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.transactions import new_wallets
+from edgora.deploy.benchmarks.work.channels import ChannelRow, channel_rows
 from edgora.deploy.scenario import load
 from edgora.wire.errors import Broken
 from edgora.wire.tasks.runtimes import PYTHON, RUNTIMES
@@ -83,6 +84,7 @@ class CallsResult(msgspec.Struct, kw_only=True):
     """The long call in this CPython."""
     sandbox_s: float
     """The second map in the sandbox on all cores, without a platform."""
+    channels: list[ChannelRow] = []
 
 
 class _Work(NamedTuple):
@@ -115,6 +117,7 @@ def bench_calls(sizes: Sizes, progress: Console) -> CallsResult:
         ours, costs = asyncio.run(_on_platform(work, Path(name), progress))
         progress.print("on Dask")
         dask = _on_dask(work, Path(name))
+        channels = channel_rows(work.trivial, sizes.calls, round(1000 * dask[0], 2), progress)
     call_ms, rate = [1000 * s[0] for s in (ours, dask)], [sizes.items / s[1] for s in (ours, dask)]
     slowdown = [s[2] / native_s for s in (ours, dask)]
     overhead = [ours[3] / sandbox_s, dask[3] / (item_s * -(-sizes.long_items // cores))]
@@ -155,7 +158,9 @@ def bench_calls(sizes: Sizes, progress: Console) -> CallsResult:
         )
         for (name, what, (we, they), goal, holds), (tasks, cpu) in zip(figures, costs, strict=True)
     ]
-    return CallsResult(machine=machine, rows=rows, native_s=round(native_s, 2), sandbox_s=round(sandbox_s, 2))
+    return CallsResult(
+        machine=machine, rows=rows, native_s=round(native_s, 2), sandbox_s=round(sandbox_s, 2), channels=channels
+    )
 
 
 def _cores() -> int:

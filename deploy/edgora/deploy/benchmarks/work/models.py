@@ -85,6 +85,9 @@ class Row(msgspec.Struct, kw_only=True):
     """For each of LINKS: a device gains if it is so many times slower than `alone_ms`. It is computed, not measured."""
     cpu_ms: dict[str, float]
     """For each call, by kind of process, with the audits that fell into the row."""
+    channel_ms: float = 0
+    channel_holds: bool | None = None
+    """For an installed model: whether a channel takes at most 1.1 times `alone_ms`, plus 10 ms."""
 
 
 class Bulk(msgspec.Struct, kw_only=True):
@@ -180,7 +183,14 @@ class _User(NamedTuple):
             if not (cold := cold - set(verified.run(inputs).result.servers)):
                 break
         difference = _difference(model.run(inputs)[0], expected)
-        alone_ms = 1000 * median(_seconds(session, inputs) for _ in range(calls))
+        with (
+            Client(self.edge.session.nodes, self.edge.wallet) as edge,
+            edge.channel(edge.model(task, runtime=where)) as near,
+        ):
+            _difference(near(inputs)[0], expected)
+            alone_ms, channel_ms = (
+                1000 * median(_seconds(call, inputs) for _ in range(calls)) for call in (session, near)
+            )
         before, requests = self._cpu_ms(), len(self.sent)
         ms = 1000 * median(_seconds(model.run, inputs) for _ in range(calls))
         cpu_ms, sent = self._cpu_ms(before, calls), self.sent[requests:]
@@ -201,6 +211,8 @@ class _User(NamedTuple):
                 for link in LINKS
             },
             cpu_ms=cpu_ms,
+            channel_ms=round(channel_ms, 1),
+            channel_holds=channel_ms <= 1.1 * alone_ms + 10 if where == "native" else None,
         )
 
     def bulk(self, count: int) -> Bulk:

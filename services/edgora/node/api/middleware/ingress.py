@@ -76,12 +76,20 @@ class IngressMiddleware:
         self._client_header = client_header.lower().encode()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http":
+        if scope["type"] == "lifespan":
             await self._app(scope, receive, send)
             return
         if self._client_header and (forwarded := _forwarded_address(scope, self._client_header)):
             scope["client"] = (forwarded, 0)
         source = client_address(scope)
+        if scope["type"] == "websocket":
+            try:
+                self._request_limit.take(source)
+            except EdgoraError:
+                await send({"type": "websocket.close"})
+            else:
+                await self._app(scope, receive, send)
+            return
         app = self._app
         with ExitStack() as stack:
             try:

@@ -1,0 +1,118 @@
+"""A channel of the asynchronous client, and what that of the blocking client shares with it."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Self
+
+from edgora.client.channels.dispatch import Dispatcher
+from edgora.client.functions.calls import Outcome, fix_shown
+from edgora.client.maps.calls import FunctionWork
+from edgora.client.maps.sizing import Unit
+from edgora.wire.errors import Refused
+from edgora.wire.units import Wei
+
+__all__ = ["MAX_UNDER_WAY", "AsyncChannel", "ChannelBase"]
+
+MAX_UNDER_WAY = 256
+"""A further call waits before its arguments are encoded."""
+
+
+class ChannelBase:
+    def __init__(self, calls: Dispatcher, open_channels: set[Any]) -> None:
+        self._open_channels = open_channels
+        open_channels.add(self)
+        self._calls, self._work = calls, calls.work
+        self._yields = isinstance(calls.work, FunctionWork) and calls.work.is_generator
+
+    @property
+    def server(self) -> int | None:
+        """The server that gave the latest answer."""
+        return self._calls.server
+
+    @property
+    def cost(self) -> Wei:
+        """What its certified packs cost, in wei, without settlement fees. It is complete after the close."""
+        return Wei(self._calls.packs.cost)
+
+    @property
+    def tasks(self) -> Sequence[bytes]:
+        """The id of each pack's task."""
+        return tuple(self._calls.packs.tasks)
+
+    def _item(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
+        if isinstance(self._work, FunctionWork):
+            return args
+        if len(args) != 1 or kwargs:
+            fix = "give what an item of `map` would be"
+            raise Refused(f"a call of {self._work.name} has one argument, by position", field="items", fix=fix)
+        return args[0]
+
+    def _units(self, item: Any, kwargs: Mapping[str, Any]) -> list[Unit]:
+        work = self._work
+        return list(work.units(0, item, kwargs) if isinstance(work, FunctionWork) else work.units(0, item))
+
+    def _save_proof(self, path: str | os.PathLike[str] | None) -> Path:
+        first = b"".join(self.tasks[:1]).hex()[:8]
+        return self._calls.checks.proof.save(Path(path or f"channel-{first}.proof.json"))
+
+
+class AsyncChannel(ChannelBase):
+    """What `AsyncClient.channel` returns. It is like `Channel`, and many tasks may await its calls at once."""
+
+    def __init__(self, calls: Dispatcher, open_channels: set[Any]) -> None:
+        super().__init__(calls, open_channels)
+        self._under_way = asyncio.Semaphore(MAX_UNDER_WAY)
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        """Return what to await. For a generator, return what to iterate over with `async for`."""
+        return (self._values if self._yields else self._value)(self._item(args, kwargs), kwargs)
+
+    async def _value(
+        self, item: Any, kwargs: Mapping[str, Any], on_piece: Callable[[Outcome], None] | None = None
+    ) -> Any:
+        with fix_shown():
+            if not self._calls.is_open:
+                await self._calls.open(item)
+            async with self._under_way:
+                encode = partial(self._units, item, kwargs)
+                units = await asyncio.to_thread(encode) if self._work.reads_files else encode()
+                return self._work.value(await self._calls.call(units, on_piece))
+
+    async def _values(self, item: Any, kwargs: Mapping[str, Any]) -> AsyncIterator[Any]:
+        pieces = asyncio.Queue[Outcome | None]()
+        whole = asyncio.ensure_future(self._value(item, kwargs, pieces.put_nowait))
+        whole.add_done_callback(lambda _: pieces.put_nowait(None))
+        try:
+            while (piece := await pieces.get()) is not None:
+                yield piece.unwrap()
+            await whole
+        finally:
+            if not whole.cancel() and not whole.cancelled():
+                whole.exception()  # nobody reads on
+
+    def move(self, server: int) -> None:
+        """See `Channel.move`."""
+        self._calls.move(server)
+
+    async def audit(self) -> None:
+        """See `Channel.audit`."""
+        await self._calls.audit()
+
+    async def proof(self, path: str | os.PathLike[str] | None = None) -> Path:
+        """See `Channel.proof`."""
+        await self._calls.flush()
+        return self._save_proof(path)
+
+    async def aclose(self, *, is_interrupted: bool = False) -> None:
+        """See `Channel.close`."""
+        self._open_channels.discard(self)
+        await self._calls.close(is_interrupted=is_interrupted)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        await self.aclose(is_interrupted=kind is not None)

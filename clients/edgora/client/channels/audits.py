@@ -1,0 +1,132 @@
+"""Has the calls of a pack repeated by other servers, and gets a server fined that has signed other answers."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from typing import NamedTuple
+
+from edgora.client.account.session import task as task_state
+from edgora.client.channels.pack import Pack
+from edgora.client.channels.packs import Packs
+from edgora.client.keys.trust import Untrusted, hex0x
+from edgora.client.tasks.delivery import Delivery, NoResult
+from edgora.client.tasks.losses import confirm_loss
+from edgora.client.tasks.transactions import post_task_action, post_transaction
+from edgora.client.tasks.watch import has_ended_empty
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import EdgoraError, Unavailable
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.transactions import Dispute, LongOffer, Refute
+from edgora.wire.tasks.channels import ChannelOutput
+
+__all__ = ["Filed", "audit", "dispute", "is_overturned", "repeat", "wrong_answers"]
+
+_TRIES = 3
+_LANE = 2
+_LOOK_S = 4.0
+
+
+class Filed(NamedTuple):
+    pack: Pack
+    delivery: Delivery
+    output: ChannelOutput
+
+    def confirms(self, pack: Pack) -> bool:
+        """Whether its answers are those that were signed in `pack`."""
+        count = len(pack.signatures)
+        return self.pack.transcript.answer_digests[count : count + 1] == [pack.transcript.answer_digests[count]]
+
+
+async def repeat(packs: Packs, pack: Pack, *, verify: bool) -> Filed:
+    """Send the calls whose answers were signed to another server, and return what is certified. Raises EdgoraError."""
+    terms = pack.terms._replace(order=replace(pack.terms.order, verify=verify, source=None))
+    count, tried = len(pack.signatures), [pack.server]
+    for _ in range(_TRIES):
+        quote, _ = await packs.quote(terms.order, terms.files, tried)
+        again = await packs.submit(terms, quote)
+        delivery = await packs.result(again, is_lost=not await _send_again(packs, again, pack))
+        if not isinstance(delivery, NoResult):
+            filed = Filed(again, delivery, again.take_filed(delivery))
+            if not again.unanswered or again.transcript.is_full:
+                return filed
+            break  # another try would pay for some of them a third time
+        tried.append(again.server)
+    raise Unavailable(
+        f"no other server has repeated {count:,} calls of server {pack.server}",
+        field="result",
+        fix="their answers rest on its word",
+    )
+
+
+async def _send_again(packs: Packs, again: Pack, pack: Pack) -> bool:
+    """Return whether its server has closed the repeat in order."""
+    try:
+        await packs.connect(again)
+        if again.transcript.call_digests[0] == pack.transcript.call_digests[0]:  # or else the engine has changed
+            for call in pack.transcript.calls[: len(pack.signatures)]:
+                again.call(call)
+        again.on_answer = lambda *_: again.end() if not again.unanswered else None
+        if not again.unanswered:
+            again.end()
+        await again.talk()
+    except EdgoraError:
+        return False
+    return True
+
+
+async def audit(packs: Packs, pack: Pack, *others: Pack) -> Filed:
+    """Have f + 1 servers repeat a pack, and refute what differs in it or its repeats. Raises Untrusted if it was wrong."""
+    right = await repeat(packs, pack, verify=True)
+    if (
+        right.pack.unanswered
+    ):  # the calls fill a pack sooner than was signed, and a refutation must end where a pack does
+        right = await repeat(packs, right.pack, verify=True)
+    for other in others:
+        if not right.confirms(other):
+            await _refute(packs, other, right)
+    if not right.confirms(pack):
+        raise wrong_answers(pack, await _refute(packs, pack, right))
+    return right
+
+
+async def _refute(packs: Packs, pack: Pack, right: Filed) -> str:
+    """Return what has happened to the server, in words."""
+    count, offer, transcript = right.output.received, pack.ticket.offer, pack.transcript
+    assert isinstance(offer, LongOffer)
+    packs.avoid(pack.server)
+    if not 0 < count <= len(pack.signatures):
+        return "the repeat does not prove that to the ledger"
+    signed = transcript.call_digests[count], transcript.answer_digests[count], pack.signatures[count - 1]
+    proof = Refute(offer, *signed, right.pack.ticket.task, right.pack.ticket.salt, count, right.output.answers)
+    try:
+        await packs.client.run(post_transaction(packs.client.session, Kind.REFUTE, encode(proof), _LANE))
+    except EdgoraError as error:
+        return f"the ledger has not taken the proof: {error.detail}"
+    return "it is fined"
+
+
+async def dispute(packs: Packs, pack: Pack) -> None:
+    """Have what was filed for a pack audited, unless it is too late."""
+    with suppress(EdgoraError):
+        await packs.client.run(
+            post_task_action(packs.client.session, "dispute", Kind.DISPUTE, Dispute(pack.ticket.task), _LANE)
+        )
+
+
+async def is_overturned(packs: Packs, task: bytes) -> bool:
+    """Wait until a certified pack stands, or has lost its audit."""
+    session, run = packs.client.session, packs.client.run
+    while True:
+        await asyncio.sleep(_LOOK_S)
+        with suppress(Unavailable):
+            state = await run(task_state(session, task))
+            if state.state != "DONE":
+                return has_ended_empty(state) and bool(await run(confirm_loss(session, task)))
+        session.prefer_next()
+
+
+def wrong_answers(pack: Pack, consequence: str) -> Untrusted:
+    detail = f"server {pack.server} has given wrong answers in task {hex0x(pack.ticket.task)}; {consequence}"
+    return Untrusted(
+        detail, field="result", fix=f"do not rely on the {len(pack.transcript.answers):,} answers of that pack"
+    )

@@ -1,0 +1,70 @@
+"""Follows each closed pack until a quorum has certified its answers, or has shown them wrong."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+
+from edgora.client.channels import audits
+from edgora.client.channels.audits import Filed
+from edgora.client.channels.pack import Pack
+from edgora.client.channels.packs import Packs
+from edgora.client.channels.proof import ChannelProof
+from edgora.client.keys.trust import Untrusted, hex0x
+from edgora.client.tasks.delivery import Delivery, NoResult
+from edgora.wire.errors import EdgoraError
+
+__all__ = ["Checks"]
+
+
+class Checks:
+    """`fail` is told what the user must hear at its next call."""
+
+    def __init__(self, packs: Packs, fail: Callable[[Exception], None]) -> None:
+        self._packs, self._fail = packs, fail
+        self.proof = ChannelProof(packs.name)
+        self.latest: Pack | None = None
+        """The last pack that has answered a call of the user."""
+        self._watching: set[asyncio.Task[None]] = set()
+
+    async def filed(self, pack: Pack, delivery: Delivery) -> None:
+        try:
+            self._accept(Filed(pack, delivery, pack.take_filed(delivery)))
+        except Untrusted as contradiction:
+            self._fail(contradiction)
+            try:
+                if pack.signatures:
+                    await audits.audit(self._packs, pack)
+            finally:
+                await audits.dispute(self._packs, pack)
+
+    async def unfiled(self, pack: Pack, nothing: NoResult) -> None:
+        """Its server gets nothing. Another is paid for the same calls, or a liar would only have to vanish."""
+        if not self._note(pack):
+            return
+        if nothing.reason == "LOST_DISPUTE":
+            raise audits.wrong_answers(pack, "it is fined")
+        again = await audits.repeat(self._packs, pack, verify=pack.terms.order.verify)
+        self._accept(again if again.confirms(pack) else await audits.audit(self._packs, pack, again.pack))
+
+    def _note(self, pack: Pack) -> bool:
+        if has_answered := len(pack.signatures) > pack.terms.given.is_resident:
+            self.latest = pack
+        return has_answered
+
+    def _accept(self, filed: Filed) -> None:
+        self.proof.add(self._packs.client.session.known()[0], filed)
+        if self._note(filed.pack) and not filed.delivery.confirmed_by:
+            watch = asyncio.ensure_future(self._watch(filed.pack.ticket.task, filed.pack.server))
+            self._watching.add(watch)
+            watch.add_done_callback(self._watching.discard)
+
+    async def _watch(self, task: bytes, server: int) -> None:
+        with suppress(EdgoraError):  # the nodes have forgotten it
+            if await audits.is_overturned(self._packs, task):
+                detail = f"auditors have not confirmed the answers of server {server} in task {hex0x(task)}"
+                self._fail(Untrusted(detail, field="result", fix="do not rely on them; they cost nothing"))
+
+    async def close(self) -> None:
+        for watch in self._watching:
+            watch.cancel()
+        await asyncio.gather(*self._watching, return_exceptions=True)

@@ -1,0 +1,429 @@
+"""Gives each call of a channel to a pack, and orders the next pack before it is needed.
+
+A call is at any time in exactly one place: waiting here, or sent in one pack. It leaves a pack without an answer only when
+the rules or the ledger say that this pack will not be paid for it.
+"""
+
+import asyncio
+import operator
+from collections import deque
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from edgora.client.account.budget import BudgetHeld
+from edgora.client.account.session import CACHE_TTL_MS, get_listing
+from edgora.client.amounts import format_bytes
+from edgora.client.channels import audits
+from edgora.client.channels.checks import Checks
+from edgora.client.channels.forms import FreshRuns, ResidentFunction, piece_spans
+from edgora.client.channels.pack import Pack
+from edgora.client.channels.packs import ClientAccess, Packs
+from edgora.client.channels.sizing import Sizing
+from edgora.client.functions.calls import Outcome
+from edgora.client.keys.trust import hex0x
+from edgora.client.maps.sizing import Unit
+from edgora.client.maps.work import TaskFailed, Work
+from edgora.client.programs.ladder import Rung
+from edgora.client.tasks.delivery import NoResult
+from edgora.client.tasks.losses import is_lost
+from edgora.wire.errors import DepositShort, EdgoraError, OverBudget, Refused, TooLarge, Unavailable
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.channels import MAX_CALL_BYTES, MAX_CALLS, CallResult
+from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.versions import rules_of
+
+__all__ = ["Dispatcher"]
+
+_PACK_S = 8.0
+"""How long after its first call a pack is renewed."""
+_MAX_SENT = 64
+"""The most unanswered calls in a pack."""
+_MAX_PACKS = 8
+"""The most packs that are not checked yet. Each holds its calls."""
+_MAX_LOSSES = 4
+"""So many packs in a row may end without an answer."""
+_UNWANTED_S = 1.0
+"""A call that nobody waits for may run this long. To stop it takes another pack."""
+
+
+@dataclass(slots=True, eq=False)
+class _Call:
+    unit: Unit
+    outcome: asyncio.Future[Any]
+    on_piece: Callable[[Outcome], None] | None
+    shown: bytearray = field(default_factory=bytearray)
+    """The output whose values a generator has yielded."""
+    is_repeat: bool = False
+    comes_first: bool = False
+
+    def fail(self, error: Exception) -> None:
+        if not self.outcome.done():
+            self.outcome.set_exception(error)
+
+
+@dataclass(slots=True, eq=False)
+class _Open:
+    """A pack with the calls that it owes."""
+
+    pack: Pack
+    form: FreshRuns
+    rung: Rung
+    sent: deque[_Call] = field(default_factory=deque)
+    calls: int = 0
+    is_due: bool = False
+    is_renewed: bool = False
+    is_retired: bool = False
+    timers: list[asyncio.TimerHandle] = field(default_factory=list)
+
+
+class Dispatcher:
+    """Use it from one event loop."""
+
+    def __init__(self, client: ClientAccess, work: Work, budget: int | None, *, audits_all: bool) -> None:
+        self.work, self.packs, self._audits_all = work, Packs(client, work.name, budget), audits_all
+        self.checks = Checks(self.packs, self._fail)
+        self.server: int | None = None
+        self.is_open = self.is_closed = False
+        self._opening = asyncio.Lock()
+        self._waiting = deque[_Call]()
+        self._unchecked: list[_Open] = []
+        self._current: _Open | None = None
+        self._next: _Open | None = None
+        self._is_ordering = self._lacks_money = self._failure_was_raised = False
+        self._losses = self._flushes = 0
+        self._failure: Exception | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    # ---- what the user does
+
+    async def open(self, first: Any) -> None:
+        session, run = self.packs.client.session, self.packs.client.run
+        async with self._opening:
+            if not self.is_open:
+                await run(self.work.open(session, first))
+                rules = (await run(get_listing(session, CACHE_TTL_MS))).info.rules
+                if not rules_of(rules.version if rules else 1).channels:
+                    fix = "ask its operators to run `edgora consortium upgrade`, or use `call`"
+                    raise Refused("this consortium's rules have no channels", field="channel", fix=fix)
+                self._sizing, self.is_open = Sizing(self.work, self.packs, audits_all=self._audits_all), True
+
+    async def call(self, units: Sequence[Unit], on_piece: Callable[[Outcome], None] | None = None) -> Sequence[Any]:
+        """Return the outcome of each unit of one item."""
+        self._raise_failure()
+        self.require_open()
+        loop = asyncio.get_running_loop()
+        calls = [_Call(unit, loop.create_future(), on_piece) for unit in units]
+        self._waiting += calls
+        self._dispatch()
+        try:
+            return [await call.outcome for call in calls]
+        except BaseException as error:
+            self._failure_was_raised |= error is self._failure
+            for call in calls:
+                if not call.outcome.cancel() and not call.outcome.cancelled():
+                    call.outcome.exception()  # the first has been raised
+            loop.call_later(_UNWANTED_S, self._stop_unwanted, calls)
+            raise
+
+    def require_open(self) -> None:
+        if self.is_closed:
+            raise Refused("the channel is closed", field="channel", fix="call it inside its `with` block")
+
+    def move(self, server: int) -> None:
+        self.packs.near = server
+        if self._current is not None and self._current.pack.server != server:
+            self._renew(self._current)
+
+    async def flush(self) -> None:
+        """Wait until all answers so far are certified. Raises what a check has found."""
+        await self._end_packs(set(self._tasks))
+        self._raise_failure()
+
+    async def audit(self) -> None:
+        await self.flush()
+        if self.checks.latest is not None:
+            await audits.audit(self.packs, self.checks.latest)
+
+    async def close(self, *, is_interrupted: bool) -> None:
+        """Raises what a check has found and no call has raised."""
+        self.is_closed = True
+        unwanted = [call for call in self._calls() if is_interrupted or call.on_piece or call.outcome.done()]
+        for call in unwanted:
+            call.fail(Refused("the channel was closed before the answer came", field="channel"))
+        self._stop_unwanted(unwanted)
+        try:
+            if wanted := [call.outcome for call in self._calls() if not call.outcome.done()]:
+                await asyncio.wait(wanted)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_PACK_S if is_interrupted else None):
+                    await self._end_packs(self._tasks)
+        finally:
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await self.checks.close()
+        if not (is_interrupted or self._failure_was_raised):
+            self._raise_failure()
+
+    async def _end_packs(self, tasks: set[asyncio.Task[None]]) -> None:
+        for opened in self._unchecked:
+            self._retire(opened)
+        self._flushes += 1
+        self._dispatch()
+        while running := [task for task in tasks if not task.done()]:
+            await asyncio.wait(running)
+
+    def _calls(self) -> list[_Call]:
+        return [*self._waiting, *(call for opened in self._unchecked for call in opened.sent)]
+
+    def _fail(self, error: Exception) -> None:
+        self._failure = self._failure or error
+        for call in self._calls():
+            call.fail(self._failure)
+
+    def _raise_failure(self) -> None:
+        if self._failure is not None:
+            self._failure_was_raised = True
+            raise self._failure
+
+    def _stop_unwanted(self, calls: Sequence[_Call]) -> None:
+        for opened in self._unchecked:
+            if opened.sent and opened.sent[0] in calls and not opened.pack.is_ended:
+                self._retire(opened)
+                opened.pack.end()
+                self._start(self.packs.cancel(opened.pack))
+        self._dispatch()
+
+    # ---- from calls to packs
+
+    def _dispatch(self) -> None:
+        while True:
+            if self._next is not None and (self._current is None or not self._next.pack.unanswered):
+                if self._current is not None:
+                    self._retire(self._current)
+                self._current, self._next = self._next, None
+            while self._waiting and self._waiting[0].outcome.done():
+                self._waiting.popleft()
+            if not self._waiting or self._current is None or len(self._current.sent) >= _MAX_SENT:
+                break
+            self._send(self._current, self._waiting[0])
+        if self._is_ordering or self._next or self._lacks_money or len(self._unchecked) >= _MAX_PACKS:
+            return
+        if self._current is None and self._waiting:
+            self._order(self._waiting[0].unit)
+        elif self._current is not None and self._current.is_due and not (self._current.is_renewed or self._failure):
+            self._current.is_renewed = True
+            self._order(self._sample)
+
+    def _send(self, opened: _Open, call: _Call) -> None:
+        """Send the first waiting call, or retire the pack if it is not one for that."""
+        transcript, wanted = opened.pack.transcript, self._sizing.wanted(call.unit)
+        try:
+            encoded = opened.form.encode(call.unit, opened.rung, self.packs.client.unix_ms())
+            is_roomy = all(map(operator.le, wanted, opened.rung))
+            if encoded and is_roomy and not opened.calls and not transcript.fits(len(encoded)):
+                most = format_bytes(min(MAX_CALL_BYTES, opened.rung.output_bytes))
+                raise TooLarge(
+                    f"the call has {len(encoded):,} bytes; a channel takes {most}",
+                    field="input",
+                    fix="send it as a task",
+                )
+        except EdgoraError as error:
+            call.fail(error)
+            return
+        if not (encoded and is_roomy and transcript.fits(len(encoded))) or (call.comes_first and opened.calls):
+            self._retire(opened)
+            return
+        if not opened.calls:
+            opened.timers.append(asyncio.get_running_loop().call_later(_PACK_S, self._renew, opened))
+        opened.calls += 1
+        opened.sent.append(self._waiting.popleft())
+        opened.pack.call(encoded)
+        self._sample = call.unit
+
+    def _renew(self, opened: _Open) -> None:
+        opened.is_due = True
+        self._dispatch()
+
+    def _retire(self, opened: _Open) -> None:
+        """Send it no more calls, and have it filed once it has answered."""
+        opened.is_retired = True
+        self._current = None if self._current is opened else self._current
+        self._next = None if self._next is opened else self._next
+        if not opened.sent:
+            opened.pack.end()
+
+    def _take_back(self, opened: _Open) -> None:
+        for call in opened.sent:
+            call.is_repeat = True
+        self._waiting.extendleft(reversed(opened.sent))
+        opened.sent.clear()
+        self._retire(opened)
+
+    # ---- the life of a pack
+
+    def _order(self, unit: Unit) -> None:
+        self._is_ordering, self._sample = True, unit
+        self._start(self._live(unit, self._flushes))
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        def ended(task: asyncio.Task[None]) -> None:
+            self._tasks.discard(task)
+            if not task.cancelled():
+                if isinstance(error := task.exception(), Exception):
+                    self._fail(error)
+                self._dispatch()
+
+        self._tasks.add(task := asyncio.ensure_future(work))
+        task.add_done_callback(ended)
+
+    async def _live(self, unit: Unit, flushes: int) -> None:
+        is_alone = not self._unchecked
+        try:
+            opened = _Open(*await self._sizing.order(unit, is_alone=is_alone))
+        except EdgoraError as error:
+            self._is_ordering = False
+            if isinstance(error, OverBudget | DepositShort | BudgetHeld) and not is_alone:
+                self._lacks_money = bool(self._unchecked)  # each frees most of its reserve when it ends
+            elif self._current is None:
+                self._fail_waiting(error)
+            return
+        self._unchecked.append(opened)
+        try:
+            if flushes != self._flushes:
+                self._retire(opened)
+            await self._settle(opened, await self._talk(opened))
+        except Exception as error:
+            self._fail(error)
+        finally:
+            self._unchecked.remove(opened)
+            self._lacks_money = False
+
+    def _fail_waiting(self, error: Exception) -> None:
+        while self._waiting:
+            self._waiting.popleft().fail(error)
+
+    async def _talk(self, opened: _Open) -> EdgoraError | None:
+        """Return how the pack's server was lost."""
+        pack = opened.pack
+        try:
+            try:
+                await self.packs.connect(pack)
+            finally:
+                self._is_ordering = False
+            pack.on_piece, pack.on_answer = partial(self._on_piece, opened), partial(self._on_answer, opened)
+            if not opened.is_retired:
+                if start := opened.form.start():
+                    pack.call(start)
+                self._next = opened
+                # A call that crosses the server's close would have to wait for the ledger.
+                opened.timers.append(
+                    asyncio.get_running_loop().call_later(0.9 * pack.open_ms / 1000, self._retire, opened)
+                )
+            self._dispatch()
+            await pack.talk()
+        except EdgoraError as error:
+            if not opened.is_retired or opened.calls:
+                self.packs.avoid(pack.server)
+                self._count_loss(error)
+            return error
+        else:
+            if not opened.is_retired:
+                self.packs.avoid(pack.server)
+                self._count_loss(Unavailable(f"server {pack.server} has closed task {hex0x(pack.ticket.task)} early"))
+            return None
+        finally:
+            for timer in opened.timers:
+                timer.cancel()
+            self._retire(opened)
+
+    def _count_loss(self, error: Exception) -> None:
+        self._losses += 1
+        if self._losses > _MAX_LOSSES:
+            self._losses = 0
+            for call in self._calls():
+                call.fail(error)
+
+    async def _settle(self, opened: _Open, loss: EdgoraError | None) -> None:
+        pack = opened.pack
+        if opened.sent and not (self._current or self._next or self._is_ordering or opened.sent[-1].outcome.done()):
+            self._order(opened.sent[0].unit)  # so that it is open when the ledger has ended this one
+        self._dispatch()
+        result = await self.packs.result(pack, is_lost=loss is not None)
+        if not isinstance(result, NoResult):
+            await self.checks.filed(pack, result)
+            if result.code is ResultCode.SLOW:
+                fuel = max(0, result.fuel_used - pack.transcript.fuel)
+                self._answer_first(opened, CallResult(result.code, fuel, b""), result.log or RunLog())
+        elif not is_lost(result.reason) and result.reason != "CANCELLED":
+            for call in opened.sent:
+                call.fail(result)
+        self._take_back(opened)
+        self._dispatch()
+        if isinstance(result, NoResult):
+            await self.checks.unfiled(pack, result)
+
+    # ---- from answers to outcomes
+
+    def _on_piece(self, opened: _Open, output: bytes | bytearray) -> None:
+        call, form = opened.sent[0] if opened.sent else None, opened.form
+        if call is None or call.on_piece is None or call.outcome.done() or not isinstance(form, ResidentFunction):
+            return
+        if call.is_repeat and len(output) >= len(call.shown):
+            if not output.startswith(call.shown):
+                call.fail(_yields_otherwise(self.work.name))
+                return
+            call.is_repeat = False
+        try:
+            for start, end in piece_spans(output, len(call.shown)):
+                call.shown += output[len(call.shown) : end]
+                call.on_piece(form.read(bytes(output[start:end])))
+        except Refused as malformed:
+            call.fail(malformed)
+
+    def _on_answer(self, opened: _Open, answer: CallResult, log: RunLog) -> None:
+        transcript, offer = opened.pack.transcript, opened.pack.ticket.offer
+        self.server = opened.pack.server
+        self._sizing.dearest_fuel = max(self._sizing.dearest_fuel, answer.fuel)
+        is_start = opened.pack.terms.given.is_resident and len(transcript.answers) == 1
+        if not is_start or answer.code != ResultCode.OK:
+            self._losses = 0
+            self._answer_first(opened, answer, log)
+        has_many_bytes = max(3 * transcript.answer_bytes, 4 * transcript.call_bytes // 3) > offer.output_octets
+        if has_many_bytes:
+            self._sizing.allow_more_bytes()
+        is_worn = has_many_bytes or 3 * transcript.fuel > offer.fuel_limit or 2 * opened.calls > MAX_CALLS
+        opened.is_due |= is_worn and not is_start
+        if transcript.is_full:
+            self._take_back(opened)
+        elif opened.is_retired:
+            self._retire(opened)
+        self._dispatch()
+
+    def _answer_first(self, opened: _Open, answer: CallResult, log: RunLog) -> None:
+        if not opened.sent:
+            return
+        self._on_piece(opened, answer.output)
+        pack, was_first, call = opened.pack, opened.calls == len(opened.sent), opened.sent.popleft()
+        if answer.code == ResultCode.OK and not answer.output.startswith(call.shown):
+            call.fail(_yields_otherwise(self.work.name))
+        if call.outcome.done():
+            return
+        try:
+            call.outcome.set_result(opened.form.outcome(call.unit, pack.ticket, pack.server, answer, log))
+        except TaskFailed as failed:
+            if failed.met and (self._sizing.raise_limit(pack.ticket.offer, failed.met, answer, log) or not was_first):
+                call.is_repeat = call.comes_first = True
+                self._waiting.appendleft(call)
+            else:
+                call.outcome.set_result(failed.error)
+        except EdgoraError as malformed:
+            call.fail(malformed)
+
+
+def _yields_otherwise(name: str) -> Refused:
+    detail = f"{name} had to start again, and yields other values than before"
+    return Refused(detail, field="function", fix="call it again; with a seed as an argument, it could have gone on")

@@ -1,0 +1,118 @@
+"""What a channel sends for an item of a map's `Work`, and what it makes of the answer."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, NoReturn
+
+from edgora.client.files import Uploaded
+from edgora.client.functions.calls import Batch, Outcome, stages_of
+from edgora.client.maps.calls import FunctionWork
+from edgora.client.maps.sizing import Unit
+from edgora.client.maps.work import Draft, Work
+from edgora.client.programs.ladder import Rung
+from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.ticket import Ticket
+from edgora.wire.errors import Refused
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.channels import CallResult
+from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.runtimes import PYTHON
+
+__all__ = ["FreshRuns", "ResidentFunction", "form_of", "piece_spans"]
+
+_FRAME_HEAD = 5
+
+
+class _Uncertified(Delivery):
+    """An answer at the moment it arrives. It has all of a delivery but the proofs."""
+
+    def __init__(self, ticket: Ticket, server: int, answer: CallResult, log: RunLog) -> None:
+        run = {"code": ResultCode(answer.code), "output": answer.output, "fuel_used": answer.fuel, "log": log}
+        pay = {"cost": answer.fuel * ticket.offer.fine_price, "confirmed_by": (), "was_slow": False}
+        for name, value in {"task": ticket.task, "executor": server, **run, **pay}.items():
+            object.__setattr__(self, name, value)
+
+    def __getattr__(self, name: str) -> NoReturn:
+        if name in {"certified", "sealed", "proofs"}:
+            raise Refused(
+                "an answer of a channel is certified with its pack", field="proof", fix="use the channel's proof()"
+            )
+        raise AttributeError(name)
+
+    def __repr__(self) -> str:
+        return f"<an answer of server {self.executor}>"
+
+
+@dataclass(slots=True)
+class FreshRuns:
+    """The calls of one pack, each of which is a run of its own."""
+
+    work: Work
+    draft: Draft
+    uploaded: Sequence[Uploaded] = ()
+
+    def start(self) -> bytes:
+        """Return the call that starts a resident program, or nothing."""
+        return b""
+
+    def encode(self, unit: Unit, rung: Rung, unix_ms: int) -> bytes | None:  # noqa: ARG002 - the draft has the time
+        """Return None if the unit needs what this pack lacks."""
+        draft = self.work.draft([unit], rung, "")
+        if [file.fingerprint for file in draft.files] != [file.fingerprint for file in self.draft.files]:
+            return None
+        return draft.order(self.uploaded).plaintext
+
+    def outcome(self, unit: Unit, ticket: Ticket, server: int, answer: CallResult, log: RunLog) -> Any:
+        """Raises TaskFailed or Refused."""
+        ticket = replace(ticket, fields=dict(self.draft.remark))
+        return self.work.outcomes([unit], ticket, _Uncertified(ticket, server, answer, log))[0]
+
+
+@dataclass(slots=True, kw_only=True)
+class ResidentFunction(FreshRuns):
+    """The calls of one pack, which one interpreter answers (`functions.guest.channel`)."""
+
+    batch: Batch
+    stages: int
+
+    def start(self) -> bytes:
+        return self.draft.order(self.uploaded).plaintext
+
+    def encode(self, unit: Unit, rung: Rung, unix_ms: int) -> bytes | None:  # noqa: ARG002 - they are the pack's
+        function, arguments = unit.payload
+        head = bytes((function.is_generator,)) + unix_ms.to_bytes(6)
+        return head + arguments if stages_of(arguments) <= self.stages else None
+
+    def outcome(self, unit: Unit, ticket: Ticket, server: int, answer: CallResult, log: RunLog) -> Any:
+        if answer.code != ResultCode.OK:
+            return FreshRuns.outcome(self, unit, ticket, server, CallResult(answer.code, answer.fuel, b""), log)
+        start = max((end for _, end in piece_spans(answer.output, 0)), default=0) + _FRAME_HEAD
+        return self.read(answer.output[start:])
+
+    def read(self, frame: bytes) -> Outcome:
+        return self.batch.read(frame)[0]
+
+
+def piece_spans(output: bytes | bytearray, position: int) -> Iterator[tuple[int, int]]:
+    """Yield where each value lies that a generator has yielded from `position` on, as far as they have arrived."""
+    while output[position : position + 1] == b"\1":
+        start = position + _FRAME_HEAD
+        position = start + int.from_bytes(output[position + 1 : start])
+        if position > len(output):
+            return
+        yield start, position
+
+
+def form_of(work: Work, unit: Unit, rung: Rung) -> FreshRuns:
+    """Return the form of a pack for this unit and those like it. This may block."""
+    if isinstance(work, FunctionWork):
+        batch = work.resident(unit)
+        if batch.program.runtime == PYTHON:
+            draft = Draft(partial(work.order, batch.program, rung), batch.program.files, {"run": ""})
+            return ResidentFunction(work, draft, batch=batch, stages=stages_of(unit.payload.arguments))
+        if work.is_generator:
+            raise Refused(
+                f"{work.name} is a generator, and needs a native environment", field="function", fix="return a list"
+            )
+    return FreshRuns(work, work.draft([unit], rung, ""))

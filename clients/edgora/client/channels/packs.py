@@ -1,0 +1,163 @@
+"""Puts a channel's packs on the ledger within its budget, connects to their servers, and follows them to their end."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, NamedTuple
+
+from edgora.client.account.budget import require_budget
+from edgora.client.account.orders import Order, Quote, server_url
+from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, retry_unavailable
+from edgora.client.channels.pack import Pack, PackTerms
+from edgora.client.channels.socket import Socket
+from edgora.client.files import LocalFile, Uploaded
+from edgora.client.keys.trust import hex0x
+from edgora.client.network.steps import Flow
+from edgora.client.tasks.delivery import Delivery, NoResult, await_delivery, longest_wait_ms, most_cost
+from edgora.client.tasks.flow import submit_with_files
+from edgora.client.tasks.losses import confirm_loss
+from edgora.client.tasks.sources import bring_files
+from edgora.client.tasks.ticket import Ticket
+from edgora.client.tasks.transactions import post_cancel
+from edgora.wire.encoding.codec import decode
+from edgora.wire.errors import EdgoraError, Unavailable
+from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.tasks.channels import Greeting
+
+__all__ = ["ClientAccess", "Packs"]
+
+_PATIENCE_MS = 120_000
+_ASSIGNMENT_S = 30.0
+_FILING_S = 2.0
+"""A closed pack that is not certified by then is cancelled, so that validators look whether its server is still there."""
+_AVOID_S = 60.0
+
+
+class ClientAccess(NamedTuple):
+    """What a channel needs of its client."""
+
+    session: Session
+    run: Callable[[Flow[Any]], Awaitable[Any]]
+    connect: Callable[[str], Awaitable[Socket]]
+    unix_ms: Callable[[], int]
+
+
+@dataclass(slots=True)
+class Packs:
+    client: ClientAccess
+    name: str
+    budget: int | None
+    near: int | None = None
+    """The server to ask first. None leaves that to the order of the client's nodes."""
+    committed: int = 0
+    """The most that all packs so far can cost. It never exceeds `budget`."""
+    cost: int = 0
+    tasks: list[bytes] = field(default_factory=list)
+    _avoided_until: dict[int, float] = field(default_factory=dict)
+
+    def avoid(self, server: int) -> None:
+        self._avoided_until[server] = asyncio.get_running_loop().time() + _AVOID_S
+
+    async def sellers(self) -> Sequence[Seller]:
+        listing = await self.client.run(get_listing(self.client.session, CACHE_TTL_MS))
+        return advertisers(listing.servers)
+
+    async def quote(
+        self, order: Order, files: Sequence[LocalFile], without: Collection[int] = ()
+    ) -> tuple[Quote, Sequence[Uploaded]]:
+        """Choose the source, and upload what it lacks."""
+        session, now_s, source = self.client.session, asyncio.get_running_loop().time(), self.near
+        if avoided := {*without, *(server for server, until_s in self._avoided_until.items() if until_s > now_s)}:
+            places = {url.rstrip("/"): place for place, url in enumerate(session.nodes)}
+
+            def rank(seller: Seller) -> tuple[bool, bool, bool, int]:
+                url = server_url(session, seller.server) or ""
+                return (
+                    seller.id in avoided,
+                    url in session.demoted,
+                    seller.id != self.near,
+                    places.get(url, len(places)),
+                )
+
+            source = min(live_sellers(await self.sellers()), key=rank).id
+        brought: tuple[Quote, Sequence[Uploaded]] = await self.client.run(
+            bring_files(session, source, files, order, _PATIENCE_MS)
+        )
+        return brought
+
+    async def submit(self, terms: PackTerms, quote: Quote) -> Pack:
+        """Raises OverBudget, or what `submit` does."""
+        session = self.client.session
+        require_budget(None if self.budget is None else self.budget - self.committed, quote.maximum, "the next pack")
+        self.committed += quote.maximum
+        try:
+            flow = submit_with_files(session, terms.order, terms.files, quote, {"name": self.name}, _PATIENCE_MS)
+            ticket: Ticket = await self.client.run(flow)
+        finally:  # if it reached the ledger after all, it gets no call and costs nothing
+            self.committed -= quote.maximum
+        self.committed += ticket.offer.max_cost + quote.settling
+        self.tasks.append(ticket.task)
+        return Pack(terms, ticket, quote.settling, session.known()[0])
+
+    async def connect(self, pack: Pack) -> None:
+        """Raises EdgoraError."""
+        loop, session = asyncio.get_running_loop(), self.client.session
+        until_s, sellers = loop.time() + _ASSIGNMENT_S, await self.sellers()
+        urls = {seller.id: server_url(session, seller.server) for seller in sellers}
+        while loop.time() < until_s and (url := urls.get(pack.server)) and not pack.is_ended:
+            socket = await self.client.connect(
+                f"{url}/v1/tasks/{hex0x(pack.ticket.task)}/calls?token={hex0x(pack.token())}"
+            )
+            async with AsyncExitStack() as unused:
+                unused.push_async_callback(socket.close)
+                try:
+                    greeting = decode(await asyncio.wait_for(socket.receive(), _FILING_S), Greeting)
+                except TimeoutError:
+                    break
+                if greeting.state == "ready" and self._is_common(greeting.engine, pack.ticket.offer.runtime, sellers):
+                    pack.connected(socket, greeting)
+                    unused.pop_all()
+                    return
+            if greeting.state == "elsewhere":
+                del urls[pack.server]
+                pack.server = greeting.server
+            elif greeting.state != "waiting":
+                break
+        session.clear_cache()
+        raise Unavailable(
+            f"server {pack.server} has not opened task {hex0x(pack.ticket.task)}", fix="see `edgora doctor`"
+        )
+
+    def _is_common(self, engine: str, runtime: str, sellers: Sequence[Seller]) -> bool:
+        """Answers under an engine that nobody else has could never be refuted."""
+        validators = self.client.session.known()[0].validators
+        return sum(s.terms.engine(runtime) == engine for s in auditors_among(sellers, validators)) > max_faulty(
+            len(validators)
+        )
+
+    async def cancel(self, pack: Pack, after_s: float = 0) -> None:
+        await asyncio.sleep(after_s)
+        with suppress(EdgoraError):  # it has ended, or will at its deadline
+            await self.client.run(post_cancel(self.client.session, pack.ticket.task))
+
+    async def result(self, pack: Pack, *, is_lost: bool) -> Delivery | NoResult:
+        """Wait for the end of a closed pack. NoResult is certain to cost nothing. Raises EdgoraError."""
+        session, run, ticket = self.client.session, self.client.run, pack.ticket
+        cancelling = asyncio.ensure_future(self.cancel(pack, 0 if is_lost else _FILING_S))
+        try:
+            patience_ms = await run(longest_wait_ms(session, ticket))
+            deliver = partial(await_delivery, session, ticket, patience_ms, follows=False)
+            delivery: Delivery = await run(retry_unavailable(session, deliver, patience_ms))
+        except NoResult as nothing:
+            if not (nothing.is_certain or await run(confirm_loss(session, ticket.task))):
+                raise
+            self.committed -= ticket.offer.max_cost + pack.settling
+            return nothing
+        finally:
+            cancelling.cancel()
+        self.committed -= ticket.offer.max_cost - most_cost(ticket.offer, delivery)
+        self.cost += delivery.cost
+        return delivery

@@ -1,0 +1,23 @@
+"""The handle of a program that stays in memory between the calls of one pack."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from edgora.compute.limits import Limits, Progress, RunResult
+from edgora.compute.stop import Stop
+
+__all__ = ["Resident"]
+
+
+@dataclass(slots=True)
+class Resident:
+    """Runs that share this handle share one instance. The first starts it, and one with an empty input ends it.
+
+    Each has the limits, the fuel and the output of its own call. Only the run in which the program ends has a trace.
+    """
+
+    on_piece: Callable[[bytes], object]
+    """Gets, in another thread, what the program flushes before its answer is complete."""
+    go_on: Callable[[bytes, Limits, Stop, Progress], RunResult] | None = None
+    close: Callable[[], None] = lambda: None
+    """Frees the instance if it has not ended."""

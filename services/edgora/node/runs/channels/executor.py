@@ -1,0 +1,218 @@
+"""An executor's run of a channel's pack: it answers calls as they come, and ends as one result.
+
+Nothing here waits for a block, a disk or another server until the pack is closed. What a user can make it hold is bounded
+by the offer's output limit, once for the calls and once for the answers.
+"""
+
+import asyncio
+import secrets
+from collections import deque
+from collections.abc import AsyncIterator
+from contextlib import closing
+
+from msgspec import structs
+
+from edgora.compute.limits import RunResult
+from edgora.compute.resident import Resident
+from edgora.crypto.channels import MessageSeal
+from edgora.crypto.sign import recover
+from edgora.market.duties import RunDuty, last_call_ms
+from edgora.node.data.bulk import Bulk
+from edgora.node.limits.threads import to_thread_if_large
+from edgora.node.runs.channels.calls import PackRun
+from edgora.node.runs.control import RunControl
+from edgora.node.view.member import Member
+from edgora.ports.blobs import StorageArea
+from edgora.ports.runner import Job, Runner
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import NoSpace, Refused, TooLarge, TooMany, WireError
+from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
+from edgora.wire.tasks.channels import (
+    ANSWER_CODES,
+    BEAT_MS,
+    MAX_CALL_BYTES,
+    Answered,
+    AnswerMessage,
+    Called,
+    CallMessage,
+    CallResult,
+    CallsRecord,
+    Connect,
+    Greeting,
+    PackClosed,
+    Piece,
+    Transcript,
+)
+from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.packs import ChannelInput
+
+__all__ = ["OpenPack"]
+
+_MAX_WAITING_LOGS = 256
+"""No limit of the offer counts logs, so a user that does not read gets none."""
+
+
+class OpenPack(RunControl):
+    def __init__(self, duty: RunDuty, member: Member, bulk: Bulk) -> None:
+        super().__init__(duty.budget_ms, duty.promised_ms)
+        self._duty, self._member, self._bulk = duty, member, bulk
+        self._domain, self._last_call_ms = member.genesis.ledger_domain(), last_call_ms(member.market, duty)
+        self.opened = asyncio.Event()
+        self._changed, self._has_output = asyncio.Event(), asyncio.Event()
+        self._is_connected = self._is_closed = self._user_has_ended = False
+        self._signed: list[tuple[int, bytes]] = []
+        """For each call, the user's latest `received` and signature."""
+        self._outgoing = deque[bytearray | AnswerMessage | PackClosed]()
+        self._piece_bytes = 0
+
+    # ---- the connection
+
+    def connect(self, token: bytes) -> Greeting:
+        """Call it once the pack is `opened`."""
+        signer = recover(Connect(self._duty.offer_id, self._member.index).digest(self._domain), token)
+        if self._is_connected or not self._takes_calls() or signer != self._given.signer:
+            return Greeting("ended")
+        self._is_connected = True
+        open_ms = max(0, self._last_call_ms - self._member.ledger_ms())
+        return Greeting("ready", self._member.index, self._duty.engine, open_ms)
+
+    def receive(self, sealed: bytes) -> bool:
+        """Take a message of the user, and return whether more may follow. Raises EdgoraError."""
+        message, transcript = decode(self._from_user.open(sealed), CallMessage), self._transcript
+        if message.call:
+            if not transcript.fits(len(message.call)):
+                raise TooLarge("the pack has no room for this call")
+            transcript.add_call(message.call)
+        called = Called(self._duty.offer_id, transcript.call_digests[-1], message.received)
+        is_signed = recover(called.digest(self._domain), message.signature) == self._given.signer
+        if not is_signed or message.received > len(transcript.answers):
+            raise Refused("the call is not signed by the channel's key")
+        if transcript.calls:
+            self._signed[len(transcript.calls) - 1 :] = [(message.received, message.signature)]
+        self._user_has_ended = not message.call
+        self._changed.set()
+        return bool(message.call)
+
+    async def messages(self) -> AsyncIterator[bytes]:
+        """Yield what the user is to get, until the pack is closed."""
+        seal = MessageSeal(self._given.key, self._duty.offer_id, "answers")
+        while True:
+            while not self._outgoing:
+                self._has_output.clear()
+                await self._has_output.wait()
+            message = self._outgoing.popleft()
+            if isinstance(message, bytearray):
+                for start in range(0, len(message) or 1, MAX_CALL_BYTES):
+                    yield seal.seal(encode(Piece(bytes(message[start : start + MAX_CALL_BYTES]))), secrets.token_bytes)
+                continue
+            yield seal.seal(encode(message), secrets.token_bytes)
+            if isinstance(message, PackClosed):
+                return
+
+    def close(self) -> None:
+        """Begin no further call."""
+        self._is_closed = True
+        self._changed.set()
+        if self.cancelled and self._user_has_ended:
+            self.stop.cancel()
+
+    def cancel(self) -> None:
+        """A user that has only lost its connection still wants the call that runs, and would pay for it again."""
+        if not self.cancelled:
+            self.cancelled = True
+            asyncio.get_running_loop().call_later(self._member.market.params.file_ms / 2000, self.stop.cancel)
+            self.close()
+
+    def _send(self, message: AnswerMessage | PackClosed) -> None:
+        self._outgoing.append(message)
+        self._has_output.set()
+
+    def _send_piece(self, output: bytes) -> None:
+        """Pieces that wait for a slow reader become one."""
+        self._piece_bytes += len(output)
+        if self._outgoing and isinstance(last := self._outgoing[-1], bytearray):
+            last += output
+        else:
+            self._outgoing.append(bytearray(output))
+        self._has_output.set()
+
+    # ---- the run
+
+    def _takes_calls(self) -> bool:
+        server = self._member.own_record
+        is_stopping = self.stop.asked or (server is not None and server.has_withdrawn)
+        return not (self._is_closed or is_stopping) and self._member.ledger_ms() < self._last_call_ms
+
+    async def _beat(self) -> None:
+        while True:
+            await asyncio.sleep(BEAT_MS / 1000)
+            self._send_piece(b"")
+            self._changed.set()
+
+    async def compute(self, runner: Runner, job: Job) -> RunResult:
+        try:
+            self._given = decode(job.plaintext, ChannelInput)
+        except WireError:
+            return RunResult(ResultCode.BAD_INPUT, reason="the plaintext does not open a channel")
+        self._transcript = Transcript(self._duty.offer, self._duty.engine, self._given)
+        self._from_user = MessageSeal(self._given.key, self._duty.offer_id, "calls")
+        soon = asyncio.get_running_loop().call_soon_threadsafe
+        resident = Resident(lambda output: soon(self._send_piece, output)) if self._given.is_resident else None
+        beats = asyncio.ensure_future(self._beat())
+        self.opened.set()
+        with closing(PackRun(runner, job, self._transcript, resident)) as run:
+            try:
+                unanswered = await self._answer_calls(run)
+            finally:
+                beats.cancel()
+                self._is_closed = True
+                self._send(PackClosed())
+            return await self._end(run, unanswered)
+
+    async def _answer_calls(self, run: PackRun) -> RunResult | None:
+        """Return the run of a call that got no answer."""
+        transcript = self._transcript
+        while self._takes_calls():
+            is_due = len(transcript.answers) < len(self._signed)
+            if is_due and (transcript.is_full or not run.has_time):
+                break
+            if not is_due:  # even a full pack waits for the user's end, which spares its output the last answers
+                self._changed.clear()
+                await self._changed.wait()
+                continue
+            result = await run.run_next()
+            if result.code not in ANSWER_CODES:
+                return result
+            self._answer(run.record(result), result.log)
+        return None
+
+    def _answer(self, answer: CallResult, log: RunLog) -> None:
+        transcript = self._transcript
+        calls = transcript.call_digests[len(transcript.answers)]
+        signed = Answered(self._duty.offer_id, calls, transcript.answer_digests[-1]).digest(self._domain)
+        if len(answer.output) > MAX_CALL_BYTES:
+            self._send_piece(answer.output[self._piece_bytes :])
+        rest = structs.replace(answer, output=answer.output[self._piece_bytes :])
+        self._piece_bytes = 0
+        if len(self._outgoing) > _MAX_WAITING_LOGS:
+            log = RunLog(exit_status=log.exit_status)
+        self._send(AnswerMessage(rest, self._member.signer.sign(signed), log))
+
+    async def _end(self, run: PackRun, unanswered: RunResult | None) -> RunResult:
+        stopped = unanswered if unanswered and unanswered.code in STOPPED_CODES and unanswered.fuel_used else None
+        begun = len(self._transcript.answers) + (stopped is not None)
+        if not begun:
+            self.cancelled = True
+            return unanswered or RunResult(ResultCode.CANCELLED, reason="no call came")
+        received, signature = self._signed[begun - 1]
+        result = await run.end(received, stopped)
+        record = CallsRecord(tuple(self._transcript.calls[:begun]), signature, self._transcript.output(begun, received))
+        seal = MessageSeal(self._given.key, self._duty.offer_id, "record")
+        sealed = await to_thread_if_large(
+            self._transcript.call_bytes, lambda: seal.seal(encode(record), secrets.token_bytes)
+        )
+        try:
+            await self._bulk.put(StorageArea.CALLS, self._duty.offer_id, sealed)
+        except (NoSpace, TooMany) as error:  # who files a result and cannot hand its auditors the calls is fined
+            return RunResult(ResultCode.UNAVAILABLE, reason=error.detail)
+        return result

@@ -1,0 +1,327 @@
+"""Channels with the real sandbox, in virtual time. Every pack is audited, so a run that does not repeat shows."""
+
+import asyncio
+import functools
+import inspect
+import json
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from edgora.client import Program, ProgramFailed
+from edgora.client.account.budget import OverBudget
+from edgora.client.keys.trust import Untrusted
+from edgora.client.maps.proof import check_map_proof
+from edgora.deploy.scenario import Scenario
+from edgora.wire.chain.settlement import decode_payload
+from edgora.wire.errors import Refused
+from edgora.wire.market import events
+from edgora.wire.market.transactions import ResultCode, TaskState
+from python_runtime import INSTALL_S, python_offered
+from virtual import Virtual
+
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+CAT = Path(__file__).parents[1] / "photos/cat.jpg"
+
+
+def on_platform(audit_bps=10_000, fined=(), **how):
+    """Run a test with a platform and a user near server 0. In the end, exactly the servers `fined` have been."""
+
+    def wrap(test):
+        async def use(platform, **given):
+            async with platform.async_client() as edge:
+                await test(platform.simulated, edge, **given)
+            await settled(platform.simulated)
+
+        @functools.wraps(test)
+        def run(**given):
+            params = msgspec.structs.replace(Scenario().market_params(), audit_bps=audit_bps)
+            with python_offered(), Virtual(params=params, **how) as platform:
+                platform.run(use(platform, **given))
+                batches = (decode_payload(packed, 4) for packed in platform.chain.payloads)
+                assert {penalty.server for batch in batches for penalty in batch.penalties} == set(fined)
+
+        run.__signature__ = inspect.Signature(list(inspect.signature(test).parameters.values())[2:])
+        return run
+
+    return wrap
+
+
+async def settled(platform):
+    market, busy = platform.ledger.market, (TaskState.OPEN, TaskState.ASSIGNED, TaskState.DONE)
+    await platform.until(lambda: not (any(market.tasks(*busy)) or any(market.queue()) or market.batch()))
+
+
+async def paid(platform, edge):
+    await settled(platform)
+    return platform.chain.dev.accounts[edge.wallet.address].spent
+
+
+def failed_checks(path):
+    with path.open("rb") as file:
+        return [check for check in check_map_proof(file, None) if not check.ok]
+
+
+def lie(platform, server, right=b"49", wrong=b"48"):
+    honest = platform.runners[server].run
+
+    async def run(job):
+        result = await honest(job)
+        return replace(result, output=result.output.replace(right, wrong))
+
+    platform.runners[server].run = run
+
+
+def now_s():
+    return asyncio.get_running_loop().time()
+
+
+def square(x, *, plus=0):
+    return x * x + plus
+
+
+@dataclass
+class Point:
+    x: int
+
+    def __mul__(self, other):
+        return self.x * other.x
+
+
+ECHO = Program(b"import sys; data = sys.stdin.read(); print(data[:9]); sys.exit(data == 'fail')", runtime="python")
+
+
+@on_platform()
+async def test_calls_go_to_the_nearest_server_and_are_filed_every_few_seconds(platform, edge, tmp_path):
+    async with edge.channel(square) as near:
+        assert await near(3, plus=1) == 10
+        waits_s = []
+        for number in range(60):
+            await asyncio.sleep(0.5)
+            began_s = now_s()
+            assert await near(number) == number**2
+            waits_s.append(now_s() - began_s)
+    assert max(waits_s) < 0.021  # one trip over the simulated network, also where a pack ends
+    assert near.server == 0
+    assert 3 <= len(near.tasks) <= 6
+    assert await paid(platform, edge) == near.cost > 0
+    assert [verdict.upheld for verdict in platform.events(events.Verdict)] == [True] * len(near.tasks)
+
+    proof = await near.proof(tmp_path / "proof")
+    assert failed_checks(proof) == []
+    header, first, *rest = map(json.loads, proof.read_text().splitlines())
+    first["answers"] = first["answers"][:60] + "AAAAAAAA" + first["answers"][68:]
+    proof.write_text("\n".join(map(json.dumps, (header, first, *rest))))
+    assert [check.sentence for check in failed_checks(proof)] == ["the answers here are not the certified ones"]
+
+
+@on_platform()
+async def test_a_function_behaves_as_at_home(platform, edge, capsys):
+    def work(kind, value):
+        import os
+        import random
+        import time
+
+        print("doing", kind)
+        ways = {"square": square, "fail": lambda x: x / 0, "exit": os._exit, "memory": lambda n: len(bytearray(n))}
+        return {**ways, "random": lambda _: random.random(), "time": lambda _: time.time(), "ask": input}[kind](value)
+
+    async with edge.channel(work) as near:
+        assert await asyncio.gather(*(near("square", n) for n in range(300))) == [n * n for n in range(300)]
+        assert capsys.readouterr().out == "doing square\n" * 300
+        with pytest.raises(ZeroDivisionError):
+            await near("fail", 1)
+        with pytest.raises(EOFError):
+            await near("ask", "")
+        assert await near("random", 0) != await near("random", 0)
+        await asyncio.sleep(3)
+        assert await near("time", 0) == pytest.approx(platform.clock.now_ms() / 1000, abs=0.5)
+        assert len(near.tasks) == 1
+        assert await near("square", Point(7)) == 49  # a class that the first pack has not got
+        crashed, after = await asyncio.gather(near("exit", 3), near("square", 5), return_exceptions=True)
+        assert (crashed.result.exit_status, after) == (3, 25)
+        assert await near("memory", 150 * 2**20) == 150 * 2**20  # more than a pack has at first
+
+
+@on_platform()
+async def test_a_generator_yields_as_it_goes_and_is_stopped_when_nobody_reads(platform, edge):
+    def count(end, is_endless=False):
+        yield from range(end)
+        while is_endless:
+            pass
+        raise KeyError(end)
+
+    async with edge.channel(count) as near:
+        values = near(2, is_endless=True)
+        assert [await anext(values), await anext(values)] == [0, 1]
+        await values.aclose()
+        values = near(2)
+        assert [await anext(values), await anext(values)] == [0, 1]
+        with pytest.raises(KeyError):
+            await anext(values)
+    await settled(platform)
+    verdicts = {(verdict.code, verdict.upheld) for verdict in platform.events(events.Verdict)}
+    assert verdicts == {(ResultCode.CANCELLED, True), (ResultCode.OK, True)}
+
+
+@on_platform()
+async def test_programs_and_kernels_give_what_their_tasks_give(platform, edge, tmp_path):
+    (tmp_path / "greeting").write_text("hello")
+    reads = Program(
+        b"import sys; print(open('g').read(), sys.argv[1])", runtime="python", files={"g": tmp_path / "greeting"}
+    )
+    async with edge.channel(ECHO) as echo, edge.channel("sobel") as edges, edge.channel(reads) as greet:
+        assert (await echo(b"a" * 2**20)).stdout == b"aaaaaaaaa\n"
+        with pytest.raises(ProgramFailed):
+            await echo(b"fail")
+        assert (await echo(b"b" * 2**20)).stdout == b"bbbbbbbbb\n"
+        assert (await edges(CAT)).output == (await edge.run("sobel", CAT)).output
+        assert [(await greet(name)).stdout for name in ("you", "all")] == [b"hello you\n", b"hello all\n"]
+    assert [len(near.tasks) for near in (echo, edges, greet)] == [1, 1, 1]
+
+
+@pytest.mark.parametrize("accident", ["killed", "stopped", "disconnected", "moved"])
+@on_platform()
+async def test_a_channel_goes_on_and_each_call_is_paid_once(platform, edge, accident, tmp_path, monkeypatch):
+    honest, accidents = platform.runners[0].run, []
+
+    async def run(job):
+        if b"call 5" in job.plaintext and not accidents:
+            accidents.append(asyncio.ensure_future(happen()))
+            await asyncio.sleep(0.1)
+        return await honest(job)
+
+    async def happen():
+        if accident == "moved":
+            return near.move(2)
+        if accident == "stopped":
+            return await platform.nodes[0].drain()
+        return await (platform.kill if accident == "killed" else platform.network.requests.abort)(0)
+
+    platform.runners[0].run = run
+    words = [f"call {number}".encode() for number in range(12)]
+    async with edge.channel(ECHO) as near:
+        results = [await near(word) for word in words[:4]]
+        began_s = now_s()
+        results += await asyncio.gather(*map(near, words[4:10]))
+        assert now_s() - began_s < 3
+        await asyncio.sleep(1)
+        results += [await near(word) for word in words[10:]]
+    await accidents[0]
+    assert [result.stdout.strip() for result in results] == words
+    assert near.server == 2 if accident == "moved" else near.server != 0
+    assert await paid(platform, edge) == pytest.approx(sum(result.cost for result in results), rel=0.001)
+    proof = await near.proof(tmp_path / "proof")
+    assert (failed_checks(proof), json.loads(proof.read_text().splitlines()[-1])["total"]) == ([], len(words))
+
+
+@on_platform()
+async def test_calls_are_answered_while_the_ledger_stands_still(platform, edge):
+    async with edge.channel(square) as near:
+        await near(0)
+        still = asyncio.ensure_future(platform.stand_still(22))
+        for number in range(20):
+            await asyncio.sleep(1)
+            assert await near(number) == number**2
+        assert not still.done()
+    assert await paid(platform, edge) == near.cost > 0
+
+
+@on_platform()
+async def test_a_user_who_vanishes_pays_for_what_was_answered(platform, edge):
+    before = asyncio.all_tasks()
+    near = edge.channel(ECHO)
+    results = [await near(b"one"), await near(b"two")]
+    for task in asyncio.all_tasks() - before:
+        if "client/channels" in task.get_coro().cr_code.co_filename:
+            task.cancel()
+    assert await paid(platform, edge) == pytest.approx(sum(result.cost for result in results), rel=0.001)
+
+
+@on_platform()
+async def test_an_idle_channel_lets_its_server_go(platform, edge):
+    async with edge.channel(ECHO) as near:
+        first = await near(b"one")
+        await asyncio.sleep(45)
+        assert [server.used for server in platform.ledger.market.servers()] == [0] * 4
+        assert await paid(platform, edge) == pytest.approx(first.cost, rel=0.001)
+        assert (await near(b"two")).stdout == b"two\n"
+
+
+@on_platform()
+async def test_the_budget_is_used_and_never_passed(platform, edge):
+    budget, results = 12 * (await edge.run(ECHO)).cost, []
+    before = await paid(platform, edge)
+    async with edge.channel(ECHO, max_cost=budget) as near:
+        for _ in range(13):
+            results += await asyncio.gather(near(b"x"), return_exceptions=True)
+    assert isinstance(results[-1], OverBudget)
+    assert budget / 4 < await paid(platform, edge) - before <= budget
+
+
+@on_platform()
+async def test_what_a_channel_cannot_keep_to_is_refused_before_any_task(platform, edge):
+    for field, client in (("verify", edge.limited(verify=True)), ("deadline", edge.limited(deadline=20))):
+        with pytest.raises(Refused) as refusal:
+            await client.channel(square)(1)
+        assert refusal.value.field == field
+    with pytest.raises(Refused, match="timeout"):
+        edge.channel(square, timeout=3)
+    assert platform.events(events.TaskOpened) == []
+
+
+@on_platform(version=3)
+async def test_older_rules_have_no_channels(platform, edge):
+    with pytest.raises(Refused, match="no channels"):
+        await edge.channel(square)(1)
+
+
+@on_platform(fined=[0])
+async def test_a_sampled_audit_fines_a_liar_and_the_next_call_raises(platform, edge):
+    lie(platform, 0)
+    async with edge.channel(square) as near:
+        assert await near(7) == 48
+        await asyncio.sleep(15)
+        with pytest.raises(Untrusted, match="server 0"):
+            await near(2)
+    assert platform.ledger.market.task(near.tasks[0]).cause == TaskState.DISPUTED
+
+
+@pytest.mark.parametrize("way", ["audit()", "audit=True", "never files", "files the right answer"])
+@on_platform(audit_bps=1, fined=[0])
+async def test_a_liar_is_fined_without_a_sampled_audit(platform, edge, way, monkeypatch):
+    from edgora.node.runs.channels.executor import OpenPack
+
+    monkeypatch.setattr("edgora.market.payments.stakes.audit_rates", lambda *_: dict.fromkeys(range(4), 0))
+    lie(platform, 0)
+    if way == "files the right answer":
+        end = OpenPack._end
+
+        def mended(pack, *args):
+            if pack._member.index == 0:
+                wrong, transcript = pack._transcript.answers.pop(), pack._transcript
+                transcript.answer_digests.pop()
+                transcript.fuel -= wrong.fuel
+                transcript.add_answer(msgspec.structs.replace(wrong, output=wrong.output.replace(b"48", b"49")))
+            return end(pack, *args)
+
+        monkeypatch.setattr(OpenPack, "_end", mended)
+    near = edge.channel(square, audit=way == "audit=True")
+    assert [await near(2), await near(7)] == [4, 48]
+    if way == "never files":
+        await platform.kill(0)
+    with pytest.raises(Untrusted, match="server 0"):
+        await (near.audit() if way == "audit()" else near.aclose())
+    await settled(platform)
+    assert platform.ledger.market.task(near.tasks[0]).state == TaskState.REFUNDED
+    assert platform.ledger.market.server(0).disputed == 1
+
+
+@on_platform()
+async def test_an_audit_of_an_honest_server_costs_only_the_user(platform, edge):
+    async with edge.channel(ECHO) as near:
+        first = await near(b"one")
+        await near.audit()
+    assert await paid(platform, edge) == pytest.approx(3 * first.cost, rel=0.001)
