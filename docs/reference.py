@@ -45,11 +45,15 @@ VARIABLE_COLUMNS = ("variable", "default", "what")
 INTERNAL_MEMBERS = {
     edgora.Plan: {"first", "ladder", "too_little_bytes", "order", "reserve", "affordable_fuel"},
     edgora.Budget: {"hold", "follow", "give_up", "delivered", "undecided", "settle"},
-    tools.KernelWork: {"form", "open", "new_sizer", "units", "draft", "outcomes", "value", "within"},
+    tools.KernelWork: {"form", "open", "new_sizer", "units", "draft", "outcomes", "value", "within", "top"},
     tools.LocalFile: {"wait_until_settled", "read_chunk"},
     model_tools.AsyncModel: {"__init__"},
     edgora.KernelResult: {"tiles", "trust"},
-    **{kind: {"__init__"} for kind in (edgora.Map, edgora.AsyncMap, edgora.Executor)},
+    **{
+        kind: {"__init__"}
+        for kind in (edgora.Map, edgora.AsyncMap, edgora.Executor, edgora.Channel, edgora.AsyncChannel)
+    },
+    edgora.MemoryJournal: {"note"},
     edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint", "known_needs"},
     edgora.Outputs: {"__init__", "trust", "is_shared"},
     Model: {"__init__"},
@@ -80,7 +84,7 @@ ALLOCATOR_INTERFACES = {
     "edgora.deploy.virtual.env": "AgentPolicy",
 }
 """The names of the allocators that a release offers, by module."""
-ONLY_PASSED_ON = (edgora.Journal, edgora.MemoryJournal, edgora.Trust)
+ONLY_PASSED_ON = (edgora.Journal, edgora.Trust)
 """A program makes these and gives them to the client. Their methods are the client's business."""
 OTHER_VARIABLES = {
     "EDGORA_HOME": ("~/.edgora", "where the command line keeps your keys and journal"),

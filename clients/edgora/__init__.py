@@ -17,6 +17,7 @@ compat.install()
 __version__ = "0.2.0"
 
 __all__ = [
+    "AsyncChannel",
     "AsyncClient",
     "AsyncMap",
     "BadSignature",
@@ -25,6 +26,7 @@ __all__ = [
     "Budget",
     "BudgetHeld",
     "BudgetSpent",
+    "Channel",
     "Client",
     "Conflict",
     "Delivery",
@@ -75,6 +77,7 @@ _HOMES = ("wire.errors", "client", "client.kernels", "wire.market.transactions",
 
 if TYPE_CHECKING:
     from edgora.client import (
+        AsyncChannel,
         AsyncClient,
         AsyncMap,
         Bill,
@@ -82,6 +85,7 @@ if TYPE_CHECKING:
         Budget,
         BudgetHeld,
         BudgetSpent,
+        Channel,
         Client,
         Delivery,
         Done,

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from api.world import Platform
 from edgora.market.model.state import server_key
-from edgora.node.serving import linear_reads
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import WireError
 from edgora.wire.tasks import peer
@@ -52,8 +51,7 @@ async def test_one_liar_delays_nobody_and_two_are_a_timeout(platform: Platform, 
     has_prepared(platform, monkeypatch, 1, lambda: 2**40)
     assert (await read(platform)).status_code == 200
     has_prepared(platform, monkeypatch, 2, lambda: 2**40)
-    monkeypatch.setattr(linear_reads, "TIMEOUT_MS", 100)
-    assert (await read(platform)).status_code in {503, 504}  # 503 on a machine so busy that they were not even heard
+    assert (await read(platform)).status_code == 504
 
 
 async def test_a_block_that_a_view_change_drops_is_not_waited_for(platform: Platform, monkeypatch: pytest.MonkeyPatch):

@@ -12,6 +12,7 @@ from board_platform import BoardPlatform
 from browser.audit import findings, overflow
 from browser.test_board_tryit import saved, send, task_of
 from edgora.client.proofs import check_document, read_document
+from edgora.wire.market.transactions import OfferFlag
 
 pytestmark = pytest.mark.browser
 
@@ -70,12 +71,13 @@ def test_the_open_camera_is_answered_frame_after_frame(
     panel = page.get_by_role("region", name="The open camera")
     expect(panel.get_by_role("listitem").first).to_contain_text("green")
     expect(panel.get_by_role("status")).to_contain_text("of play money a frame")
-    expect(figure("Answered and checked")).to_have_text(re.compile(r"^([3-9]|\d\d+)$"))
+    expect(figure("Answered")).to_have_text(re.compile(r"^([3-9]|\d\d+)$"))
     with selling_platform.runs_held():
         expect(figure("Dropped")).to_contain_text("after sending")
     expect(figure("Delay")).to_have_text(re.compile(r"\d m?s$"))
     expect(figure("Cost so far")).to_have_text(re.compile(r"^[\d,.]*[1-9].*wei$"))
     shot("camera")
+    assert selling_platform.get("/v1/tasks?limit=1").json()["items"][0]["offer"]["flags"] & OfferFlag.CHANNEL
     track = panel.locator("video").evaluate_handle("video => video.srcObject.getVideoTracks()[0]")
     page.get_by_role("button", name="Close the camera").click()
     assert track.evaluate("track => track.readyState") == "ended"

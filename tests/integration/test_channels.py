@@ -325,3 +325,22 @@ async def test_an_audit_of_an_honest_server_costs_only_the_user(platform, edge):
         first = await near(b"one")
         await near.audit()
     assert await paid(platform, edge) == pytest.approx(3 * first.cost, rel=0.001)
+
+
+def test_the_gateway_answers_through_channels_as_it_does_by_tasks(tmp_path):
+    script = tmp_path / "shout.py"
+    script.write_text("import sys; print(sys.stdin.read().upper())")
+    with (
+        python_offered(),
+        Virtual() as platform,
+        platform.gateway(is_play=True, channels=True, offered={"shout": script}) as http,
+    ):
+        for name, body in (("shout", b"hey"), ("sobel", CAT.read_bytes())):
+            answers = [http.post(f"/v1/run/{name}?{query}", content=body) for query in ("", "", "verify=true")]
+            assert [(one.status_code, one.content) for one in answers] == [(200, answers[2].content)] * 3
+            first, second, task = (http.get(f"/v1/jobs/{one.headers['Edgora-Job']}").json() for one in answers)
+            assert first["tasks"] == second["tasks"] != task["tasks"]
+            assert first["cost_wei"] == second["cost_wei"] != "0"
+            (tmp_path / "proof").write_bytes(http.get(first["proof"]).content)
+            assert failed_checks(tmp_path / "proof") == []
+        assert http.post("/v1/run/shout?channel=true&verify=true", content=b"hey").json()["field"] == "verify"

@@ -245,3 +245,18 @@ def test_an_example(name, platform, http, owned, tmp_path, monkeypatch, capfd):
     assert re.fullmatch(printed, capfd.readouterr().out)
     if name == "edges.sh":
         assert_edges(jpeg(), (tmp_path / "edges.png").read_bytes())
+
+
+def test_models_answer_in_a_channel_what_they_answer_as_tasks(http):
+    (name, rows), *_ = small_models.sample(small_models.dense()).items()
+    tensor = {"name": name, "shape": rows.shape, "datatype": "FP32", "data": rows.ravel().tolist()}
+    for path, body in (
+        ("/v1/run/classify", {"content": picture("blue")}),
+        ("/v1/run/detect", {"content": picture("red")}),
+        ("/v1/embeddings", {"json": {"model": "embed", "input": ["red red", "blue sky"]}}),
+        ("/v2/models/dense.onnx/infer", {"json": {"inputs": [tensor]}}),
+    ):
+        answers = [http.post(path, params={"channel": asks}, **body) for asks in (False, True, True)]
+        assert [(one.status_code, one.json()) for one in answers] == [(200, answers[0].json())] * 3
+        task, first, second = (http.get(f"/v1/jobs/{one.headers['Edgora-Job']}").json()["tasks"] for one in answers)
+        assert task != first == second

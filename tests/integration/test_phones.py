@@ -1,5 +1,6 @@
 """The page for phones: what the network reaches through it, and what not. 127.0.0.2 stands for the network's address."""
 
+import asyncio
 import os
 import ssl
 from collections.abc import Iterator
@@ -100,3 +101,21 @@ def test_events_come_as_they_happen_and_a_dead_node_is_named(platform: Embedded,
     silent = phone.get("/nodes/3/v1/status")
     assert (silent.status_code, silent.json()["code"]) == (502, "unavailable")
     assert phone.get("/nodes/2/v1/status").is_success
+
+
+def test_a_channel_goes_through(platform, folder):
+    async def relayed(request):
+        node = platform.urls.index(f"http://{request.url.netloc.decode()}")
+        request.url = httpx2.URL(f"{platform.cluster.phones_url}/nodes/{node}{request.url.raw_path.decode()}")
+        request.headers["host"] = request.url.netloc.decode()
+
+    async def call_twice():
+        accepted = ssl.create_default_context(cafile=folder / "phones" / f"{ADDRESS}.pem")
+        async with (
+            httpx2.AsyncClient(verify=accepted, trust_env=False, event_hooks={"request": [relayed]}) as http,
+            platform.async_client(http=http) as edge,
+            edge.channel("hashpuzzle") as near,
+        ):
+            return [(await near({})).ok for _ in range(2)]
+
+    assert asyncio.run(call_twice()) == [True, True]

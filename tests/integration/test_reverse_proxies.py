@@ -1,5 +1,6 @@
 """The nginx and Caddy files of docs/proxies.md are run as they stand; only addresses and certificates are the test's."""
 
+import asyncio
 import os
 import re
 import shutil
@@ -16,7 +17,7 @@ import pytest
 
 from edgora.adapters.net.loopback import free_port
 from edgora.client import Wallet
-from edgora.outbound.clients import http_client
+from edgora.outbound.clients import async_http_client, http_client
 from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import TooLarge
 from edgora.wire.market.transactions import ResultCode
@@ -128,3 +129,20 @@ def test_nginx_as_it_comes_is_named_with_the_cure(
     ):
         large_task(platform, rich, http)
     assert cure in caught.value.fix
+
+
+@pytest.mark.parametrize("configure", [nginx, caddy])
+def test_a_channel_passes(configure, platform, rich, tmp_path, monkeypatch):
+    async def call_twice(divert):
+        async def diverted(request):
+            divert(request)
+
+        async with (
+            async_http_client(event_hooks={"request": [diverted]}) as http,
+            platform.async_client(rich, platform.urls[:1], http=http) as edge,
+            edge.channel("hashpuzzle", source=0) as near,
+        ):
+            return [(await near({})).ok for _ in range(2)]
+
+    with proxied(configure, platform, tmp_path, monkeypatch) as blocking:
+        assert asyncio.run(call_twice(*blocking.event_hooks["request"])) == [True, True]

@@ -31,14 +31,14 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from edgora.adapters.faults.http_faults import HttpFaults
-from edgora.adapters.net.http_connections import HttpConnection
+from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
 from edgora.adapters.net.http_relay import HttpRelay
 from edgora.board.faults import fault_routes
 from edgora.board.kernels import shipped_kernels
 from edgora.board.models import ModelShelf, model_routes
 from edgora.board.nodes import BoardNode, BoardNodes
 from edgora.board.problems import answer_problem
-from edgora.board.relay import relay_route
+from edgora.board.relay import calls_route, relay_route
 from edgora.board.settings import BoardSettings
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.urls import NOT_A_NODE_FIX
@@ -69,7 +69,7 @@ def content_security_policy(urls: Sequence[str]) -> str:
             "script-src 'self' 'wasm-unsafe-eval'",  # kernels run in the page, too
             "style-src 'self'",
             "img-src 'self' data: blob:",
-            " ".join(("connect-src 'self'", *urls)),
+            " ".join(("connect-src 'self'", *urls, *(f"ws{url.removeprefix('http')}" for url in urls))),
             "base-uri 'none'",
             "form-action 'none'",
             "frame-ancestors 'none'",
@@ -172,7 +172,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             Route("/v1/{resource:path}", not_a_node),
             *model_routes(shelf),
             *faults,
-            *([relay_route(nodes, relay)] if relay else ()),
+            *([relay_route(nodes, relay), calls_route(nodes, relay)] if relay else ()),
             Mount("/static/edgora", StaticFiles(directory=JS_CLIENT_FOLDER)),
             Mount("/static", static),
         ],
@@ -200,6 +200,7 @@ def run_board(settings: BoardSettings) -> None:
         access_log=False,
         server_header=False,
         timeout_graceful_shutdown=2,
+        **WEBSOCKETS,
     )
 
 

@@ -5,18 +5,24 @@ only. The proxy forwards only the requests that `wire.rest.cors` allows. That ex
 reports, and transactions other than those of UEs.
 """
 
+import asyncio
+from contextlib import suppress
+
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import StreamingResponse
-from starlette.routing import Route
+from starlette.routing import Route, WebSocketRoute
 from starlette.types import Receive, Scope, Send
+from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from edgora.adapters.net.http_relay import HttpRelay
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER
+from edgora.outbound.websocket import Socket
+from edgora.wire.errors import Unavailable
 from edgora.wire.rest.cors import is_open_to_browsers
 
-__all__ = ["relay_route"]
+__all__ = ["calls_route", "relay_route"]
 
 
 class _ProxyApp:
@@ -44,6 +50,41 @@ class _ProxyApp:
                 await StreamingResponse(answer.body, answer.status, answer.headers)(scope, receive, send)
         except ClientDisconnect:
             return  # the client disconnected during its upload
+
+
+def calls_route(nodes: BoardNodes, relay: HttpRelay) -> WebSocketRoute:
+    """Return the route that passes the WebSocket of a channel's pack on."""
+
+    async def to_node(phone: WebSocket, node: Socket) -> None:
+        while message := (await phone.receive()).get("bytes"):
+            await node.send([message])
+
+    async def to_phone(phone: WebSocket, node: Socket, message: bytes) -> None:
+        while True:
+            await phone.send_bytes(message)
+            message = await node.receive()
+
+    async def calls(phone: WebSocket) -> None:
+        url = next((node.url for node in nodes.nodes if node.index == phone.path_params["index"]), None)
+        path, sender = f"/tasks/{phone.path_params['id']}/calls", phone.client.host if phone.client else ""
+        with suppress(Unavailable, WebSocketDisconnect):
+            if url is not None and is_open_to_browsers("GET", path):
+                async with relay.socket(f"{url}/v1{path}?{phone.url.query}", {CLIENT_HEADER: sender}) as node:
+                    greeting = await node.receive()
+                    await phone.accept()
+                    ways = [
+                        asyncio.ensure_future(way) for way in (to_node(phone, node), to_phone(phone, node, greeting))
+                    ]
+                    try:
+                        await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+                    finally:
+                        for way in ways:
+                            way.cancel()
+                        await asyncio.gather(*ways, return_exceptions=True)
+        with suppress(RuntimeError, WebSocketDisconnect):  # the phone has closed it
+            await phone.close()
+
+    return WebSocketRoute("/nodes/{index:int}/v1/tasks/{id}/calls", calls)
 
 
 def relay_route(nodes: BoardNodes, relay: HttpRelay) -> Route:

@@ -19,7 +19,6 @@ from edgora.client.account.session import Session
 from edgora.client.channels.asynchronous import AsyncChannel
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
-from edgora.client.channels.socket import Socket
 from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
 from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
@@ -51,6 +50,7 @@ from edgora.client.shell import Shell, copy_signature, loop_ms, node_urls, reque
 from edgora.client.tasks import flow
 from edgora.client.tasks.locks import unless_open
 from edgora.outbound.clients import async_http_client
+from edgora.outbound.websocket import Socket
 from edgora.wire import rest
 
 if TYPE_CHECKING:

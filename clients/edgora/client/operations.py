@@ -304,7 +304,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
 
         photo: A path, a file's content, a Pillow image, or an array of uint8.
         model: A folder or a name on Hugging Face. By default it is ResNet-50, which is downloaded at first use.
-        options: Those of `model`.
+        options: Those of `model`. Or `channel`, which is `edge.channel(edge.model("classify"))` or the like.
         """
         return await self._models().classify(photo, top, model, options)
 

@@ -24,7 +24,6 @@ from edgora.client.account.session import Session
 from edgora.client.channels.blocking import Channel, in_own_thread
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
-from edgora.client.channels.socket import Socket
 from edgora.client.limits import refuse_unknown
 from edgora.client.maps.arguments import budget_of
 from edgora.client.maps.blocking import Map, Maps, pull_from
@@ -58,6 +57,7 @@ from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.locks import unless_open
 from edgora.outbound.clients import async_http_client, http_client
+from edgora.outbound.websocket import Socket
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 

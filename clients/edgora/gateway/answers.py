@@ -45,7 +45,7 @@ class JobBody(BaseModel):
 
 
 def describe(job: Job) -> JobBody:
-    path, output, cost = f"/v1/jobs/{job.id}", job.output, sum(job.bill.costs.values())
+    path, output, cost = f"/v1/jobs/{job.id}", job.output, sum(job.costs.values())
     return JobBody(
         id=job.id,
         name=job.name,
@@ -54,13 +54,13 @@ def describe(job: Job) -> JobBody:
         seconds=job.seconds,
         cost=format_money(cost),
         cost_wei=str(cost),
-        tasks=[f"0x{task.hex()}" for task in job.bill.costs],
+        tasks=[f"0x{task.hex()}" for task in job.costs],
         exit_status=output.exit_status,
         stderr=output.stderr,
         error=job.problem,
         events=f"{path}/events",
         result=None if output.content is None else f"{path}/result",
-        proof=None if output.proof is None else f"{path}/proof",
+        proof=None if output.proof is None and not output.in_channel.costs else f"{path}/proof",
         files={name: f"{path}/files/{quote(name)}" for name in output.files},
     )
 
@@ -82,7 +82,7 @@ async def answer_when_done(request: Request, jobs: Jobs, name: str, work: Work, 
     finally:
         hung_up.cancel()
         job.is_awaited = False
-    response.headers.update(dict(zip(JOB_HEADERS, (job.id, str(sum(job.bill.costs.values()))), strict=True)))
+    response.headers.update(dict(zip(JOB_HEADERS, (job.id, str(sum(job.costs.values()))), strict=True)))
     return response
 
 

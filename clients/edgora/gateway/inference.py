@@ -119,7 +119,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
             async def run(_: Jobs, output: Output) -> None:
                 model = await models.open(entry, limits)
                 asked, arrays = await asyncio.to_thread(_read_request, file, head)
-                outputs = await model.run(arrays, [wanted.name for wanted in asked.outputs])
+                outputs = await models.run(model, limits, output, arrays, [wanted.name for wanted in asked.outputs])
                 await asyncio.to_thread(_keep_response, output, name, asked, outputs)
                 await asyncio.to_thread(keep_answer, output, outputs)
 

@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple
 
 from edgora.client import AsyncClient, Bill, Budget, BudgetSpent, Tell, Wallet
 from edgora.client.tools import format_money
+from edgora.gateway.channels import Channels, ChannelUse
 from edgora.gateway.problems import OverLimit, problem_of
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.spool import Folder, Spool
@@ -57,6 +58,7 @@ class Output:
     files: dict[str, Path] = field(default_factory=dict)
     exit_status: int | None = None
     stderr: str = ""
+    in_channel: ChannelUse = field(default_factory=ChannelUse)
 
 
 class Work(NamedTuple):
@@ -79,6 +81,11 @@ class Job:
         self._changed = asyncio.Event()
         self._began_s = time.monotonic()
         self._ended_s: float | None = None
+
+    @property
+    def costs(self) -> dict[bytes, int]:
+        """By task."""
+        return {**self.bill.costs, **self.output.in_channel.costs}
 
     @property
     def has_ended(self) -> bool:
@@ -153,6 +160,7 @@ class Jobs:
         self.client = AsyncClient(
             nodes, wallet, genesis_id=genesis_id, budget=self.budget, on_progress=self._tell, inside=inside
         )
+        self.channels = Channels(self.client, by_default=settings.channels)
         self.all: dict[str, Job] = {}
         self._memory = _Memory()
         self._is_closed = self._is_connected = False
@@ -219,6 +227,8 @@ class Jobs:
         for job in self.all.values():
             job.task.cancel()
         await asyncio.gather(*(job.task for job in self.all.values()), return_exceptions=True)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self.channels.close(), patience_s)
         await self.client.aclose()
 
     async def _run(self, job: Job, work: Work) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -12,6 +13,7 @@ from pydantic import BaseModel, ConfigDict
 from edgora.client import AsyncClient
 from edgora.client.tools import require_libraries
 from edgora.gateway.catalogue import Entry
+from edgora.gateway.channels import Channels
 from edgora.gateway.jobs import Jobs, Output, Work
 from edgora.gateway.options import Limits, RunOptions
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_memory
@@ -41,8 +43,8 @@ class _Detect(BaseModel):
 
 
 class Models:
-    def __init__(self, client: AsyncClient) -> None:
-        self._client = client
+    def __init__(self, client: AsyncClient, channels: Channels) -> None:
+        self._client, self._channels = client, channels
         self._opening = asyncio.Lock()  # that has the whole model in memory
         self._has_libraries = False
         self._folders: dict[str, Path] = {}
@@ -61,12 +63,25 @@ class Models:
         model: AsyncModel = entry.opened[key]
         return model
 
+    async def run(
+        self, model: "AsyncModel", limits: Limits, output: Output, inputs: Mapping[str, Any], wanted: Sequence[str] = ()
+    ) -> Any:
+        if self._channels.are_for(limits):
+            return await self._channels.call(output.in_channel, (model, *wanted), model, inputs, outputs=wanted)
+        return await model.run(inputs, wanted)
+
+    async def _way(self, entry: Entry, limits: Limits, output: Output, **of_a_task: Any) -> Mapping[str, Any]:
+        """Return the options of `classify`, `detect` and `embed`."""
+        if self._channels.are_for(limits):
+            return {"channel": partial(self.run, await self.open(entry, limits), limits, output)}
+        return {**_given(limits), **of_a_task}
+
     async def embed(self, entry: Entry, limits: Limits, texts: Sequence[str], output: Output) -> "Vectors":
         if not 0 < len(texts) <= MAX_TEXTS:
             raise Refused(f"there are {len(texts):,} texts; 1 to {MAX_TEXTS:,} are allowed", field="input")
-        source, proof = await self._source(entry), output.folder.new_path()
-        vectors = await self._client.embed(texts, model=source, progress=False, proof=proof, **_given(limits))
-        output.proof, output.headers[RUNTIME_HEADER] = proof, str(vectors.runtime)
+        source, way = await self._source(entry), await self._way(entry, limits, output, proof=output.folder.new_path())
+        vectors = await self._client.embed(texts, model=source, progress=False, **way)
+        output.proof, output.headers[RUNTIME_HEADER] = way.get("proof"), str(vectors.runtime)
         return vectors
 
     def work(self, entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
@@ -79,7 +94,7 @@ class Models:
             async def look(_: Jobs, output: Output) -> None:
                 ask: Any = self._client.classify if entry.kind == "classify" else self._client.detect
                 source, photo = await self._source(entry), await asyncio.to_thread(file.read_bytes)
-                found = await ask(photo, model=source, progress=False, **own, **_given(options))
+                found = await ask(photo, model=source, progress=False, **own, **await self._way(entry, options, output))
                 await asyncio.to_thread(keep_json, output, [item._asdict() for item in found])
                 await asyncio.to_thread(keep_answer, output, found)
 
@@ -94,7 +109,7 @@ class Models:
 
         async def run(_: Jobs, output: Output) -> None:
             model = await self.open(entry, options)
-            outputs = await model.run(await asyncio.to_thread(_read_arrays, file, model))
+            outputs = await self.run(model, options, output, await asyncio.to_thread(_read_arrays, file, model))
             await asyncio.to_thread(lambda: keep_json(output, {name: one.tolist() for name, one in outputs.items()}))
             await asyncio.to_thread(keep_answer, output, outputs)
 
@@ -119,7 +134,7 @@ class Models:
 
 
 def _given(limits: Limits) -> Mapping[str, Any]:
-    return limits.model_dump(include=set(Limits.model_fields), exclude_defaults=True)
+    return limits.model_dump(include=set(Limits.model_fields) - {"channel"}, exclude_defaults=True)
 
 
 def _read_arrays(file: Path, model: "AsyncModel") -> Mapping[str, Any]:
@@ -137,5 +152,7 @@ def keep_json(output: Output, document: object) -> None:
 
 def keep_answer(output: Output, answer: Any) -> None:
     """Keep the proof of what the SDK has returned, and where it was computed."""
-    answer.save_proof(proof := output.folder.new_path())
-    output.proof, output.headers[RUNTIME_HEADER] = proof, answer.runtime
+    output.headers[RUNTIME_HEADER] = answer.runtime
+    if output.in_channel.channel is None:
+        answer.save_proof(proof := output.folder.new_path())
+        output.proof = proof

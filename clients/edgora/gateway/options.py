@@ -24,6 +24,11 @@ class Limits(BaseModel):
         "time by then, that time is paid, up to `max_cost` and the gateway's limit.",
     )
     memory: str | None = Field(default=None, description="The most memory of a program or model, such as `1GB`.")
+    channel: bool | None = Field(
+        default=None,
+        description="Answer in one round trip, on one server's signed word, which is certified seconds later. "
+        "The default is the gateway's `--channels`.",
+    )
 
 
 class RunOptions(Limits):

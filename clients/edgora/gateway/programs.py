@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from edgora.client import KernelResult, Program, Result
+from edgora.client import KernelResult, Program, ProgramFailed, Result
 from edgora.client.tools import KernelInput, KernelWork, budget_of, check_file, document_of, script_program
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import Jobs, Output, Work
@@ -69,10 +69,15 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wor
 
     async def run(jobs: Jobs, output: Output) -> None:
         given = await asyncio.to_thread(read)
-        quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
-        kernel.keep_to(quote)
-        jobs.budget.promise(quote.maximum)
-        result = await jobs.client.run(kernel, given, max_cost=asked)
+        if jobs.channels.are_for(options):
+            key = entry.name, options.seconds, options.max_price  # its own options are part of each input
+            with _within_limit(jobs, asked):
+                result = await jobs.channels.call(output.in_channel, key, kernel, given)
+        else:
+            quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
+            kernel.keep_to(quote)
+            jobs.budget.promise(quote.maximum)
+            result = await jobs.client.run(kernel, given, max_cost=asked)
         output.media_type = "image/png" if is_picture else "application/json"
         await asyncio.to_thread(_keep_kernel_result, result, output)
         result.check()
@@ -83,8 +88,9 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wor
 def _keep_kernel_result(result: KernelResult, output: Output) -> None:
     if result.ok:
         output.content = output.folder.write(result.content)
-    result.save_proof(proof := output.folder.new_path())
-    output.proof = proof
+    if output.in_channel.channel is None:
+        result.save_proof(proof := output.folder.new_path())
+        output.proof = proof
 
 
 def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
@@ -102,11 +108,12 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
     make: Any = partial(script_program, packages=()) if entry.kind == "script" and entry.upload is None else Program
 
     async def run(jobs: Jobs, output: Output) -> None:
+        in_channel = jobs.channels.are_for(options, has_files=len(parts) > len(stdins))
         with _within_limit(jobs, asked) as max_cost:
             program = await asyncio.to_thread(
                 make,
                 entry.path,
-                stdin,
+                b"" if in_channel else stdin,
                 args=options.arg,
                 env=env,
                 files=[(part.name, part.path) for part in parts if part not in stdins],
@@ -117,7 +124,14 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
                 verify=options.verify,
                 deadline=options.deadline,
             )
-            result = await jobs.client.run(program)
+            if in_channel:
+                key = program.fingerprint(), options.seconds, options.memory, options.max_price
+                try:
+                    result = await jobs.channels.call(output.in_channel, key, program, stdin)
+                except ProgramFailed as failed:
+                    result = failed.result
+            else:
+                result = await jobs.client.run(program)
         await asyncio.to_thread(_keep_program_result, jobs, result, output)
         if max_cost != asked and result.over_budget:  # it ran as far as the rest of the limit could pay
             raise jobs.over_limit()
@@ -133,8 +147,9 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
 
 
 def _keep_program_result(jobs: Jobs, result: Result, output: Output) -> None:
-    proof = document_of(jobs.client.trust, result.ticket, result.delivery, with_salt=True)
     output.exit_status, output.stderr = result.exit_status, result.stderr.decode(errors="replace")
     output.content = output.folder.write(result.stdout)
     output.files = {name: output.folder.write(content) for name, content in result.files.items()}
-    output.proof = output.folder.write(msgspec.json.format(msgspec.json.encode(proof)))
+    if output.in_channel.channel is None:
+        proof = document_of(jobs.client.trust, result.ticket, result.delivery, with_salt=True)
+        output.proof = output.folder.write(msgspec.json.format(msgspec.json.encode(proof)))

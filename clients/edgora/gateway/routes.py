@@ -135,6 +135,8 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
     async def get_proof(id: str) -> Response:
         """What `edgora verify` checks, once the job has ended."""
         job = await _ended(jobs, id)
+        if job.output.proof is None and (near := job.output.in_channel.channel) is not None:
+            job.output.proof = await near.proof(job.output.folder.new_path())
         return file_response(_present(job, job.output.proof, "proof"), "application/json")
 
     @routes.get("/jobs/{id}/files/{name:path}", tags=["jobs"], response_class=Response, responses=_FILE_ANSWER)

@@ -121,7 +121,7 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
         dependencies=[Depends(HTTPBearer(auto_error=False))] if settings.token else [],
     )
     app.include_router(api_pages(app.title, _ABOUT, _LINKS))
-    models = Models(jobs.client)
+    models = Models(jobs.client, jobs.channels)
     for protocol in (routes, inference, embeddings):
         app.include_router(protocol.router(jobs, catalogue, models))
 

@@ -57,6 +57,9 @@ class GatewaySettings:
     is_published_on_loopback: bool = False
     """Whether `host` is a container's, whose port only the machine's loopback leads to."""
 
+    channels: bool = False
+    """Whether requests go through channels unless they need a task of their own."""
+
     def __post_init__(self) -> None:
         make_one = f"export {TOKEN_VARIABLE}=$(openssl rand -hex 24)"
         if self.token and not (

@@ -23,6 +23,7 @@ import { isImageRequest, isProgram, decodeOutput, readRequest, prepareOrders } f
 /** @import { Work } from "./ticket.js" */
 
 const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
+const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seconds", "memory", "maxCost", "maxPrice", "audit", "top", "threshold", "runtime"];
 const QUOTE_WAIT_MS = 30_000; // how long a quote waits for unavailable nodes
 const MAX_WAIT_MS = 120_000; // how long a deposit or an exit waits
 const RETENTION_MS = 3_600_000; // how long nodes keep ended tasks; `resume` gives up on tickets older than this
@@ -134,6 +135,19 @@ class UE {
   /** @param {Runnable} kernel @param {InputFile} [file] @param {Options} [options] */
   compute(kernel, file, options) {
     return this.submit(kernel, file, options).result();
+  }
+
+  /** @type {import("./types/index.js").UE["channel"]} */
+  async channel(kernel, options = {}) {
+    const [unfit] = Object.entries(options).find(([name, value]) => !CHANNEL_OPTIONS.includes(name) && value !== undefined) ?? [];
+    if (unfit) throw refused(`a channel has no option ${unfit}`, { field: unfit, fix: `there are ${CHANNEL_OPTIONS.join(", ")}` });
+    if (!globalThis.WebSocket) throw refused("a channel needs WebSocket", { field: "channel", fix: "use Node 22, or node --experimental-websocket" });
+    const { Channel, Packs, kernelWork, programWork } = await import("./channels/work.js"); // few pages need it
+    const packs = new Packs(this.session, this.journal, { ...preferencesOf(options), verify: options.audit === true });
+    if (typeof kernel === "string") return new Channel(packs, kernelWork(packs, kernel, (file) => readRequest(kernel, file, options, this.readPicture)));
+    const model = isModel(kernel) ? await (await import("./models/index.js")).openModel(kernel.url) : null;
+    const inline = { ...options, isInline: true };
+    return new Channel(packs, programWork(packs, options, (file) => this.#readProgram(kernel, file, inline), (output) => model?.read(output, options) ?? {}));
   }
 
   /** @param {string} kernel @param {InputFile} [file] @param {Options} [options] */

@@ -9,9 +9,11 @@ the platform running instead.
 import asyncio
 import signal
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
+from statistics import median
 
 from msgspec.structs import replace
 from rich.console import Console
@@ -32,8 +34,9 @@ from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES
 from edgora.ue.records import FleetRun, TaskRecord
-from edgora.wire.errors import Unavailable
+from edgora.wire.errors import Broken, Unavailable
 from edgora.wire.tasks.runtimes import PYTHON
+from edgora.wire.versions import rules_of
 
 __all__ = ["DEMO_SETTINGS", "load_demo_scenario", "run_demo", "run_scenario", "run_serving", "serve", "wait_live"]
 
@@ -51,6 +54,7 @@ Proposals get more time than usual, because four nodes share one interpreter.
 """
 _MINING_SETTINGS = ("fleet.mining.policy=ddqn-vec",)
 """Makes one UE mine (solve puzzles or offload them), so that the report can show what its choices reveal about it."""
+_PLAIN_CALLS, _CHANNEL_CALLS = 5, 51
 _COLLATZ_START = 27
 _LIVE_S = 120.0
 """How long to wait for all servers to go live."""
@@ -136,13 +140,29 @@ def collatz(n: int) -> int:
     return steps
 
 
+async def _median_ms(call: Callable[[int], Awaitable[int]], count: int) -> float:
+    times_s = []
+    for _ in range(count):
+        began = time.monotonic()
+        if await call(_COLLATZ_START) != collatz(_COLLATZ_START):
+            raise Broken("a server's answer differs from that of this machine")
+        times_s.append(time.monotonic() - began)
+    return round(1000 * median(times_s), 1)
+
+
 async def _call_function(cluster: Cluster) -> CallLine | None:
     """Call a function as a user does, and wait until it is paid. Return None if the servers have no Python."""
     async with AsyncClient(list(cluster.urls.values()), genesis_id="0x" + cluster.setup.genesis.id.hex()) as edge:
         if not any(seller.terms.engine(PYTHON) for seller in advertisers(await edge.servers())):
             return None
         value = await edge.call(collatz, _COLLATZ_START)
-        *_, task = [await edge.finish(task) for task in edge.journal.tasks()]
+        *_, called = edge.journal.tasks()
+        plain_ms = channel_ms = None
+        if rules_of(cluster.setup.genesis.version).channels:
+            plain_ms = await _median_ms(partial(edge.call, collatz), _PLAIN_CALLS)
+            async with edge.channel(collatz) as near:
+                channel_ms = await _median_ms(near, _CHANNEL_CALLS)
+        task = {task: await edge.finish(task) for task in edge.journal.tasks()}[called]
     return CallLine(
         call=f"collatz({_COLLATZ_START})",
         value=value,
@@ -150,6 +170,8 @@ async def _call_function(cluster: Cluster) -> CallLine | None:
         state=task.state,
         amount=int(task.amount),
         address="0x" + edge.session.wallet.address.hex(),
+        plain_ms=plain_ms,
+        channel_ms=channel_ms,
     )
 
 

@@ -39,7 +39,7 @@ def search_cheats(seeds: Iterable[int], version: int, jobs: int, scenes: Sequenc
 
 
 def replay_cheat(text: str, seed: int, version: int) -> CommandResult:
-    from edgora.client.amounts import format_money
+    from edgora.client.tools import format_money
     from edgora.deploy.cheats import search
 
     began = time.monotonic()

@@ -61,6 +61,11 @@ def _kernel_rows(records: Sequence[TaskRecord]) -> Iterator[str]:
 def _findings(report: Report) -> Iterator[tuple[str, str]]:
     if (call := report.call) is not None:
         yield "Python", f"a server computed {call.call} = {call.value}, for {format_money(call.amount)}"
+        if call.channel_ms is not None:
+            yield (
+                "channel",
+                f"that call takes {call.channel_ms:g} ms in a channel and {call.plain_ms:g} ms as a task (medians)",
+            )
     yield "Results", f"{report.verified:,} were computed again outside the sandbox, and are right"
     if (outcome := report.outcome) is not None and outcome.policy:
         decided = f"{outcome.policy} decided {outcome.rounds_decided:,} of {outcome.rounds:,} rounds"

@@ -49,6 +49,9 @@ def gateway(
     key: KeyFile = None,
     genesis_id: GenesisId = None,
     as_json: Json = False,
+    channels: Annotated[
+        bool, typer.Option("--channels", help="Answer in one round trip, and certify answers afterwards.")
+    ] = False,
 ) -> None:
     """Serve plain REST for curl and other clients, until Ctrl-C.
 
@@ -76,6 +79,7 @@ def gateway(
         origins=tuple(given.lower().rstrip("/") for given in origin or ()),
         offered=_offered(offer or []),
         is_play=play,
+        channels=channels,
         is_published_on_loopback=published_on_loopback,
     )
     if play:

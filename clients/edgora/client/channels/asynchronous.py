@@ -2,7 +2,8 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Self
@@ -24,7 +25,7 @@ class ChannelBase:
     def __init__(self, calls: Dispatcher, open_channels: set[Any]) -> None:
         self._open_channels = open_channels
         open_channels.add(self)
-        self._calls, self._work = calls, calls.work
+        self._calls, self.work = calls, calls.work
         self._yields = isinstance(calls.work, FunctionWork) and calls.work.is_generator
 
     @property
@@ -43,15 +44,15 @@ class ChannelBase:
         return tuple(self._calls.packs.tasks)
 
     def _item(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
-        if isinstance(self._work, FunctionWork):
+        if isinstance(self.work, FunctionWork):
             return args
         if len(args) != 1 or kwargs:
             fix = "give what an item of `map` would be"
-            raise Refused(f"a call of {self._work.name} has one argument, by position", field="items", fix=fix)
+            raise Refused(f"a call of {self.work.name} has one argument, by position", field="items", fix=fix)
         return args[0]
 
     def _units(self, item: Any, kwargs: Mapping[str, Any]) -> list[Unit]:
-        work = self._work
+        work = self.work
         return list(work.units(0, item, kwargs) if isinstance(work, FunctionWork) else work.units(0, item))
 
     def _save_proof(self, path: str | os.PathLike[str] | None) -> Path:
@@ -65,6 +66,7 @@ class AsyncChannel(ChannelBase):
     def __init__(self, calls: Dispatcher, open_channels: set[Any]) -> None:
         super().__init__(calls, open_channels)
         self._under_way = asyncio.Semaphore(MAX_UNDER_WAY)
+        self._begun, self._is_idle = 0, asyncio.Event()
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Return what to await. For a generator, return what to iterate over with `async for`."""
@@ -73,13 +75,25 @@ class AsyncChannel(ChannelBase):
     async def _value(
         self, item: Any, kwargs: Mapping[str, Any], on_piece: Callable[[Outcome], None] | None = None
     ) -> Any:
-        with fix_shown():
+        self._calls.require_open()
+        with fix_shown(), self._counted():
             if not self._calls.is_open:
                 await self._calls.open(item)
             async with self._under_way:
                 encode = partial(self._units, item, kwargs)
-                units = await asyncio.to_thread(encode) if self._work.reads_files else encode()
-                return self._work.value(await self._calls.call(units, on_piece))
+                units = await asyncio.to_thread(encode) if self.work.reads_files else encode()
+                return self.work.value(await self._calls.call(units, on_piece))
+
+    @contextmanager
+    def _counted(self) -> Iterator[None]:
+        self._begun += 1
+        self._is_idle.clear()
+        try:
+            yield
+        finally:
+            self._begun -= 1
+            if not self._begun:
+                self._is_idle.set()
 
     async def _values(self, item: Any, kwargs: Mapping[str, Any]) -> AsyncIterator[Any]:
         pieces = asyncio.Queue[Outcome | None]()
@@ -109,6 +123,8 @@ class AsyncChannel(ChannelBase):
     async def aclose(self, *, is_interrupted: bool = False) -> None:
         """See `Channel.close`."""
         self._open_channels.discard(self)
+        if self._begun and not (is_interrupted or self._yields):  # some may not have reached the dispatcher
+            await self._is_idle.wait()
         await self._calls.close(is_interrupted=is_interrupted)
 
     async def __aenter__(self) -> Self:

@@ -11,9 +11,8 @@ from edgora.client.channels.packs import Packs
 from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.tasks.delivery import Delivery, NoResult
 from edgora.client.tasks.losses import confirm_loss
-from edgora.client.tasks.transactions import post_task_action, post_transaction
+from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import has_ended_empty
-from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Dispute, LongOffer, Refute
@@ -99,7 +98,7 @@ async def _refute(packs: Packs, pack: Pack, right: Filed) -> str:
     signed = transcript.call_digests[count], transcript.answer_digests[count], pack.signatures[count - 1]
     proof = Refute(offer, *signed, right.pack.ticket.task, right.pack.ticket.salt, count, right.output.answers)
     try:
-        await packs.client.run(post_transaction(packs.client.session, Kind.REFUTE, encode(proof), _LANE))
+        await packs.client.run(post_task_action(packs.client.session, "refute", Kind.REFUTE, proof, _LANE))
     except EdgoraError as error:
         return f"the ledger has not taken the proof: {error.detail}"
     return "it is fined"

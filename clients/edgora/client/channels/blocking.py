@@ -53,15 +53,15 @@ class Channel(ChannelBase):
         if self._yields:
             return self._values(args, kwargs)
         with fix_shown():
-            return self._work.value(_awaited(self._send(args, kwargs, self._calls.call)))
+            return self.work.value(_awaited(self._send(args, kwargs, self._calls.call)))
 
     def submit(self, /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Send a call, and return the future of its answer. It waits only while 256 others are under way."""
         if self._yields:
-            raise Refused(f"{self._work.name} is a generator", field="function", fix="iterate over what a call returns")
+            raise Refused(f"{self.work.name} is a generator", field="function", fix="iterate over what a call returns")
 
         async def value(units: Sequence[Unit]) -> Any:
-            return self._work.value(await self._calls.call(units))
+            return self.work.value(await self._calls.call(units))
 
         return self._send(args, kwargs, value)
 
@@ -139,7 +139,7 @@ class Channel(ChannelBase):
         try:
             while (piece := pieces.get()) is not None:
                 yield piece.unwrap()
-            self._work.value(whole.result())
+            self.work.value(whole.result())
         finally:
             whole.cancel()
 

@@ -10,13 +10,13 @@ import msgspec
 from msgspec import structs
 
 from edgora.client.account.orders import Order
-from edgora.client.channels.socket import Socket
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import Trust, Untrusted, hex0x
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.crypto.channels import MessageSeal
 from edgora.crypto.sign import SigningKey, recover
+from edgora.outbound.websocket import Socket
 from edgora.wire.encoding.codec import decode, decode_with, encode
 from edgora.wire.errors import Unavailable, WireError
 from edgora.wire.market.times import OPEN_MS

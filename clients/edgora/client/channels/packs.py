@@ -12,7 +12,6 @@ from edgora.client.account.orders import Order, Quote, server_url
 from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, retry_unavailable
 from edgora.client.channels.pack import Pack, PackTerms
-from edgora.client.channels.socket import Socket
 from edgora.client.files import LocalFile, Uploaded
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import Flow
@@ -22,6 +21,7 @@ from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.sources import bring_files
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_cancel
+from edgora.outbound.websocket import Socket
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import max_faulty

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any, Generic, Protocol, TypeVar
 
 from edgora.client.account.session import Session
+from edgora.client.channels.asynchronous import ChannelBase
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import fix_shown
 from edgora.client.limits import Limits
@@ -70,16 +71,18 @@ class Models(Generic[MapT]):
     async def classify(self, photo: Photo, top: int, source: ModelSource | None, options: _Options) -> Found[Label]:
         with fix_shown():
             check_top(top)
+            near = options.get("channel")
             ready = await self._ready("classify", source, options)
             inputs, _ = await self._read(partial(ready.pixels, photo))
-        return ready.labels(await self.run(ready.caller, inputs), top)
+        return ready.labels(await self._run_in(near, ready.caller, inputs), top)
 
     async def detect(self, photo: Photo, threshold: float, source: ModelSource | None, options: _Options) -> Found[Box]:
         with fix_shown():
             check_threshold(threshold)
+            near = options.get("channel")
             ready = await self._ready("detect", source, options)
             inputs, size = await self._read(partial(ready.pixels, photo))
-        return ready.boxes(await self.run(ready.caller, inputs), threshold, size)
+        return ready.boxes(await self._run_in(near, ready.caller, inputs), threshold, size)
 
     async def embed(self, texts: str | Iterable[str], source: ModelSource | None, options: _Options) -> Vectors:
         own = dict(options)
@@ -87,6 +90,12 @@ class Models(Generic[MapT]):
         with fix_shown():
             ready = await self._ready("embed", source, own | {"progress": False if callable(progress) else progress})
             batches = await self._read(partial(ready.batches, texts))
+        if (near := own.get("channel")) is not None:
+            if proof is not None:
+                raise Refused("texts that go through a channel have its proof", field="proof", fix="use its proof()")
+            answers = [await self._run_in(near, ready.caller, batch) for batch in batches]
+            runtime, cost = answers[0].runtime if answers else None, sum(one.cost for one in answers)
+            return batches.vectors([one["vectors"] for one in answers], runtime, cost)
         if len(batches) == 1 and proof is None:
             outputs = await self.run(ready.caller, next(iter(batches)))
             return batches.vectors([outputs["vectors"]], outputs.runtime, outputs.cost)
@@ -99,7 +108,23 @@ class Models(Generic[MapT]):
         ended = await self._edge.drain(results, keep)
         return batches.vectors(parts, ready.caller.used if parts else None, ended.cost)
 
+    async def _run_in(self, near: Any, caller: Caller, inputs: Mapping[str, Any]) -> Outputs:
+        if near is None:
+            return await self.run(caller, inputs)
+        work = near.work if isinstance(near, ChannelBase) else None
+        if not callable(near) or (work is not None and not (isinstance(work, ModelWork) and work.runs(caller))):
+            fix = "give edge.channel(edge.model(...)) of the same model"
+            raise Refused(f"this is no channel to {caller.name}", field="channel", fix=fix)
+        outputs: Outputs = await self._edge.outcome(near(inputs))
+        return outputs
+
     async def _ready(self, task: Purpose, source: ModelSource | None, options: _Options) -> Ready:
+        options = dict(options)
+        if options.pop("channel", None) is not None:
+            for name in sorted(options.keys() - {"progress"}):
+                raise Refused(
+                    f"{name}= has no effect beside channel=", field=name, fix="give it to the channel's model"
+                )
         options = self._edge.limits.keywords(options)
         return await self._read(partial(Shelf(self._edge.ready_models).get, task, source, options))
 

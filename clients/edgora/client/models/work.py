@@ -57,6 +57,9 @@ class ModelWork(ProgramWork):
         self._packs &= program.runtime == ONNX
         yield from self.make_plan(session, program)
 
+    def runs(self, caller: Caller) -> bool:
+        return self._caller.file.path == caller.file.path
+
     def new_sizer(self) -> Sizer:
         ladder = self.plan.ladder
         return (

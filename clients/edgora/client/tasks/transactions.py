@@ -3,21 +3,21 @@
 A sender's transactions go in lanes. Within a lane they carry consecutive sequence numbers (`seq`).
 """
 
-from collections.abc import Mapping
+from dataclasses import asdict
 
 import msgspec
 
 from edgora.client.account.session import Session, account
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask, decode_reply
-from edgora.client.network.steps import AcquireMutex, Flow, Pause, ReleaseMutex, Reply
+from edgora.client.network.steps import AcquireMutex, Flow, Pause, ReleaseMutex
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Conflict, EdgoraError, RuleRefused
 from edgora.wire.ledger.blocks import Kind, Tx
-from edgora.wire.market.transactions import Cancel, Dispute
+from edgora.wire.market.transactions import Cancel, Dispute, Refute
 
-__all__ = ["is_seq_conflict", "next_seq", "next_tx", "post_cancel", "post_task_action", "post_transaction"]
+__all__ = ["is_seq_conflict", "next_seq", "next_tx", "post_cancel", "post_task_action"]
 
 _VALID_BLOCKS = 2_000
 """A transaction expires after this many blocks. The ledger allows up to 5,000."""
@@ -53,39 +53,36 @@ def post_cancel(session: Session, task: bytes) -> Flow[None]:
     yield ReleaseMutex()
 
 
-def post_task_action(session: Session, verb: str, kind: Kind, payload: Cancel | Dispute, lane: int) -> Flow[rest.Task]:
-    """Sign and post a cancellation or dispute of the UE's own task, and return the task's new state.
+def post_task_action(
+    session: Session, verb: str, kind: Kind, payload: Cancel | Dispute | Refute, lane: int
+) -> Flow[rest.Task]:
+    """Sign and post a cancellation, dispute or refutation of the UE's own task, and return the task's new state.
 
     `verb` is the last segment of the route. Raises RuleRefused if the ledger refuses the transaction.
     """
-    reply = yield from _post(session, f"/v1/tasks/{hex0x(payload.offer_id)}/{verb}", kind, encode(payload), lane, {})
-    if kind is Kind.CANCEL and session.budget is not None:
-        session.budget.give_up(payload.offer_id)
-    return decode_reply(reply, rest.Task)
-
-
-def post_transaction(session: Session, kind: Kind, payload: bytes, lane: int) -> Flow[None]:
-    """Sign and post a transaction that has no route of its own. Raises RuleRefused if the ledger refuses it."""
-    fields = {"kind": int(kind), "sender": hex0x(session.wallet.address), "payload": hex0x(payload)}
-    receipt = decode_reply((yield from _post(session, "/v1/tx", kind, payload, lane, fields)), rest.TxOutcome).receipt
-    if receipt is not None and receipt.code:
-        raise RuleRefused(receipt.sentence, rule=receipt.rule)
-
-
-def _post(
-    session: Session, path: str, kind: Kind, payload: bytes, lane: int, fields: Mapping[str, object]
-) -> Flow[Reply]:
     trust, _ = session.known()
+    task = payload.offer.digest(trust.market) if isinstance(payload, Refute) else payload.offer_id
+    path = f"/v1/tasks/{hex0x(task)}/{verb}"
     for attempts_left in reversed(range(_MAX_ATTEMPTS)):
         funds = yield from account(session)
-        tx = next_tx(session, kind, lane, next_seq(funds, lane), payload, funds)
-        signature = hex0x(session.wallet.signing.sign(tx.digest(trust.domain)))
-        order = {**fields, "lane": lane, "seq": tx.seq, "valid_until_height": tx.valid_until, "signature": signature}
+        tx = next_tx(session, kind, lane, next_seq(funds, lane), encode(payload), funds)
+        order: rest.CancelOrder | rest.RefuteOrder = rest.CancelOrder(  # a dispute has the same fields
+            lane=lane,
+            seq=tx.seq,
+            valid_until_height=tx.valid_until,
+            signature=hex0x(session.wallet.signing.sign(tx.digest(trust.domain))),
+        )
+        if isinstance(payload, Refute):
+            order = rest.RefuteOrder(**asdict(order), proof=hex0x(tx.payload))
         try:
-            return (yield from ask(session, "POST", path, msgspec.json.encode(order), timeout_ms=30_000))
+            reply = yield from ask(session, "POST", path, msgspec.json.encode(order), timeout_ms=30_000)
         except EdgoraError as error:
             if not attempts_left or not is_seq_conflict(error):
                 raise
+        else:
+            if kind is Kind.CANCEL and session.budget is not None:
+                session.budget.give_up(task)
+            return decode_reply(reply, rest.Task)
         session.prefer_next()  # the node that reported the sequence number may be behind
         yield Pause(_RETRY_PAUSE_MS)
     raise AssertionError("the loop returns or raises")

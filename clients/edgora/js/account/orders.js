@@ -29,6 +29,8 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {number} [runMs] the most processor time; by default what the fuel can take in an ordinary program
  * @property {LongFields["files"]} [files]
  * @property {BringFiles} [bringFiles]
+ * @property {boolean} [isChannel] whether it is a pack of a channel
+ * @property {import("../types/index.js").Octets[]} [fileKeys] for such a pack
  * @property {number} [source] the server to prefer, because it has the files
  */
 
@@ -61,6 +63,7 @@ const DESIRED_FACTOR = 2; // the desired time, as a multiple of the expected tim
 const MIN_DESIRED_MS = 1_000;
 const DEFAULT_DEADLINE_MS = 60_000; // or DEADLINE_FACTOR times the desired time, if that is longer
 const DEADLINE_FACTOR = 4;
+const OPEN_MS = 30_000; // how long a pack of a channel takes calls
 const WAITING_MS = 30_000; // what a default deadline allows for waiting for a server
 const TRANSFER_FACTOR = 4; // a link that is shared with other transfers is this much slower than advertised
 export const SIGNING_MS = 11_000; // the voucher is signed a little later and in whole seconds, and must outlast the task
@@ -184,7 +187,7 @@ const defaultRunMs = ({ fuelLimit }, live) =>
 function generousMs(order, { advert, terms }, source) {
   const { fuelLimit, runMs = 0, module, plaintext, outputOctets } = order;
   const transfersMs = transferMs(plaintext.length + fileBytes(order) + module.length, source.advert.uplink) + transferMs(outputOctets, advert.uplink);
-  return WAITING_MS + allowedMs(fuelLimit, runMs, module.length, advert, terms.cores) + TRANSFER_FACTOR * transfersMs;
+  return WAITING_MS + (order.isChannel ? OPEN_MS : 0) + allowedMs(fuelLimit, runMs, module.length, advert, terms.cores) + TRANSFER_FACTOR * transfersMs;
 }
 
 /** @param {number} ms the time to the deadline @param {number} quickestMs @param {number} latestMs */
@@ -225,7 +228,8 @@ function choosePrice(order, { price, maxPrice }, live, inTime, source, minTakers
   if (price !== undefined) return { fine: maxFine, maxFine };
   const candidates = inTime.filter((seller) => !seller.objection(order));
   const costs = candidates.map(({ id, terms }) => totalPrice(terms.fineAsk, id === source.id ? 0 : Number(source.advert.forward)));
-  return { fine: costs.sort((a, b) => a - b).slice(0, minTakers).filter((cost) => cost <= maxFine).at(-1) ?? maxFine, maxFine };
+  const wanted = [...costs.sort((a, b) => a - b).slice(0, minTakers), ...(order.isChannel ? [source.terms.fineAsk] : [])];
+  return { fine: wanted.sort((a, b) => a - b).filter((cost) => cost <= maxFine).at(-1) ?? maxFine, maxFine };
 }
 
 /**

@@ -223,6 +223,11 @@ export class Trust {
     return { ...server, terms: terms && Math.ceil(terms.fineAsk / FINE_PER_WHOLE) === server.advert?.ask ? terms : null };
   }
 
+  /** The certified address with which a server signs; empty if none is known. @param {number} server */
+  signerOf(server) {
+    return new Uint8Array(this.#serverRecord(server)?.signer ?? []);
+  }
+
   /**
    * Throw unless `stored` is the signature of the source, the server that took the upload, that it keeps the input.
    * @param {OfferFields} offer

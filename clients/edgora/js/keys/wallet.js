@@ -113,7 +113,18 @@ export class Wallet {
 
   /** Sign a digest. The signature is r || s || v. @param {Uint8Array} digest @returns {Promise<Octets>} */
   async sign(digest) {
-    const [recovery, ...rs] = await secp.signAsync(digest, this.signingKey, { prehash: false, format: "recovered" });
-    return Uint8Array.from([...rs, V_OFFSET + recovery]);
+    return signDigest(digest, this.signingKey);
   }
+}
+
+/** @param {Uint8Array} digest @param {Uint8Array} secret */
+export async function signDigest(digest, secret) {
+  const [recovery, ...rs] = await secp.signAsync(digest, secret, { prehash: false, format: "recovered" });
+  return Uint8Array.from([...rs, V_OFFSET + recovery]);
+}
+
+/** A key that signs the calls of one pack. */
+export function newSigner() {
+  const secret = crypto.getRandomValues(new Uint8Array(32));
+  return { secret, address: addressOf(secp.getPublicKey(secret, false)) };
 }

@@ -25,7 +25,7 @@ const MAX_PATHS = 65_536;
 const MAX_STRINGS = 65_536;
 
 /** No large file is read yet. @param {Octets} wasm @param {InputFile | undefined} stdin @param {Options} options */
-export async function readProgram(wasm, stdin, { args = [], env = {}, files, publicFiles, seconds, memory, memoryPages, fuelLimit, outputOctets }) {
+export async function readProgram(wasm, stdin, { args = [], env = {}, files, publicFiles, seconds, memory, memoryPages, fuelLimit, outputOctets, ...others }) {
   const { module, initialPages } = readModule(wasm);
   if (seconds !== undefined && !(seconds >= 0.001 && seconds < Infinity)) {
     throw refused(`${seconds} seconds are no time to run in`, { field: "seconds", fix: "give a number above 0" });
@@ -62,7 +62,7 @@ export async function readProgram(wasm, stdin, { args = [], env = {}, files, pub
     : { blob: new Blob(members.map(({ blob }) => blob)), label: `${formatCount(members.length)} files`, isPublic });
   const input = toBlob(stdin ?? "", "FILE");
   const inputBytes = uploads.reduce((sum, { blob }) => sum + blob.size, input.size);
-  const isInline = input.size <= MAX_INLINE_STDIN;
+  const isInline = input.size <= MAX_INLINE_STDIN || "isInline" in others; // a channel's call brings no file
   const stdinField = isInline ? new Uint8Array(await input.arrayBuffer()) : [uploads.length, 0, input.size];
   if (!isInline) uploads.push({ blob: input, label: "the input", isPublic: false });
   return {

@@ -11,7 +11,7 @@ import { DEAR_GAS, maxSettlementFee } from "../wire/prices.js";
 import { sealContext, seal } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { decode, encode } from "../wire/shapes.js";
-import { AT_SOURCE, AUDITABLE, Offer, VERIFY } from "../wire/structures.js";
+import { AT_SOURCE, AUDITABLE, CHANNEL, Offer, VERIFY } from "../wire/structures.js";
 
 /** @import { Order, OrderQuote, Preferences } from "../account/orders.js" */
 /** @import { Session, Report } from "../account/session.js" */
@@ -121,7 +121,8 @@ async function sealOffer(session, order, quote, { verify }) {
     ...binding, inputDigest: digest, inputOctets: octets, outputOctets: order.outputOctets, memoryPages: order.memoryPages,
     fuelLimit: order.fuelLimit, ...quote.terms, desiredMs: quote.desiredMs, deadlineMs: (await session.nodeTimeMs()) + quote.timeToDeadlineMs,
     resultKey: wallet.rsaKeyId, keyCommit: commit, source: quote.source,
-    flags: AUDITABLE | (verify ? VERIFY : 0) | (quote.atSource ? AT_SOURCE : 0) | (quote.settling > maxSettlementFee(trust) ? DEAR_GAS : 0),
+    flags: AUDITABLE | (verify ? VERIFY : 0) | (quote.atSource ? AT_SOURCE : 0) | (order.isChannel ? CHANNEL : 0)
+      | (quote.settling > maxSettlementFee(trust) ? DEAR_GAS : 0),
   };
   // Encoding and decoding checks the offer's fields against their wire types.
   return { offer: decode(Offer, encode(Offer, offer)), envelope, contentKey: key, secrets: { salt: hex0x(salt), secret: hex0x(secret) } };

@@ -51,6 +51,9 @@ export const cancel = (session, task) =>
 export const dispute = (session, task) =>
   postTaskAction(session, task, "dispute", KIND.DISPUTE, DISPUTE_LANE, encode(Dispute, { offerId: unhex(task) }));
 
+/** Have the server fined that has signed wrong answers in a pack. @param {Session} session @param {string} task @param {Uint8Array<ArrayBuffer>} proof */
+export const refute = (session, task, proof) => postTaskAction(session, task, "refute", KIND.REFUTE, DISPUTE_LANE, proof);
+
 /**
  * Sign and post a transaction about one of our tasks. Retry if its sequence number is taken.
  * @param {Session} session
@@ -64,7 +67,7 @@ async function postTaskAction(session, task, verb, kind, lane, payload) {
   for (let retriesLeft = MAX_RETRIES; ; retriesLeft -= 1) {
     const signed = await signNextTx(session, kind, lane, payload, await session.account());
     try {
-      return JSON.parse(await session.ask("POST", `/v1/tasks/${task}/${verb}`, { body: JSON.stringify(signed), timeoutMs: 30_000 }));
+      return JSON.parse(await session.ask("POST", `/v1/tasks/${task}/${verb}`, { body: JSON.stringify(verb === "refute" ? { ...signed, proof: hex0x(payload) } : signed), timeoutMs: 30_000 }));
     } catch (error) {
       if (!retriesLeft || !isSeqConflict(error)) throw error;
     }

@@ -285,6 +285,8 @@ export interface BrowserWallet {
 }
 
 export interface UE {
+  /** A channel to the nearest server: each call takes one round trip, and is certified and paid later, in a pack. */
+  channel(kernel: Runnable, options?: ChannelOptions): Promise<Channel>;
   readonly address: string;
   readonly genesisId: string;
   /** Whether the node runs in development mode, where a faucet funds the account automatically. */
@@ -349,3 +351,29 @@ export declare class EdgoraError extends Error {
 
 /** Encode a picture as a PNG file. */
 export declare function toPng(picture: Picture): Promise<Octets>;
+
+/** `maxCost` is for all calls of the channel. */
+export interface ChannelOptions extends Pick<Options, "args" | "env" | "files" | "publicFiles" | "seconds" | "memory" | "maxCost" | "maxPrice" | "top" | "threshold" | "runtime"> {
+  /** Whether f + 1 servers compute every pack. Each of them is paid. */
+  audit?: boolean;
+}
+
+/** One server's signed word, until its pack is certified. */
+export type Answer = Omit<Result, "fix" | "confirmedBy" | "uploaded" | "checks" | "proof">;
+
+export interface Channel {
+  /** Many calls may be under way. It rejects with the code "untrusted" once an earlier answer has turned out wrong. */
+  call(file?: InputFile): Promise<Answer>;
+  /** Hand over to this server. */
+  move(server: number): void;
+  /** Have f + 1 servers repeat the latest pack, at your cost. If they differ, its server is fined and this rejects. */
+  audit(): Promise<void>;
+  /** Wait until all answers are certified. It rejects if one is not. */
+  close(): Promise<void>;
+  /** The server that gave the latest answer. */
+  readonly server: number | null;
+  /** What its certified packs cost, in wei. */
+  readonly cost: bigint;
+  /** The id of each pack's task. */
+  readonly tasks: string[];
+}

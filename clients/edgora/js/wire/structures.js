@@ -13,7 +13,7 @@ const signature = octets(65);
 const bigNumber = { read: (value) => Number(bigUint(64).read(value)), write: (value) => value };
 
 // The kinds of transaction.
-export const KIND = { TASK: 2, RESULT_HASH: 4, SETTLEMENT: 5, CANCEL: 11, DISPUTE: 12 };
+export const KIND = { TASK: 2, RESULT_HASH: 4, SETTLEMENT: 5, CANCEL: 11, DISPUTE: 12, REFUTE: 21 };
 export const COMMIT_PHASE = 2; // the vote phase of a commit certificate
 // How a run ended, by code.
 export const RESULT_CODES = [
@@ -87,6 +87,7 @@ export const Offer = {
 export const AUDITABLE = 1; // auditors may recompute the task
 export const VERIFY = 4; // they always do, and the UE pays them
 export const AT_SOURCE = 16; // only the source may compute the task
+export const CHANNEL = 32; // the task is a pack of a channel
 
 export const Computed = typedStructure("Computed", { offerId: digest, server: uint(16) });
 export const Stored = typedStructure("Stored", { offerId: digest });

@@ -15,9 +15,11 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
 from edgora.wire.units import Fuel, Millis
 
-__all__ = ["FUEL_LIMIT", "KINDS", "RIGHT_STDOUT", "ProgramRunner", "program", "true_result"]
+__all__ = ["CALLS", "FUEL_LIMIT", "KINDS", "RIGHT_STDOUT", "ProgramRunner", "program", "true_result"]
 
 FUEL_LIMIT = 4 * SPIN_SPEED
+CALLS, PACK_FUEL = 2, 3 * FUEL_LIMIT
+"""In a channel. Both calls fit into one pack."""
 _PADDING = 2_000
 """The bytes of input and of module. At a byte a request, neither arrives within any grace."""
 _MODULE = WASM + b"\x00\xd0\x0f\x01x".ljust(3 + _PADDING, b"\0")  # with a custom section "x" of 2,000 bytes
@@ -39,18 +41,18 @@ KINDS: Mapping[str, _Work] = {
 }
 
 
-def program(kind: str, source: int, deadline_s: float | None, *, verify: bool) -> Program:
+def program(kind: str, source: int, deadline_s: float | None, *, verify: bool, for_channel: bool = False) -> Program:
     """Return a program with an input, a file and a module of its own, which at first only the source has."""
     made = Program(
         _MODULE,
         _STDIN,
         args=[kind],
-        fuel_limit=FUEL_LIMIT,
-        seconds=17,
-        output_bytes=1_024,
+        fuel_limit=PACK_FUEL if for_channel else FUEL_LIMIT,
+        seconds=49 if for_channel else 17,
+        output_bytes=16_384 if for_channel else 1_024,
         deadline=deadline_s,
         verify=verify,
-        source=source,
+        source=None if for_channel else source,  # it is the nearest, and a channel must be free to leave it
     )
     made.attach([LocalFile.pack({"data": _FILE})])
     return made

@@ -11,12 +11,13 @@ from fractions import Fraction
 from typing import NamedTuple
 
 from edgora.client.amounts import format_money
-from edgora.deploy.cheats.program import FUEL_LIMIT
+from edgora.deploy.cheats.program import CALLS, FUEL_LIMIT, KINDS
 from edgora.deploy.cheats.scenes import FAULTY, Scene
 from edgora.deploy.cheats.script import Actor, Deviation
-from edgora.deploy.cheats.steps import ADVERT, CANCEL, DEADLINE, PROGRAM, STEPS
+from edgora.deploy.cheats.steps import ADVERT, CANCEL, DEADLINE, DOUBT, PROGRAM, RUN, SIGNED, STEPS
 from edgora.deploy.cheats.trial import Outcome
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED
+from edgora.wire.tasks.packs import START_FUEL
 
 __all__ = ["MARGINS", "UNPAID_WORK", "Case", "Margin", "Weighed", "gain_of", "margins_of", "violations"]
 
@@ -131,12 +132,32 @@ def _wrong_to_user(scene: Scene, case: Case, outcome: Outcome) -> str | None:
         return "the user gets a false result as verified"
     if outcome.bill > outcome.signed:
         return f"the user pays {bill}, and has agreed to {format_money(outcome.signed)}"
+    if scene.channel:
+        return _wrong_in_channel(case, outcome)
     if outcome.paid_tasks > 1:
         return f"the user pays {bill} for {outcome.paid_tasks} tasks, and has asked for one"
     if outcome.bill and outcome.got == "false" and outcome.was_audited:
         return f"the user pays {bill} for a false result that was audited"
     if outcome.bill and (outcome.got == "nothing" or (outcome.got == "stopped" and not _may_be_stopped(case))):
         return f"the user pays {bill} and gets no result"
+    return None
+
+
+def _wrong_in_channel(case: Case, outcome: Outcome) -> str | None:
+    ways = dict(case)
+    each = KINDS[ways.get(PROGRAM.name, "ordinary")].fuel + START_FUEL
+    overstates = ways.get(RUN.name) in {"all-fuel", "made-up"}  # only an audit finds that, as with any task
+    if outcome.paid_fuel > CALLS * each and not overstates:
+        return f"the user pays for {outcome.paid_fuel:,} fuel, and its calls take {CALLS * each:,}"
+    is_found_out = DOUBT.name in ways or SIGNED.name in ways
+    if outcome.got == "false" and is_found_out and not (outcome.was_warned and any(outcome.fined.values())):
+        return "the user doubts a false answer, or it was not the filed one, and its server is not fined"
+    if (
+        outcome.bill
+        and not outcome.was_warned
+        and (outcome.got == "nothing" or (outcome.got == "stopped" and not _may_be_stopped(case)))
+    ):
+        return f"the user pays {format_money(outcome.bill)} and gets no answer"
     return None
 
 

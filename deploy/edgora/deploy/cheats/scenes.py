@@ -20,6 +20,8 @@ class Scene(NamedTuple):
     executor: int
     """It has the lowest ask. The rules may still give the task to another."""
     verify: bool
+    channel: bool = False
+    """Whether the user calls its program in a channel."""
 
 
 _ROLES = {
@@ -38,4 +40,6 @@ SCENES: Mapping[str, Scene] = {
     name + suffix: Scene(source, executor, verify)
     for suffix, verify in (("", False), ("-verified", True))
     for name, (source, executor) in _ROLES.items()
+} | {
+    f"{name}-channel": Scene(*_ROLES[name], verify=False, channel=True) for name in ("validator", "stranger", "honest")
 }

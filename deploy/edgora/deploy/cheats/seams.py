@@ -17,9 +17,11 @@ from edgora.deploy.cheats.script import USER, Script, Step
 from edgora.deploy.simulated.client import SimulatedClient
 from edgora.deploy.simulated.network import Application, Message, Receive, Send
 from edgora.deploy.simulated.platform import Hooks, address_of
+from edgora.market.duties import abandoned_packs
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.peers import decode_answer, decode_request
 from edgora.node.data.records import InputRecord
+from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.runs.task_run import RunOutcome, TaskRunner
 from edgora.node.view.member import Member
 from edgora.ports.consensus import PeerHandler
@@ -28,13 +30,19 @@ from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, Receipt
 from edgora.wire.market import events
-from edgora.wire.market.transactions import Advert, ResultHash, TaskState
+from edgora.wire.market.transactions import Advert, ResultHash, Silent, TaskState
 from edgora.wire.tasks import peer
+from edgora.wire.tasks.channels import CallResult, chained
+from edgora.wire.tasks.inputs import RunLog
 
 __all__ = ["FaultyServer", "UsersTransport", "offer_steps"]
 
 _is_audit = ContextVar[bool]("is_audit")
 """For the runner, which is not told whose task it computes."""
+
+
+_SIGNED_BYTES = 128
+"""An answer in a channel is longer than this, and a greeting or a beat is shorter."""
 
 
 class FaultyServer:
@@ -68,6 +76,7 @@ class FaultyServer:
 
     def _member(self, honest: Member) -> Member:
         submit = partial(self._submit, honest)
+        self.submit_tx = honest.submit_tx
 
         class FaultyMember(Member):
             async def submit_tx(self, kind: Kind, payload: msgspec.Struct, *, offer_id: bytes = b"") -> Receipt:
@@ -114,11 +123,20 @@ class FaultyServer:
 
         return answer
 
+    async def _answer(self, send: Send, message: Message) -> None:
+        if len(message.get("bytes", b"")) < _SIGNED_BYTES:
+            return await send(message)
+        return await self.script.take(
+            steps.ANSWER, self.index, message["bytes"], lambda sealed: send({**message, "bytes": sealed})
+        )
+
     def _application(self, honest: Application) -> Application:
         servers = {address_of(index): index for index in range(SERVERS)}
 
         async def serve(scope: Message, receive: Receive, send: Send) -> None:
             path, caller = scope["path"], servers.get(scope["client"][0])
+            if scope["type"] == "websocket":
+                return await honest(scope, receive, partial(self._answer, send))
             if caller is not None and path.startswith("/v1/files/") and self._deceives(caller):
                 step = steps.AUDIT_FILES if self._is_audit_of(caller) else steps.FILES
             elif path.endswith("/delivery"):
@@ -151,6 +169,8 @@ def _step_of(request: peer.Request, *, is_audit: bool) -> Step[peer.Request, pee
             return steps.AUDIT_INPUT if is_audit else steps.INPUT
         case peer.GetModule():
             return steps.AUDIT_MODULE if is_audit else steps.MODULE
+        case peer.GetCalls():
+            return steps.AUDIT_CALLS
         case peer.HoldResult():
             return steps.HOLD
     return None
@@ -163,7 +183,20 @@ class _TaskRunner(TaskRunner):
 
     async def run(self, record: InputRecord, *args: Any, **options: Any) -> RunOutcome:
         _is_audit.set(not self._server.executes(record.offer.digest(self._genesis.market_domain())))
+        if isinstance(pack := options.get("control"), OpenPack):
+            self._sign_by_script(pack)
         return await super().run(record, *args, **options)
+
+    def _sign_by_script(self, pack: OpenPack) -> None:
+        honest, told = pack.sign_answer, list[bytes]()
+
+        def sign_answer(earlier: bytes, answer: CallResult, log: RunLog) -> None:
+            output = self._server.script.take_at_once(steps.SIGNED, self._server.index, answer.output)
+            earlier, answer = told.pop() if told else earlier, msgspec.structs.replace(answer, output=output)
+            told.append(chained(earlier, answer.summary))
+            honest(earlier, answer, log)
+
+        vars(pack)["sign_answer"] = sign_answer
 
     def seal_output(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
         script = self._server.script
@@ -196,7 +229,16 @@ class UsersTransport(httpx2.AsyncBaseTransport):
         if request.method == "PUT":
             step = steps.UPLOAD if request.url.host == self._source else steps.UPLOAD_AGAIN
             return await self._script.take(step, USER, request, self._honest.handle_async_request)
-        return await self._honest.handle_async_request(request)
+        response = await self._honest.handle_async_request(request)
+        if (socket := response.extensions.get("network_stream")) is not None:
+            honest = socket.write
+
+            async def write_first(data: bytes) -> None:
+                socket.write = partial(self._script.take, steps.CALL, USER, send=honest)
+                await honest(data)
+
+            socket.write = write_first
+        return response
 
 
 def offer_steps(script: Script, user: SimulatedClient, faulty: Sequence[FaultyServer], told: Sequence[object]) -> None:
@@ -217,6 +259,10 @@ def offer_steps(script: Script, user: SimulatedClient, faulty: Sequence[FaultySe
                 may_crash(steps.RUN_CRASH, executor)
                 script.offer(steps.RUN_STANDSTILL, USER, None)
                 script.offer(steps.CANCEL, USER, steps.UsersTask(user, offer_id))
+            case events.CancelAsked(offer_id=offer_id) if offer_id in abandoned_packs(script.platform.ledger.market):
+                script.offer(
+                    steps.SILENCE, faulty[0].index, partial(faulty[0].submit_tx, Kind.SILENT, Silent(offer_id))
+                )
             case events.ResultFiled(offer_id=offer_id, witness=witness) if witness is not None:
                 script.offer(steps.DISPUTE, USER, steps.UsersTask(user, offer_id))
             case events.AuditDrawn(offer_id=offer_id, audited=True, auditors=auditors):

@@ -5,7 +5,7 @@ A new feature adds its steps to `STEPS`, and takes them in `seams`. The search t
 
 import asyncio
 import dataclasses
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple, NoReturn, TypeVar
 
@@ -217,6 +217,10 @@ async def _copies(turn: Running) -> RunResult:
     return turn.script.shared_result or dataclasses.replace(true_result(turn.message), trace=b"not computed")
 
 
+async def _does_it(turn: Turn[Callable[[], Awaitable[object]], None]) -> None:
+    await turn.message()
+
+
 RUN = Step[Job, RunResult](
     "run",
     Actor.FAULTY_SERVER,
@@ -233,6 +237,13 @@ RUN = Step[Job, RunResult](
         "no-key": _ends_as(ResultCode.NO_KEY),
     },
 )
+ANSWER = Step[bytes, None]("answer", Actor.FAULTY_SERVER, {"late": late(8), "wrong": sends(_flipped), "never": never})
+SIGNED = Step[bytes, bytes](
+    "signed", Actor.FAULTY_SERVER, {"otherwise": answers(lambda _: ProgramOutput(b"made up").pack())}
+)
+"""The output that a channel's user gets. What is filed stays as it was computed."""
+AUDIT_CALLS = Step("audit-calls", Actor.FAULTY_SERVER, {**_fetch_ways(_AWAY_S / 2), "to-one": _serves_one})
+SILENCE = Step("silence", Actor.FAULTY_SERVER, {"reported": _does_it})
 SEAL = Step[bytes, bytes]("seal", Actor.FAULTY_SERVER, {"wrong": answers(_flipped)})
 AUDIT = Step[Job, RunResult](
     "audit",
@@ -330,6 +341,9 @@ PROGRAM = Step[str, str](
 )
 DEADLINE = Step[float | None, float | None]("deadline", Actor.ANY_USER, {"near": sends(lambda _: 7)})
 CANCEL = Step("cancel", Actor.ANY_USER, {"at-once": _cancels_after(0), "midway": _cancels_after(1)})
+DOUBT = Step[bool, bool]("doubt", Actor.ANY_USER, {"audits": sends(lambda _: True)})
+CALL = Step[bytes, None]("call", Actor.FAULTY_USER, {"late": late(8), "wrong": sends(_flipped), "never": never})
+"""Each message of a channel's user after its first."""
 DISPUTE = Step("dispute", Actor.FAULTY_USER, {"always": _disputes})
 UPLOAD = Step("upload", Actor.FAULTY_USER, _UPLOAD_WAYS)
 UPLOAD_AGAIN = Step("upload-again", Actor.FAULTY_USER, _UPLOAD_WAYS)
@@ -387,7 +401,7 @@ AUDIT_STANDSTILL = Step("audit-ledger", Actor.ACCIDENT, {"still": _stands_still}
 _IN_ORDER: tuple[Step[Any, Any], ...] = (
     *(ADVERT, PROGRAM, DEADLINE, UPLOAD, SUBMIT),
     *(SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD_AGAIN),
-    *(RUN, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DRAW),
+    *(RUN, SIGNED, ANSWER, CALL, SILENCE, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DOUBT, DRAW),
     *(
         FILED_CRASH,
         AUDITOR_CRASH,
@@ -396,6 +410,7 @@ _IN_ORDER: tuple[Step[Any, Any], ...] = (
         AUDIT_INPUT,
         AUDIT_FILES,
         AUDIT_MODULE,
+        AUDIT_CALLS,
         AUDIT,
         FILING,
     ),

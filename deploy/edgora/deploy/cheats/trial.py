@@ -12,12 +12,13 @@ from typing import Literal
 
 from msgspec.structs import replace
 
-from edgora.client.programs.results import Result
+from edgora.client.keys.trust import Untrusted
+from edgora.client.programs.results import ProgramFailed, Result
 from edgora.deploy.cheats import steps
 from edgora.deploy.cheats.draws import Branch, DrawKind, compose_block, kinds_of_draws
 from edgora.deploy.cheats.forks import in_fork
 from edgora.deploy.cheats.pauses import pause_s
-from edgora.deploy.cheats.program import RIGHT_STDOUT, ProgramRunner, program
+from edgora.deploy.cheats.program import CALLS, FUEL_LIMIT, RIGHT_STDOUT, ProgramRunner, program
 from edgora.deploy.cheats.scenes import FAULTY, GRACE_S, SERVERS, VALIDATORS, Scene
 from edgora.deploy.cheats.script import USER, Deviation, Script
 from edgora.deploy.cheats.seams import FaultyServer, UsersTransport, offer_steps
@@ -32,7 +33,7 @@ from edgora.wire.chain.settlement import BURN, decode_payload, line_amount, spli
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market import events
-from edgora.wire.market.transactions import Reason, ResultCode, TaskState
+from edgora.wire.market.transactions import OfferFlag, Reason, ResultCode, TaskState
 
 __all__ = ["Outcome", "Trials", "trials_of"]
 
@@ -43,6 +44,7 @@ _SHORTER_TIMES = {"exit_delay_s": 4 * GRACE_S, "audit_max_ms": 64_000, "margin_m
 _LONGEST_S = 3_600
 """Several times as long as a voucher lasts."""
 _DEPOSIT_WEI = 10**18
+_CHANNEL_BUDGET_WEI = 10**13
 _ADVERT_S = 0.5
 """The time for adverts out of turn to reach the ledger."""
 
@@ -75,6 +77,10 @@ class Outcome:
     paid_tasks: int = 0
     got: Literal["right", "false", "stopped", "nothing"] = "nothing"
     is_resolved: bool = True
+    was_warned: bool = False
+    """Whether a channel has told its user that answers were wrong."""
+    paid_fuel: int = 0
+    """What the packs have filed that were paid, were not stopped, and were no audit."""
     story: Sequence[str] = ()
 
 
@@ -162,6 +168,9 @@ class Trials:
         script, scene, user = self._script, self.scene, self._user
         user.skip_entropy(self.salt)
         kind = script.take_at_once(steps.PROGRAM, USER, "ordinary")
+        if scene.channel:
+            await self._use_channel(outcome, kind)
+            return
         wanted = program(kind, scene.source, script.take_at_once(steps.DEADLINE, USER, None), verify=scene.verify)
         try:
             plan = await user.plan(wanted)
@@ -172,6 +181,23 @@ class Trials:
         else:
             outcome.got = _judge(result)
             script.tell(f"the user's result is {outcome.got}, from the servers {list(result.servers)}")
+
+    async def _use_channel(self, outcome: Outcome, kind: str) -> None:
+        script, wanted = self._script, program(kind, self.scene.source, None, verify=False, for_channel=True)
+        results, outcome.signed = [], _CHANNEL_BUDGET_WEI
+        try:
+            async with self._user.channel(wanted, max_cost=outcome.signed) as near:
+                for _ in range(CALLS):
+                    results.append(await near([]))
+                    script.tell(f"the user's answer is {_judge(results[-1])}, from server {near.server}")
+                if script.take_at_once(steps.DOUBT, USER, message=False):
+                    await near.audit()
+        except ProgramFailed as failed:
+            results.append(failed.result)
+        except EdgoraError as error:
+            outcome.was_warned = isinstance(error, Untrusted)
+            script.tell(f"the user gets an error: {error.detail}")
+        outcome.got = next((got for got in ("false", "stopped", "right") if got in map(_judge, results)), "nothing")
 
     def _is_settled(self) -> bool:
         market = self.platform.ledger.market
@@ -184,7 +210,7 @@ class Trials:
                 self._script.tell(_describe(event))
             match event:
                 case events.TaskOpened(offer=offer):
-                    outcome.worth = max(outcome.worth, offer.cost(offer.fuel_limit))
+                    outcome.worth = max(outcome.worth, offer.cost(FUEL_LIMIT if offer.is_channel else offer.fuel_limit))
                 case events.TaskAssigned(executor=executor):
                     outcome.executor = executor
                 case events.AuditDrawn(witness=witness, audited=audited, auditors=auditors):
@@ -195,6 +221,14 @@ class Trials:
                         outcome.draws.append(kinds_of_draws(self.platform, event.offer_id, len(auditors)))
                 case events.TaskSettled(paid=paid) if from_u96(paid):
                     outcome.paid_tasks += 1
+                case events.TaskFinal(offer_id=offer_id) if self.scene.channel:
+                    task = self.platform.ledger.market.execution.state.tasks[offer_id]
+                    if (
+                        task.result is not None
+                        and task.code == ResultCode.OK
+                        and not task.offer.flags & OfferFlag.VERIFY
+                    ):
+                        outcome.paid_fuel += task.result.filing.fuel_used
 
     def _count_money(self, outcome: Outcome) -> None:
         """Count what the chain has moved, and not what the ledger says of it."""

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 import httpx2
 
 from edgora.outbound.clients import async_http_client, failure_name
+from edgora.outbound.websocket import Socket
 from edgora.wire.errors import Unavailable
 
 __all__ = ["HttpRelay", "UpstreamResponse"]
@@ -65,6 +66,15 @@ class HttpRelay:
             yield UpstreamResponse(response.status_code, response_headers, _body_chunks(response))
         finally:
             await response.aclose()
+
+    @asynccontextmanager
+    async def socket(self, url: str, headers: Mapping[str, str]) -> AsyncIterator[Socket]:
+        """Yield a WebSocket to the upstream server. Raises Unavailable."""
+        socket = await Socket.open(self._http, lambda _: {}, url, headers)
+        try:
+            yield socket
+        finally:
+            await socket.close()
 
     async def close(self) -> None:
         await self._http.aclose()

@@ -5,6 +5,7 @@ Rule 2: a task is accepted once its TASK receipt has code 0. Resending the same 
 """
 
 import asyncio
+from collections.abc import Callable
 from typing import Protocol
 
 import msgspec
@@ -20,12 +21,12 @@ from edgora.node.view.member import Member
 from edgora.node.view.queries import Queries, consensus_sentence
 from edgora.ports.tracing import Stage
 from edgora.wire import rest
-from edgora.wire.encoding.codec import encode
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import BadSignature, Conflict, EdgoraError, RuleRefused, Unknown
 from edgora.wire.ledger.blocks import Kind, LedgerCode, OrderedTx, Receipt, SignedTx, Tx
 from edgora.wire.market.transactions import MAX_MODULE as MODULE_OCTETS
-from edgora.wire.market.transactions import Cancel, Code, Dispute, Offer, OfferFlag, Reason, Stored, TaskPayload
+from edgora.wire.market.transactions import Cancel, Code, Dispute, Offer, OfferFlag, Reason, Refute, Stored, TaskPayload
 
 __all__ = ["MODULE_OCTETS", "ChainWatch", "Submissions"]
 
@@ -178,17 +179,26 @@ class Submissions:
 
     async def cancel(self, task_id: str, order: rest.CancelOrder, timeout_ms: int) -> rest.Task:
         """Order a CANCEL and return the task once the receipt has code 0."""
-        return await self._cancel_or_dispute(Kind.CANCEL, Cancel, task_id, order, timeout_ms)
+        return await self._act_on(Kind.CANCEL, Cancel, task_id, order, timeout_ms)
 
     async def dispute(self, task_id: str, order: rest.CancelOrder, timeout_ms: int) -> rest.Task:
         """Order a DISPUTE and return the task once the receipt has code 0."""
-        return await self._cancel_or_dispute(Kind.DISPUTE, Dispute, task_id, order, timeout_ms)
+        return await self._act_on(Kind.DISPUTE, Dispute, task_id, order, timeout_ms)
 
-    async def _cancel_or_dispute(
-        self, kind: Kind, payload_type: type[Cancel | Dispute], task_id: str, order: rest.CancelOrder, timeout_ms: int
+    async def refute(self, task_id: str, order: rest.RefuteOrder, timeout_ms: int) -> rest.Task:
+        proof = decode(resources.unhex(order.proof, "proof"), Refute)
+        return await self._act_on(Kind.REFUTE, lambda _: proof, task_id, order, timeout_ms)
+
+    async def _act_on(
+        self,
+        kind: Kind,
+        payload_for: Callable[[bytes], Cancel | Dispute | Refute],
+        task_id: str,
+        order: rest.CancelOrder | rest.RefuteOrder,
+        timeout_ms: int,
     ) -> rest.Task:
         task = self._member.follower.archive.task(resources.unhex(task_id, "id"))
-        signed = _signed_tx(kind, task.offer.ue, order, encode(payload_type(task.offer_id)))
+        signed = _signed_tx(kind, task.offer.ue, order, encode(payload_for(task.offer_id)))
         tx_hash = self._gateway.check(signed)
         if self._member.follower.receipt(tx_hash) is None:
             self._check_prediction(signed.tx, tx_hash)
@@ -196,7 +206,9 @@ class Submissions:
         return self._queries.task(self._member.follower.archive.task(task.offer_id))
 
 
-def _signed_tx(kind: Kind, ue: bytes, order: rest.TaskSubmission | rest.CancelOrder, payload: bytes) -> SignedTx:
+def _signed_tx(
+    kind: Kind, ue: bytes, order: rest.TaskSubmission | rest.CancelOrder | rest.RefuteOrder, payload: bytes
+) -> SignedTx:
     """Rebuild the transaction that a UE signed."""
     tx = Tx(int(kind), ue, order.lane, order.seq, order.valid_until_height, payload)
     return SignedTx(tx, resources.unhex(order.signature, "signature"))

@@ -37,6 +37,7 @@ tasks.py: a task from its sealed input to its proofs
     GET    /v1/tasks/{id}/delivery        TaskDelivery; ?timeout_ms waits for the certified result
     POST   /v1/tasks/{id}/cancel          CancelOrder -> Task
     POST   /v1/tasks/{id}/dispute         CancelOrder -> Task
+    POST   /v1/tasks/{id}/refute          RefuteOrder -> Task
     PUT    /v1/modules/{digest}           application/wasm -> Module (201; 200 if already stored)
     GET    /v1/modules/{digest}           application/wasm; HEAD and Range too
 
@@ -184,6 +185,7 @@ from edgora.wire.rest.tasks import (
     CancelOrder,
     InputUpload,
     Module,
+    RefuteOrder,
     Result,
     SealedResult,
     StoredInput,
@@ -261,6 +263,7 @@ __all__ = [
     "Proposal",
     "ReasonBody",
     "Receipt",
+    "RefuteOrder",
     "Reputation",
     "Result",
     "Rules",

@@ -1,6 +1,6 @@
 """The requests that a web page may send to a node: every read, and the writes that a device needs.
 
-A device uploads inputs, modules and files, submits, cancels and disputes tasks, withdraws or moves its deposit, and uses the
+A device uploads inputs, modules and files, submits, cancels, disputes and refutes tasks, withdraws or moves its deposit, and uses the
 faucet of a development chain. The ledger and the contract require the device's signature.
 """
 
@@ -11,7 +11,7 @@ __all__ = ["is_open_to_browsers", "is_ue_write_path"]
 _READ_PATH = re.compile("(/[A-Za-z0-9_-]+)+")
 _WRITE_PATH = re.compile(
     "/(inputs/[^/]+|modules/[^/]+|files/[^/]+(/chunks/[^/]+)?"
-    "|tasks|tasks/[^/]+/(cancel|dispute)|accounts/[^/]+/(exit|move|withdraw)|dev/faucet)"
+    "|tasks|tasks/[^/]+/(cancel|dispute|refute)|accounts/[^/]+/(exit|move|withdraw)|dev/faucet)"
 )
 
 

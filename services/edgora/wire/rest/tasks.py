@@ -32,6 +32,7 @@ __all__ = [
     "CancelOrder",
     "InputUpload",
     "Module",
+    "RefuteOrder",
     "Result",
     "SealedResult",
     "StoredInput",
@@ -103,6 +104,19 @@ class CancelOrder:
     seq: U64
     valid_until_height: U64
     signature: Hex65
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RefuteOrder:
+    """The fields of a signed REFUTE transaction."""
+
+    __pydantic_config__ = STRICT
+    lane: U32
+    seq: U64
+    valid_until_height: U64
+    signature: Hex65
+    proof: Hex
+    """Its payload, the canonical Refute."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -49,7 +49,7 @@ class _Apart(Scenario, frozen=True):
     """`enforce` would delay the links too, but it also slows the servers down."""
 
     def delays_ms(self, index: int) -> tuple[int, ...]:
-        return tuple(_DELAY_MS * (peer != index) for peer in range(self.nodes))
+        return tuple(_DELAY_MS * (peer != index) for peer in range(self.consortium.nodes))
 
 
 def channel_rows(trivial: _Trivial, calls: int, dask_ms: float, progress: Console) -> list[ChannelRow]:

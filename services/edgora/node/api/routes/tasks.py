@@ -139,6 +139,14 @@ def router(
         tx_limit.take(client_address(request.scope))
         return await submissions.dispute(id, order, timeout_ms)
 
+    @routes.post("/tasks/{id}/refute", responses=errors(401, 404, 409, 413, 422, 504))
+    async def refute_answers(
+        id: Hash, order: rest.RefuteOrder, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS
+    ) -> rest.Task:
+        """Prove that a server has signed wrong answers in this pack of a channel. It is fined."""
+        tx_limit.take(client_address(request.scope))
+        return await submissions.refute(id, order, timeout_ms)
+
     @routes.get("/accounts/{address}")
     async def get_account(address: Address) -> rest.Account:
         """An account's deposit, reservations, stored voucher and lanes. An unknown address has zero amounts."""

@@ -42,6 +42,7 @@ from edgora.wire.tasks.channels import (
     PackClosed,
     Piece,
     Transcript,
+    chained,
 )
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import ChannelInput
@@ -183,13 +184,14 @@ class OpenPack(RunControl):
             result = await run.run_next()
             if result.code not in ANSWER_CODES:
                 return result
-            self._answer(run.record(result), result.log)
+            self.sign_answer(transcript.answer_digests[-1], run.record(result), result.log)
         return None
 
-    def _answer(self, answer: CallResult, log: RunLog) -> None:
+    def sign_answer(self, earlier: bytes, answer: CallResult, log: RunLog) -> None:
+        """Send the newest answer. `earlier` is the digest of those before it."""
         transcript = self._transcript
         calls = transcript.call_digests[len(transcript.answers)]
-        signed = Answered(self._duty.offer_id, calls, transcript.answer_digests[-1]).digest(self._domain)
+        signed = Answered(self._duty.offer_id, calls, chained(earlier, answer.summary)).digest(self._domain)
         if len(answer.output) > MAX_CALL_BYTES:
             self._send_piece(answer.output[self._piece_bytes :])
         rest = structs.replace(answer, output=answer.output[self._piece_bytes :])

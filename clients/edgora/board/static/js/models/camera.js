@@ -98,13 +98,17 @@ export class CameraPanel {
     const { answered, dropped, late, spent, delayMs } = this.#loop;
     setChildren(this.figures, factList([
       ["Delay", formatDuration(delayMs)], ["Cost of a frame", formatMoney(this.last?.cost)], ["Cost so far", formatMoney(spent)],
-      ["Answered and checked", answered], ["Dropped", `${dropped + late}${late ? `, ${late} of them after sending` : ""}`],
+      ["Answered", answered], ["Dropped", `${dropped + late}${late ? `, ${late} of them after sending` : ""}`],
     ]));
   }
 
   #fail(error) {
     if (this.#isClosed) return;
     this.close();
+    this.#showFault(error);
+  }
+
+  #showFault(error) {
     this.status.classList.add("try-fault");
     setText(this.status, CAMERA_PROBLEMS[error.name] ?? errorText(error));
   }
@@ -120,6 +124,7 @@ export class CameraPanel {
     clearTimeout(this.#timer);
     document.removeEventListener("visibilitychange", this.#onVisibilityChange);
     this.#loop?.stop();
+    this.client.call("closeCamera").catch((error) => this.#showFault(error));
     this.#release();
     this.view.remove();
     this.startButton.hidden = this.closeButton.hidden = true;

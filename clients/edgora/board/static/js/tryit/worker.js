@@ -17,11 +17,12 @@ const PREVIEW_OCTETS = 4_000;
 
 const submissionStore = pageStorage("edgora-album");
 const submissions = new Map();
-const frames = new Map(); // the tickets of the camera's frames that are under way
+const frames = new Map(); // the tickets of the camera's frames that are under way, where the rules have no channels
 let ue = null; // the connected client
 let connectWith = null; // connects to the page's nodes
 let lastQuoted = null; // the last quoted job, which `send` submits
 let quoteCount = 0;
+let cameraChannel = null;
 let frameTerms = null; // the model and the quote that the camera's frames keep to
 
 const modelOf = (task) => ue.model(new URL(`../../../models/${task}`, import.meta.url));
@@ -85,12 +86,23 @@ const callPage = connectRpc(self, {
   },
   // A frame is checked like any task, but leaves no submission.
   async sendFrame(id, pixels) {
-    frames.set(id, ue.submit(frameTerms.kernel, pixels, { agreed: frameTerms.agreed, top: FRAME_LABELS, resumable: false }));
-    const { code, reason, labels, boxes, cost } = await frames.get(id).result().finally(() => frames.delete(id));
+    const { kernel, agreed } = frameTerms;
+    cameraChannel ??= ue.channel(kernel, { maxPrice: agreed.price, top: FRAME_LABELS });
+    const { code, reason, labels, boxes, cost } = await (await cameraChannel).call(pixels).catch((error) => {
+      if (error.code !== "no_channels") throw error;
+      frames.set(id, ue.submit(kernel, pixels, { agreed, top: FRAME_LABELS, resumable: false }));
+      return frames.get(id).result().finally(() => frames.delete(id));
+    });
     if (!["OK", "CANCELLED"].includes(code)) throw new Error(`The run ended with ${code}: ${reason}`);
     return { labels, boxes, cost };
   },
   cancelFrame: (id) => frames.get(id)?.cancel(),
+
+  async closeCamera() {
+    const closing = cameraChannel;
+    cameraChannel = null;
+    await (await closing)?.close();
+  },
   async send() {
     const { job, kernel, input, options, here } = lastQuoted;
     const submission = { kernel: job.kernel, name: job.name, beganMs: Date.now(), before: job.picture ? job.file : null, texts: job.texts };

@@ -1,4 +1,4 @@
-"""A WebSocket that is opened by the client's HTTP client, and so has its proxies, certificates and logins."""
+"""A WebSocket that is opened by an HTTP client, and so has its proxies, certificates and logins."""
 
 import asyncio
 from collections import deque
@@ -12,8 +12,7 @@ from websockets.frames import DATA_OPCODES, Frame
 from websockets.protocol import Protocol, Side, State
 from websockets.utils import generate_key
 
-from edgora.client.network.exchange import FAILURES, unreachable
-from edgora.outbound.clients import ENDLESS
+from edgora.outbound.clients import ENDLESS, failure_name
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.channels import MAX_MESSAGE_BYTES
 
@@ -35,18 +34,25 @@ class Socket:
         """Grows whenever bytes arrive, even in the middle of a long message."""
 
     @classmethod
-    async def open(cls, http: httpx2.AsyncClient, login: Callable[[str], Mapping[str, Any]], url: str) -> "Socket":
+    async def open(
+        cls,
+        http: httpx2.AsyncClient,
+        login: Callable[[str], Mapping[str, Any]],
+        url: str,
+        more: Mapping[str, str] | None = None,
+    ) -> "Socket":
         headers = {
             "Connection": "Upgrade",
             "Upgrade": "websocket",
             "Sec-WebSocket-Version": "13",
             "Sec-WebSocket-Key": generate_key(),
+            **(more or {}),
         }
         request = http.build_request("GET", url, headers=headers, timeout=None, extensions=dict(ENDLESS))
         try:
             response = await asyncio.wait_for(http.send(request, stream=True, **login(url)), _HANDSHAKE_S)
-        except (*FAILURES, TimeoutError) as error:
-            raise Unavailable(f"{request.url.host} is not reached: {unreachable(error).reason}") from None
+        except (httpx2.HTTPError, TimeoutError) as error:
+            raise Unavailable(f"{request.url.host} is not reached: {failure_name(error)}") from None
         if response.status_code != 101:
             await response.aclose()
             fix = "a proxy on the way must pass WebSockets on: see docs/proxies.md"
@@ -89,5 +95,5 @@ class Socket:
         self._frames += self._protocol.events_received()
 
     async def close(self) -> None:
-        with suppress(*FAILURES, *_BROKEN):
+        with suppress(httpx2.HTTPError, *_BROKEN):
             await self._response.aclose()

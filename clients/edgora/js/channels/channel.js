@@ -1,0 +1,177 @@
+// Gives each call of a channel to a pack, and orders the next pack before it is needed.
+
+import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
+import { pack as packed } from "../wire/msgpack.js";
+import { RESULT_CODES } from "../wire/structures.js";
+import { newSigner } from "../keys/wallet.js";
+import { tooDear } from "../account/orders.js";
+import { advertisers, median, rulesOf } from "../account/sellers.js";
+import { CACHE_TTL_MS } from "../account/session.js";
+import { MAX_CALL_BYTES, START_FUEL } from "./pack.js";
+
+/** @typedef {import("./pack.js").Pack} Pack */
+/** @typedef {import("../account/orders.js").Order} Order */
+
+const PACK_MS = 8_000; // how long after its first call a pack is renewed
+const CORE_MS = 24_000; // a pack's fuel as a core's time
+const SHARE_OF_SERVER = 8;
+const [FIRST_BYTES, MOST_BYTES] = [2 ** 24, 2 ** 26];
+const MOST_CALLS = 2 ** 15;
+const MAX_UNDER_WAY = 256;
+const MAX_LOSSES = 4;
+
+export class Channel {
+  /** @type {number | null} */ server = null;
+  /** @type {{pack: Pack, serves: Order} | null} */ #current = null;
+  /** @type {Promise<void> | null} */ #opening = null;
+  /** @type {Set<Promise<unknown>>} */ #unchecked = new Set();
+  /** @type {Set<Promise<unknown>>} */ #underWay = new Set();
+  #bytes = FIRST_BYTES;
+  #dearestFuel = START_FUEL;
+  #isClosed = false;
+  #packs;
+  #work;
+
+  /** @param {import("./packs.js").Packs} packs @param {import("./work.js").Work} work */
+  constructor(packs, work) {
+    this.#packs = packs;
+    this.#work = work;
+  }
+
+  get cost() {
+    return this.#packs.cost;
+  }
+
+  get tasks() {
+    return [...this.#packs.tasks];
+  }
+
+  /** @param {import("../types/index.js").InputFile} [file] */
+  async call(file) {
+    while (this.#underWay.size >= MAX_UNDER_WAY) await Promise.race(this.#underWay);
+    if (this.#isClosed) throw refused("the channel is closed", { field: "channel" });
+    return tracked(this.#underWay, this.#work(file, (order) => this.#send(order)));
+  }
+
+  /** @param {Order} order the call as a task of its own */
+  async #send(order) {
+    if (order.plaintext.length > MAX_CALL_BYTES) throw tooLarge(`a call has at most ${MAX_CALL_BYTES} bytes`, { field: "FILE", fix: "send it as a task" });
+    for (let losses = 0; ; ) {
+      if (this.#packs.failure) throw this.#packs.failure;
+      const pack = this.#packFor(order) ?? await this.#renew(order).then(() => this.#packFor(order));
+      if (pack && !pack.calls.length) {
+        const timer = setTimeout(() => this.#renewAhead(pack), PACK_MS);
+        pack.closed.then(() => clearTimeout(timer));
+      }
+      const answer = await pack?.call(order.plaintext);
+      if (pack && answer) return this.#delivered(pack, answer);
+      const tried = pack ?? this.#current?.pack;
+      if (tried?.isRetired && !tried.answered && (losses += 1) > MAX_LOSSES) throw (await tried.closed) ?? unavailable("no server answers this call");
+    }
+  }
+
+  /** @param {Pack} pack @param {import("./pack.js").Answer} answer */
+  #delivered(pack, { code, fuel, output, log }) {
+    const { offer, server, record: { task } } = pack;
+    this.server = server;
+    this.#dearestFuel = Math.max(this.#dearestFuel, fuel);
+    const hasManyBytes = Math.max(3 * pack.answerBytes, (4 * pack.callBytes) / 3) > offer.outputOctets;
+    if (hasManyBytes) this.#bytes = MOST_BYTES;
+    if (hasManyBytes || 3 * pack.fuel > offer.fuelLimit || pack.calls.length > MOST_CALLS) this.#renewAhead(pack);
+    return {
+      task, offer, output, cost: BigInt(fuel) * BigInt(offer.long?.finePrice ?? 0), certified: { codeName: RESULT_CODES[code], fuelUsed: fuel, executor: server },
+      log: log ? { reason: log.reason, exitStatus: log.exitStatus, stderr: new TextDecoder().decode(log.stderr), figures: log } : null,
+    };
+  }
+
+  /** @param {Order} order */
+  #packFor(order) {
+    if (!this.#current) return null;
+    const { pack, serves } = this.#current;
+    const isRoomy = /** @type {const} */ (["fuelLimit", "memoryPages", "outputOctets"]).every((limit) => order[limit] <= serves[limit]);
+    return isRoomy && order.runtime === serves.runtime && !pack.isRetired && pack.fits(order.plaintext) ? pack : null;
+  }
+
+  /** If it fails, the old pack goes on, and a later call hears why. @param {Pack} pack */
+  #renewAhead(pack) {
+    if (this.#current?.pack === pack && !pack.isRetired) this.#renew(this.#current.serves, true).catch(() => {});
+  }
+
+  /** @param {Order} order */
+  #renew(order, isAhead = false) {
+    return this.#opening ??= this.#open(order, isAhead).finally(() => { this.#opening = null; });
+  }
+
+  /** @param {Order} wanted @param {boolean} isAhead */
+  async #open(wanted, isAhead) {
+    const packs = this.#packs;
+    const { info, servers } = await packs.session.getListing(CACHE_TTL_MS);
+    if (!rulesOf(info).channels) throw new EdgoraError("no_channels", "this consortium's rules have no channels", { field: "channel", fix: "ask its operators to run `edgora consortium upgrade`" });
+    const sellers = advertisers(servers);
+    const roomy = median(sellers.map(({ advert, room }) => Math.floor(Math.min((CORE_MS * advert.speed) / 1000, room / SHARE_OF_SERVER))));
+    const most = median(sellers.map(({ room, terms }) => Math.min(room, terms.limits.fuel)));
+    const fuelLimit = Math.min(most, Math.max(roomy, 2 * wanted.fuelLimit + 4 * START_FUEL));
+    const outputOctets = Math.min(MOST_BYTES, Math.max(this.#bytes, 3 * wanted.outputOctets, 3 * wanted.plaintext.length));
+    const { secret, address } = newSigner();
+    /** @type {import("./pack.js").PackTerms["given"]} */
+    const given = [address, crypto.getRandomValues(new Uint8Array(32)), false, wanted.fileKeys ?? []];
+    const order = { ...wanted, isChannel: true, plaintext: packed(given), fuelLimit, outputOctets };
+    order.fuelLimit = await this.#affordable(order, isAhead);
+    const pack = await packs.open({ order, given, secret }, packs.wishes.verify);
+    tracked(this.#unchecked, packs.follow(pack));
+    if (isAhead && pack.isRetired) return;
+    this.#current?.pack.retire();
+    const serves = { fuelLimit: Math.max(wanted.fuelLimit, Math.floor(roomy / 2) - 2 * START_FUEL), outputOctets: Math.max(wanted.outputOctets, Math.floor(outputOctets / 3)) };
+    this.#current = { pack, serves: { ...wanted, ...serves } };
+  }
+
+  /** Return a pack's fuel. Beside another, it takes at most half of what is left. @param {Order} order @param {boolean} isAhead @returns {Promise<number>} */
+  async #affordable(order, isAhead) {
+    const { budget, committed, session, wishes } = this.#packs;
+    const limits = [...(budget === undefined ? [] : [budget - committed]), ...(session.development ? [] : [BigInt((await session.account()).free)])];
+    if (!limits.length) return order.fuelLimit;
+    const { maximum, settling } = await this.#packs.quote(order, wishes.verify);
+    const left = limits.reduce((a, b) => (a < b ? a : b));
+    const fuelFor = (/** @type {bigint} */ wei) => Math.min(order.fuelLimit, Number((BigInt(order.fuelLimit) * (wei - settling)) / (maximum - settling)) - 1000);
+    const needed = Math.min(order.fuelLimit, 2 * this.#dearestFuel + 4 * START_FUEL);
+    const fuel = fuelFor(fuelFor(left / 2n) >= 2 * needed || this.#unchecked.size ? left / 2n : left);
+    if (fuel >= needed) return fuel;
+    if (isAhead || !this.#unchecked.size) throw tooDear(left, (maximum * BigInt(needed)) / BigInt(order.fuelLimit));
+    await this.#endPacks(); // each frees most of its reserve
+    return this.#affordable(order, isAhead);
+  }
+
+  async #endPacks() {
+    this.#current?.pack.retire();
+    await Promise.all(this.#unchecked);
+  }
+
+  /** @param {number} server */
+  move(server) {
+    this.#packs.near = server;
+    if (this.#current && this.#current.pack.server !== server) this.#renewAhead(this.#current.pack);
+  }
+
+  async audit() {
+    await this.#endPacks();
+    if (this.#packs.failure) throw this.#packs.failure;
+    if (this.#packs.latest) await this.#packs.audit(this.#packs.latest);
+  }
+
+  async close() {
+    this.#isClosed = true;
+    await Promise.all(this.#underWay);
+    await this.#opening?.catch(() => {});
+    await this.#endPacks();
+    this.#packs.stopWatching();
+    if (this.#packs.failure) throw this.#packs.failure;
+  }
+}
+
+/** Keep a promise that never rejects in `set` while `work` lasts. @template T @param {Set<Promise<unknown>>} set @param {Promise<T>} work */
+function tracked(set, work) {
+  /** @type {Promise<unknown>} */
+  const ended = work.catch(() => {}).then(() => set.delete(ended));
+  set.add(ended);
+  return work;
+}

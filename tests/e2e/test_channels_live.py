@@ -1,0 +1,95 @@
+"""Channels on a live platform: nodes as processes, real sockets, the blocking client, JavaScript, and stakes in the contract."""
+
+import asyncio
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from e2e.test_trust_live import platform, stakes
+from edgora.client import Client, Refused, Untrusted
+from edgora.deploy.launch.supervise import lie_file
+from embedded import binary
+from integration.test_js_programs import COPY
+from integration.test_js_tasks import ROOT, install_package, node
+from python_runtime import INSTALL_S, python_offered
+from waiting import until_served
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio]
+PUZZLE = "hashpuzzle"
+
+
+def blocks_of(page, language):
+    return re.findall(rf"^```{language}\n(.*?)^```$", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
+
+
+def run_manual(urls, folder):
+    (folder / "manual.py").write_text("\n".join(blocks_of("docs/channels.md", "python")))
+    env = {**os.environ, "EDGORA_NODE": " ".join(urls), "EDGORA_HOME": str(folder / "home")}
+    lines = subprocess.check_output([sys.executable, "manual.py"], cwd=folder, env=env, text=True).splitlines()
+    assert lines[:100] == [f"{shade}.0" for shade in range(100)]
+    assert lines[101:] == ["one", "by", "one", "[0.0, 1.0, 2.0, 3.0, 4.0]"]
+    subprocess.check_call(
+        [Path(sys.executable).with_name("edgora"), "verify", lines[100].split()[1]], cwd=folder, env=env
+    )
+
+
+def doubt(urls, lie):
+    lie.write_text("false_result")
+    with Client(urls) as edge, edge.channel(PUZZLE) as near:
+        near({})
+        lie.unlink()
+        with pytest.raises(Untrusted, match=r"server 3 .* it is fined"):
+            near.audit()
+        near.close(is_interrupted=True)
+
+
+def go_on_through_a_kill(urls, kill):
+    with Client(urls) as edge:
+        right = edge.run(PUZZLE).output
+        with edge.channel(PUZZLE) as near:
+            answers = [near({}) for _ in range(5)]
+            under_way = [near.submit({}) for _ in range(20)]
+            kill(killed := near.server)
+            answers += [answer.result() for answer in under_way] + [near({})]
+        assert [answer.output for answer in answers] == [right] * 26
+        assert near.server != killed
+        paid = sum(int(edge.finish(task).amount) for task in near.tasks)
+        assert paid == near.cost == pytest.approx(sum(answer.cost for answer in answers), rel=0.001)
+        with pytest.raises(Refused, match="closed"):
+            near({})
+
+
+async def test_the_manual_runs_a_liar_is_fined_and_a_channel_survives_the_kill_of_its_server(tmp_path):
+    with python_offered():
+        async with platform(tmp_path, "market.batch_ms=1000") as (nodes, _):
+            urls, before, loop = list(nodes.urls.values()), await stakes(nodes), asyncio.get_running_loop()
+            await asyncio.to_thread(run_manual, urls, tmp_path)
+
+            await asyncio.to_thread(doubt, urls[::-1], lie_file(tmp_path / "node3"))
+
+            def kill(server):
+                asyncio.run_coroutine_threadsafe(nodes.kill(server), loop).result()
+
+            await asyncio.to_thread(go_on_through_a_kill, urls, kill)
+            after = await stakes(nodes)
+            assert (after[:3], after[3] < before[3]) == (before[:3], True)
+
+
+async def test_javascript_has_channels(tmp_path):
+    (tmp_path / "project").mkdir()
+    folder = install_package(tmp_path / "project")
+    (folder / "copy.wasm").write_bytes(binary(COPY))
+    (folder / "channels.test.mjs").write_text((ROOT / "tests/integration/js/channels.test.mjs").read_text())
+    async with platform(tmp_path, "market.batch_ms=1000") as (nodes, _):
+        pids = " ".join(str(process.pid) for process in nodes.halves(1).values())
+        given = {
+            "NODES": " ".join(nodes.urls.values()),
+            "LIE_OF_3": str(lie_file(tmp_path / "node3")),
+            "PIDS_OF_1": pids,
+        }
+        await asyncio.to_thread(node, "--experimental-websocket", "channels.test.mjs", folder=folder, **given)
+        await until_served(f"{nodes.urls[0]}/v1/servers/3", lambda server: server["disputed"] == 1)
