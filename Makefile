@@ -103,6 +103,7 @@ test-full: $(VENV)/.tools run/kubernetes/bin/kube-apiserver ## all tiers with wh
 
 left-out: $(VENV)/.dev node_modules/.ready ## the tests that CI leaves out, and what each needs
 	@$(PYTEST) -qq --collect-only -m needs $$(grep -rl --include='test_*.py' mark.needs tests) | grep ' needs '
+	@echo 'These try fewer seeds or cases than `make test-full` does:' $$(grep -rlw --include='test_*.py' sized tests)
 
 $(VENV)/.vision: $(VENV)/.lab
 	$(INSTALL) -e '.[models,native]'

@@ -1,4 +1,4 @@
-"""The platform of `edgora demo`, for tests that need real sockets, consensus or a chain. All others use `virtual`.
+"""The platform of `edgora demo`, for tests that need real sockets, consensus or a chain. All others run in virtual time.
 
     with Embedded() as platform:
         with platform.client() as ue:                   # the blocking client, in the test's own thread

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest_asyncio
 
-from api.world import Platform
+from api.world import ADVERT, PARAMS, Platform
 from edgora.deploy.simulated.idle_time import IdleTimeLoop
 
 
@@ -15,4 +15,11 @@ def pytest_asyncio_loop_factories() -> dict[str, Callable[[], IdleTimeLoop]]:
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def platform() -> AsyncIterator[Platform]:
     async with Platform() as running:
+        yield running
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def paced() -> AsyncIterator[Platform]:
+    """Servers that a few tasks fill."""
+    async with Platform(params=PARAMS, adverts=[ADVERT] * 4) as running:
         yield running

@@ -155,19 +155,19 @@ async def test_a_node_that_hears_no_quorum_refuses_a_linear_read(platform: Platf
     assert "2 of 3 validators were heard" in answer.json()["detail"]
 
 
-async def test_what_the_platform_is(platform: Platform) -> None:
-    info = await get(platform, "/v1/info", 3)
+async def test_what_the_platform_is(paced: Platform) -> None:
+    info = await get(paced, "/v1/info", 3)
     document = decode(bytes.fromhex(info["genesis"][2:]), Genesis)
-    assert document == platform.genesis
+    assert document == paced.genesis
     assert "0x" + keccak(bytes.fromhex(info["genesis"][2:])).hex() == info["genesis_id"]
     assert (info["server"], info["quorum"], info["development"]) == (3, 3, True)
-    await platform.until(lambda: all(n._data.directory.get(i) for n in platform.nodes for i in range(4)))
-    servers = (await get(platform, "/v1/servers"))["items"]
+    await paced.until(lambda: all(n._data.directory.get(i) for n in paced.nodes for i in range(4)))
+    servers = (await get(paced, "/v1/servers"))["items"]
     for server in servers:
         keys = server["keys"]
         assert "0x" + keccak(bytes.fromhex(keys["document"][2:])).hex() == keys["meta_hash"] == server["meta_hash"]
         assert (server["live"], server["bonded"], server["position_m"]) == (True, True, [1.5, 2.0])
-    assert await get(platform, "/v1/servers/2") | {"tasks": 0} == servers[2] | {"tasks": 0}
+    assert await get(paced, "/v1/servers/2") | {"tasks": 0} == servers[2] | {"tasks": 0}
 
 
 async def test_blocks_headers_and_transactions(platform: Platform) -> None:
@@ -237,49 +237,49 @@ async def test_lists_filter_and_page(platform: Platform) -> None:
     assert (await get(platform, f"/v1/tasks?ue={ue.address}&state=OPEN"))["items"] == []
 
 
-async def test_an_open_task_can_be_cancelled_by_its_ue_alone(platform: Platform) -> None:
-    ue, other = await platform.funded_ue(), await platform.funded_ue()
-    draft = ue.sealed(fuel_limit=1_900_000_000, deadline_ms=platform.clock.now_ms() + 3_000_000)
+async def test_an_open_task_can_be_cancelled_by_its_ue_alone(paced: Platform) -> None:
+    ue, other = await paced.funded_ue(), await paced.funded_ue()
+    draft = ue.sealed(fuel_limit=1_900_000_000, deadline_ms=paced.clock.now_ms() + 3_000_000)
     filler = [
         await ue.submit(
             fuel_limit=1_900_000_000,
             args=b"hang",
             desired_ms=60_000,
-            deadline_ms=platform.clock.now_ms() + 3_000_000,
+            deadline_ms=paced.clock.now_ms() + 3_000_000,
             source=i,
         )
         for i in range(4)
     ]
-    await platform.until(lambda: all(platform.state(t) == "ASSIGNED" for t in filler))
+    await paced.until(lambda: all(paced.state(t) == "ASSIGNED" for t in filler))
     posted = await draft.post((await draft.upload()).json()["stored"])
     assert posted.status_code == 202, posted.text
     task = posted.json()["task"]["id"]
-    why = await get(platform, f"/v1/tasks/{task}/why")
+    why = await get(paced, f"/v1/tasks/{task}/why")
     assert why["state"] == "OPEN"
     assert "no server has room" in why["sentence"]
 
     def order(who: Any) -> dict[str, Any]:
-        ledger = platform.ledger
+        ledger = paced.ledger
         seq = ledger.executor.next_seq((who.key.address, 1))
         tx = Tx(Kind.CANCEL, who.key.address, 1, seq, ledger.head.height + 500, encode(Cancel(draft.id)))
         signature = who.key.sign(tx.digest(ledger.domain))
         return {"lane": 1, "seq": seq, "valid_until_height": tx.valid_until, "signature": "0x" + signature.hex()}
 
-    stranger = await platform.clients[0].post(f"/v1/tasks/{task}/cancel", json=order(other))
+    stranger = await paced.clients[0].post(f"/v1/tasks/{task}/cancel", json=order(other))
     assert (stranger.status_code, stranger.json()["code"]) == (401, "bad_signature")
-    cancelled = await platform.clients[0].post(f"/v1/tasks/{task}/cancel", json=order(ue))
+    cancelled = await paced.clients[0].post(f"/v1/tasks/{task}/cancel", json=order(ue))
     assert cancelled.status_code == 200, cancelled.text
     assert cancelled.json()["state"] == "REFUNDED"
     assert cancelled.json()["why"] == "cancelled by its device"
-    delivery = await get(platform, f"/v1/tasks/{task}/delivery?timeout_ms=60000")
+    delivery = await get(paced, f"/v1/tasks/{task}/delivery?timeout_ms=60000")
     assert (delivery["task"]["state"], delivery["result"]) == ("REFUNDED", None)
-    late = await platform.clients[0].post(f"/v1/tasks/{task}/cancel", json=order(ue))
+    late = await paced.clients[0].post(f"/v1/tasks/{task}/cancel", json=order(ue))
     assert (late.status_code, late.json()["rule"]) == (422, "NOT_OPEN")
-    running = await get(platform, f"/v1/tasks/{filler[0]}/why")
+    running = await get(paced, f"/v1/tasks/{filler[0]}/why")
     assert "of 1,900,000,000 fuel" in running["sentence"]
-    waiting = await get(platform, f"/v1/tasks/{filler[0]}/delivery?timeout_ms=100")
+    waiting = await get(paced, f"/v1/tasks/{filler[0]}/delivery?timeout_ms=100")
     assert (waiting["task"]["state"], waiting["result"]) == ("ASSIGNED", None)
-    no_result = await platform.clients[0].get(f"/v1/tasks/{filler[0]}/result")
+    no_result = await paced.clients[0].get(f"/v1/tasks/{filler[0]}/result")
     assert (no_result.status_code, no_result.json()["code"]) == (404, "not_found")
 
 
@@ -436,6 +436,7 @@ async def test_openapi_names_every_route(platform: Platform) -> None:
         "/v1/tasks/{id}/delivery",
         "/v1/tasks/{id}/cancel",
         "/v1/tasks/{id}/dispute",
+        "/v1/tasks/{id}/refute",
         "/v1/modules/{digest}",
         "/v1/files/{id}",
         "/v1/files/{id}/manifest",

@@ -171,9 +171,9 @@ async def test_expired_and_far_windows(platform: Platform, spare: tuple[Draft, s
     ],
 )
 async def test_rules_of_the_market_name_field_value_and_fix(
-    platform: Platform, spare: tuple[Draft, str], fields: dict[str, Any], field: str, rule: str
+    paced: Platform, fields: dict[str, Any], field: str, rule: str
 ) -> None:
-    draft = spare[0].ue.sealed(**fields)
+    draft = (await paced.funded_ue()).sealed(**fields)
     stored = (await draft.upload()).json()["stored"]
     voucher = draft.voucher(cap=10**17)
     problem = refused(await draft.post(stored, voucher=voucher), 422, "rule_refused", field, rule)

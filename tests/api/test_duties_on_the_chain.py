@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import asdict, replace
 
 from api.devices import TestUe
-from api.world import PARAMS, Platform
+from api.world import ADVERT, PARAMS, Platform
 from edgora.crypto.proof import check_receipt_proof
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.operate import doctor
@@ -50,7 +50,7 @@ async def test_a_deposit_from_the_faucet_counts_at_once_and_other_facts_wait(pla
 
 
 async def test_on_a_development_chain_too_servers_sell_no_more_speed_than_they_keep() -> None:
-    async with Platform(settings={"measured_speed": 3_000_000}) as platform:
+    async with Platform(settings={"measured_speed": 3_000_000}, adverts=[ADVERT] * 4) as platform:
         listed = (await platform.clients[0].get("/v1/servers")).json()["items"]
     assert [server["advert"]["speed"] for server in listed] == [3_000_000] * 4, "the settings say 100 M"
 

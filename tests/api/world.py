@@ -1,4 +1,4 @@
-"""The simulated platform as the tests of the API want it: four paced servers, quick rounds, no audits and no delays.
+"""The simulated platform with its default settings and a network without delays, and what tests of the API ask of it.
 
     async with Platform() as platform:             # 4 servers, registered and live
         ue = await platform.funded_ue()
@@ -38,35 +38,27 @@ PARAMS = MarketParams(
     audit_bps=0,
     auditors=2,
 )
+"""For a test that counts on quick rounds and batches, or chooses the audits."""
 ADVERT = AdvertSettings(speed=100_000_000, ask=50, slots=4, valid_ms=3_000_000, position_m=(1.5, 2.0))
-
-
-_NO_LIMITS = LimitSettings(tx_per_s=100_000, tx_burst=100_000, requests_per_s=100_000, request_burst=100_000)
+"""For a test that counts on a small, paced server."""
 
 
 class Platform(SimulatedPlatform):
     def __init__(
         self,
         *,
-        params: MarketParams = PARAMS,
-        limits: LimitSettings = _NO_LIMITS,
+        params: MarketParams | None = None,
+        limits: LimitSettings | None = None,
         live: bool = True,
         settings: Mapping[str, Any] | None = None,
-        adverts: Sequence[AdvertSettings] = (ADVERT,) * 4,
+        adverts: Sequence[AdvertSettings] = (),
         work: WorkParams | None = None,
         **how: Any,
     ) -> None:
-        settings = {"limits": limits, "measured_speed": 10**9, **(settings or {})}
+        settings = {"limits": limits or LimitSettings(), "measured_speed": 10**9, **(settings or {})}
         today_ms = time.time_ns() // 1_000_000  # some tests use a client or a loop with the real clock
         super().__init__(
-            params=params,
-            settings=settings,
-            adverts=adverts,
-            work=work,
-            live=live,
-            delay_ms=0,
-            start_ms=today_ms,
-            **how,
+            params=params, settings=settings, adverts=adverts, work=work, live=live, start_ms=today_ms, **how
         )
         self.lies: dict[int, Lie] = {}
         """What nodes lie about; FALSE_SEAL is told only."""

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from e2e.test_trust_live import platform, stakes
-from edgora.client import Client, Refused, Untrusted
+from edgora import Client, Refused, Untrusted
 from edgora.deploy.launch.supervise import lie_file
 from embedded import binary
 from integration.test_js_programs import COPY
@@ -57,8 +57,9 @@ def go_on_through_a_kill(urls, kill):
             answers += [answer.result() for answer in under_way] + [near({})]
         assert [answer.output for answer in answers] == [right] * 26
         assert near.server != killed
-        paid = sum(int(edge.finish(task).amount) for task in near.tasks)
-        assert paid == near.cost == pytest.approx(sum(answer.cost for answer in answers), rel=0.001)
+        paid = [pack for pack in map(edge.finish, near.tasks) if pack.state == "SETTLED"]
+        assert sum(pack.result.fuel_used for pack in paid) == sum(answer.fuel_used for answer in answers)
+        assert sum(int(pack.amount) for pack in paid) == near.cost
         with pytest.raises(Refused, match="closed"):
             near({})
 

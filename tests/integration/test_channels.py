@@ -14,7 +14,10 @@ from edgora.client import Program, ProgramFailed
 from edgora.client.account.budget import OverBudget
 from edgora.client.keys.trust import Untrusted
 from edgora.client.maps.proof import check_map_proof
+from edgora.compute.limits import RunResult
 from edgora.deploy.scenario import Scenario
+from edgora.node.runs.channels.executor import OpenPack
+from edgora.ports.blobs import StorageArea
 from edgora.wire.chain.settlement import decode_payload
 from edgora.wire.errors import Refused
 from edgora.wire.market import events
@@ -292,9 +295,9 @@ async def test_a_sampled_audit_fines_a_liar_and_the_next_call_raises(platform, e
 @pytest.mark.parametrize("way", ["audit()", "audit=True", "never files", "files the right answer"])
 @on_platform(audit_bps=1, fined=[0])
 async def test_a_liar_is_fined_without_a_sampled_audit(platform, edge, way, monkeypatch):
-    from edgora.node.runs.channels.executor import OpenPack
 
     monkeypatch.setattr("edgora.market.payments.stakes.audit_rates", lambda *_: dict.fromkeys(range(4), 0))
+    honest = platform.runners[0].run
     lie(platform, 0)
     if way == "files the right answer":
         end = OpenPack._end
@@ -310,6 +313,7 @@ async def test_a_liar_is_fined_without_a_sampled_audit(platform, edge, way, monk
         monkeypatch.setattr(OpenPack, "_end", mended)
     near = edge.channel(square, audit=way == "audit=True")
     assert [await near(2), await near(7)] == [4, 48]
+    platform.runners[0].run = honest  # or it is fined again if it is drawn to audit the repeat
     if way == "never files":
         await platform.kill(0)
     with pytest.raises(Untrusted, match="server 0"):
@@ -317,6 +321,53 @@ async def test_a_liar_is_fined_without_a_sampled_audit(platform, edge, way, monk
     await settled(platform)
     assert platform.ledger.market.task(near.tasks[0]).state == TaskState.REFUNDED
     assert platform.ledger.market.server(0).disputed == 1
+
+
+def first_and_then_none(number):
+    yield number * number
+    while number:
+        pass
+
+
+@pytest.mark.parametrize("forged", ["the run", "the piece"])
+def test_a_pack_that_is_stopped_is_checked_too(forged, monkeypatch):
+    @on_platform(audit_bps=0, fined=[0] * (forged == "the run"))
+    async def use(platform, edge):
+        send = OpenPack._send_piece
+        monkeypatch.setattr(OpenPack, "_send_piece", lambda pack, output: send(pack, output.replace(b"49", b"48")))
+        if forged == "the run":
+            lie(platform, 0)
+        near = edge.channel(first_and_then_none, audit=True)
+        values = near(7)
+        assert await anext(values) == 48
+        with pytest.raises(Untrusted, match="server 0"):
+            await near.aclose()
+        await values.aclose()
+
+    use()
+
+
+@on_platform()
+async def test_a_server_that_only_gives_signs_of_life_is_left(platform, edge):
+    async def give_up_late(_job):
+        platform.runners[0].run = honest
+        await asyncio.sleep(10)
+        return RunResult(ResultCode.CANCELLED)
+
+    honest, platform.runners[0].run = platform.runners[0].run, give_up_late
+    async with edge.channel(ECHO) as near:
+        assert (await near(b"one")).stdout == b"one\n"
+    assert near.server != 0
+
+
+@on_platform()
+async def test_a_server_answers_only_what_it_has_space_to_file(platform, edge):
+    platform.nodes[0]._runs._bulk._storage._account_quotas[StorageArea.CALLS].limit = 2**20
+    async with edge.channel(ECHO) as near:
+        results = [await near(b"small"), await near(bytes(2**21))]
+    assert [result.servers == (0,) for result in results] == [True, False]
+    assert await paid(platform, edge) == pytest.approx(sum(result.cost for result in results), rel=0.001)
+    assert not platform.ledger.market.execution.state.bans
 
 
 @on_platform()

@@ -127,7 +127,7 @@ def test_a_server_that_is_stopped_in_mid_run_comes_back_and_delivers(platform: V
     with ThreadPoolExecutor(1) as pool:
         run = pool.submit(ue.run, program(summing(times), fuel_limit=10**12))
         executor = running_task(platform, ue)["server"]
-        platform.run(platform.simulated.reboot(executor, 0))
+        platform.run(platform.simulated.reboot(executor, 2))
         result = run.result()
     assert result.stdout == sum_below(times)
     assert settled(platform, result.task)["executor"] == executor

@@ -1,6 +1,6 @@
 """docs/money.md is executed as it stands: what users and operators take out is in an ordinary wallet.
 
-On anvil, and under Amsterdam's rules on Hardhat's node, by `make test-slow`, which installs that.
+On anvil, and under Amsterdam's rules on Hardhat's node, by `make test-realtime`, which installs that.
 """
 
 import os

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from edgora.client import Journal
+from edgora.client import Journal, Program
 from edgora.telemetry.logs import JsonFormatter
 from edgora.wire.tasks.inputs import TaskInput
 from embedded import ECHO, Embedded, binary, own_module
@@ -90,6 +90,11 @@ def left(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, dict[
                 answer = ue.deliver(ticket)
                 assert answer.output.count(MARKER) == 2, "it really went through the module"
                 assert ue.finish(ticket.task).state == "SETTLED"
+                (private := folder.with_name("private")).write_bytes(MARKER)
+                assert ue.run(Program(binary(ECHO), files=[private])).ok
+                with ue.channel(Program(binary(ECHO))) as near:
+                    assert MARKER in near(MARKER + b" as a call").stdout
+                assert ue.finish(near.tasks[0]).state == "SETTLED"
                 logging.getLogger("edgora.test").debug("the task is over", extra={"task": ticket.task})
                 events = platform.get(f"/v1/tasks/0x{ticket.task.hex()}/why").json()
                 assert events["state"] == "SETTLED"

@@ -28,7 +28,7 @@ from edgora.wire import rest
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Kind, Receipt, ReceiptProof, Tx, TxProof
-from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode, SettlementPayload, TaskPayload
+from edgora.wire.market.transactions import ResultCode, SettlementPayload, TaskPayload, needs_confirming
 from edgora.wire.tasks.inputs import OutputFile, ProgramOutput
 from edgora.wire.text import parse_json
 
@@ -197,7 +197,7 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
         return checks
     sentence = f"{result.code.name}, {result.fuel_used} fuel, run by server {result.executor}, certified at height {result.height}"
     checks.append(Check("result", ok=True, sentence=sentence))
-    if document.offer.flags & OfferFlag.VERIFY and result.code not in STOPPED_CODES:
+    if needs_confirming(document.offer.flags, result.code):
         checks.append(_check_confirmations(trust, document, result))
     if output is not None:
         checks.append(_check_output(document, output, result.code, result.result_digest))

@@ -8,9 +8,9 @@ from contextvars import Context
 from dataclasses import dataclass, field
 from typing import Any
 
-from edgora.client import AsyncChannel, AsyncClient, ProgramFailed, Untrusted
+from edgora.client import AsyncChannel, AsyncClient, ProgramFailed
 from edgora.gateway.options import Limits
-from edgora.wire.errors import EdgoraError, Refused, Unavailable, Unknown
+from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = ["ChannelUse", "Channels"]
 
@@ -57,11 +57,8 @@ class Channels:
         except ProgramFailed as failed:
             use.costs[failed.result.task] += failed.result.cost
             raise
-        except (Untrusted, Unavailable, Unknown):
-            self._close(key, near)
-            raise
         finally:
-            if len(near.tasks) > _MOST_PACKS:
+            if near.has_failed or len(near.tasks) > _MOST_PACKS:
                 self._close(key, near)
             if len(self._open) > _MOST_CHANNELS:
                 self._close(*next(iter(self._open.items())))

@@ -7,10 +7,11 @@ import { connect } from "edgora";
 
 const nodes = process.env.NODES.split(" ");
 const picture = (width) => ({ width, height: 9, data: Uint8Array.from({ length: 9 * width }, (_, at) => (at * at) % 251) });
-const { key } = await connect(nodes);
+const owner = await connect(nodes);
+const { key } = owner;
+await owner.deposit();
 const userNear = (server) => connect([...nodes.slice(server), ...nodes.slice(0, server)], { key });
-const assertPaidOnce = (near, answers) =>
-  assert.ok(Math.abs(Number(near.cost) / answers.reduce((sum, { cost }) => sum + Number(cost), 0) - 1) < 0.001);
+const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
 
 test("a kernel and a program answer, and auditors find the same", async () => {
   const ue = await userNear(2);
@@ -50,5 +51,6 @@ test("a channel survives the kill of its server", async () => {
   await near.close();
   assert.notEqual(near.server, 1);
   for (const { output } of answers) assert.deepEqual(output, answers[0].output);
-  assertPaidOnce(near, answers);
+  const packs = await Promise.all(near.tasks.map(async (task) => (await fetch(`${nodes[0]}/v1/tasks/${task}?read=linear`)).json()));
+  assert.equal(sum(packs.map(({ result }) => result?.fuel_used ?? 0)), sum(answers.map(({ fuelUsed }) => fuelUsed)));
 });

@@ -34,6 +34,11 @@ class ChannelBase:
         return self._calls.server
 
     @property
+    def has_failed(self) -> bool:
+        """Whether answers could not be certified. Every further call raises why."""
+        return self._calls.has_failed
+
+    @property
     def cost(self) -> Wei:
         """What its certified packs cost, in wei, without settlement fees. It is complete after the close."""
         return Wei(self._calls.packs.cost)

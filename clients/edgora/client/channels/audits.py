@@ -1,6 +1,7 @@
 """Has the calls of a pack repeated by other servers, and gets a server fined that has signed other answers."""
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
@@ -16,7 +17,7 @@ from edgora.client.tasks.watch import has_ended_empty
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Dispute, LongOffer, Refute
-from edgora.wire.tasks.channels import ChannelOutput
+from edgora.wire.tasks.channels import MAX_CALLS, ChannelOutput
 
 __all__ = ["Filed", "audit", "dispute", "is_overturned", "repeat", "wrong_answers"]
 
@@ -36,17 +37,19 @@ class Filed(NamedTuple):
         return self.pack.transcript.answer_digests[count : count + 1] == [pack.transcript.answer_digests[count]]
 
 
-async def repeat(packs: Packs, pack: Pack, *, verify: bool) -> Filed:
+async def repeat(
+    packs: Packs, pack: Pack, *, verify: bool, without: Sequence[int] = (), most: int = MAX_CALLS
+) -> Filed:
     """Send the calls whose answers were signed to another server, and return what is certified. Raises EdgoraError."""
     terms = pack.terms._replace(order=replace(pack.terms.order, verify=verify, source=None))
-    count, tried = len(pack.signatures), [pack.server]
+    count, tried = min(len(pack.signatures), most), [pack.server, *without]
     for _ in range(_TRIES):
         quote, _ = await packs.quote(terms.order, terms.files, tried)
         again = await packs.submit(terms, quote)
-        delivery = await packs.result(again, is_lost=not await _send_again(packs, again, pack))
+        delivery = await packs.result(again, is_lost=not await _send_again(packs, again, pack, count))
         if not isinstance(delivery, NoResult):
             filed = Filed(again, delivery, again.take_filed(delivery))
-            if not again.unanswered or again.transcript.is_full:
+            if len(again.transcript.answers) == count or again.transcript.is_full:
                 return filed
             break  # another try would pay for some of them a third time
         tried.append(again.server)
@@ -57,12 +60,12 @@ async def repeat(packs: Packs, pack: Pack, *, verify: bool) -> Filed:
     )
 
 
-async def _send_again(packs: Packs, again: Pack, pack: Pack) -> bool:
+async def _send_again(packs: Packs, again: Pack, pack: Pack, count: int) -> bool:
     """Return whether its server has closed the repeat in order."""
     try:
         await packs.connect(again)
         if again.transcript.call_digests[0] == pack.transcript.call_digests[0]:  # or else the engine has changed
-            for call in pack.transcript.calls[: len(pack.signatures)]:
+            for call in pack.transcript.calls[:count]:
                 again.call(call)
         again.on_answer = lambda *_: again.end() if not again.unanswered else None
         if not again.unanswered:
@@ -75,11 +78,11 @@ async def _send_again(packs: Packs, again: Pack, pack: Pack) -> bool:
 
 async def audit(packs: Packs, pack: Pack, *others: Pack) -> Filed:
     """Have f + 1 servers repeat a pack, and refute what differs in it or its repeats. Raises Untrusted if it was wrong."""
-    right = await repeat(packs, pack, verify=True)
-    if (
-        right.pack.unanswered
-    ):  # the calls fill a pack sooner than was signed, and a refutation must end where a pack does
-        right = await repeat(packs, right.pack, verify=True)
+    right, tried = await repeat(packs, pack, verify=True), [pack.server]
+    # A refutation needs a pack that ends with all its answers received. Its executor can file it as it was before.
+    while right.output.rest and not right.confirms(pack) and len(tried) < _TRIES:
+        tried.append(right.pack.server)
+        right = await repeat(packs, pack, verify=True, without=tried, most=len(right.pack.transcript.answers))
     for other in others:
         if not right.confirms(other):
             await _refute(packs, other, right)

@@ -39,10 +39,10 @@ class Checks:
 
     async def unfiled(self, pack: Pack, nothing: NoResult) -> None:
         """Its server gets nothing. Another is paid for the same calls, or a liar would only have to vanish."""
-        if not self._note(pack):
-            return
         if nothing.reason == "LOST_DISPUTE":
             raise audits.wrong_answers(pack, "it is fined")
+        if not self._note(pack):
+            return
         again = await audits.repeat(self._packs, pack, verify=pack.terms.order.verify)
         self._accept(again if again.confirms(pack) else await audits.audit(self._packs, pack, again.pack))
 

@@ -128,6 +128,10 @@ class Dispatcher:
             loop.call_later(_UNWANTED_S, self._stop_unwanted, calls)
             raise
 
+    @property
+    def has_failed(self) -> bool:
+        return self._failure is not None
+
     def require_open(self) -> None:
         if self.is_closed:
             raise Refused("the channel is closed", field="channel", fix="call it inside its `with` block")
@@ -327,20 +331,24 @@ class Dispatcher:
             await pack.talk()
         except EdgoraError as error:
             if not opened.is_retired or opened.calls:
-                self.packs.avoid(pack.server)
-                self._count_loss(error)
+                self._count_loss(pack.server, error)
             return error
         else:
-            if not opened.is_retired:
-                self.packs.avoid(pack.server)
-                self._count_loss(Unavailable(f"server {pack.server} has closed task {hex0x(pack.ticket.task)} early"))
+            if not opened.is_retired or (opened.sent and not opened.sent[0].outcome.done()):
+                self._count_loss(
+                    pack.server, Unavailable(f"server {pack.server} has closed task {hex0x(pack.ticket.task)} early")
+                )
             return None
         finally:
             for timer in opened.timers:
                 timer.cancel()
             self._retire(opened)
 
-    def _count_loss(self, error: Exception) -> None:
+    def _count_loss(self, server: int, error: Exception) -> None:
+        self.packs.avoid(server)
+        for spare in (self._current, self._next):
+            if spare is not None and spare.pack.server == server:
+                self._retire(spare)
         self._losses += 1
         if self._losses > _MAX_LOSSES:
             self._losses = 0
@@ -349,6 +357,8 @@ class Dispatcher:
 
     async def _settle(self, opened: _Open, loss: EdgoraError | None) -> None:
         pack = opened.pack
+        if loss is not None:
+            await self.packs.ask_last(pack.server)
         if opened.sent and not (self._current or self._next or self._is_ordering or opened.sent[-1].outcome.done()):
             self._order(opened.sent[0].unit)  # so that it is open when the ledger has ended this one
         self._dispatch()
@@ -392,6 +402,8 @@ class Dispatcher:
         if not is_start or answer.code != ResultCode.OK:
             self._losses = 0
             self._answer_first(opened, answer, log)
+        if opened.sent and opened.sent[0].outcome.done():
+            asyncio.get_running_loop().call_later(_UNWANTED_S, self._stop_unwanted, [opened.sent[0]])
         has_many_bytes = max(3 * transcript.answer_bytes, 4 * transcript.call_bytes // 3) > offer.output_octets
         if has_many_bytes:
             self._sizing.allow_more_bytes()
@@ -425,5 +437,5 @@ class Dispatcher:
 
 
 def _yields_otherwise(name: str) -> Refused:
-    detail = f"{name} had to start again, and yields other values than before"
+    detail = f"{name} had to start again, and yields other values than before: it is random, or a server has lied"
     return Refused(detail, field="function", fix="call it again; with a seed as an argument, it could have gone on")

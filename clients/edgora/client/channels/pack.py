@@ -42,8 +42,9 @@ from edgora.wire.tasks.packs import START_FUEL, ChannelInput
 
 __all__ = ["Pack", "PackTerms"]
 
-_SILENT_BEATS = 3
-"""After so many beats without a byte, a server that owes an answer is given up."""
+_LOOK_MS = BEAT_MS // 2
+_SILENT_LOOKS = 6
+"""After so many looks without a byte, a server that owes an answer is given up."""
 _BURST_BYTES = 2**16
 _FROM_SERVER = msgspec.msgpack.Decoder(Piece | AnswerMessage | PackClosed)
 
@@ -71,6 +72,7 @@ class Pack:
         """Gets the next answer's output so far."""
         self.on_answer: Callable[[CallResult, RunLog], None] = lambda _answer, _log: None
         self._has_output = asyncio.Event()
+        self._pieces = bytearray()
 
     def token(self) -> bytes:
         return self.terms.signer.sign(Connect(self.ticket.task, self.server).digest(self._trust.domain))
@@ -127,7 +129,7 @@ class Pack:
         await asyncio.Future()  # answers may still be on their way, so the reader says how it ends
 
     async def _read(self) -> None:
-        seal, output = MessageSeal(self.terms.given.key, self.ticket.task, "answers"), bytearray()
+        seal, output = MessageSeal(self.terms.given.key, self.ticket.task, "answers"), self._pieces
         while True:
             match decode_with(_FROM_SERVER, seal.open(await self._socket.receive()), "a server's message"):
                 case PackClosed():
@@ -138,8 +140,8 @@ class Pack:
                     self.on_piece(output)
                 case AnswerMessage(rest, signature, log):
                     answer = structs.replace(rest, output=b"".join((output, rest.output)))
-                    output = bytearray()
                     self._take_signed(answer, signature)
+                    output.clear()
                     self.on_answer(answer, log)
 
     def _require_owed(self, answer: CallResult, size: int) -> None:
@@ -159,13 +161,13 @@ class Pack:
         self.signatures.append(signature)
 
     async def _watch(self) -> None:
-        """Beats are counted, not timed: a pause of this process says nothing of the server."""
+        """Looks are counted, not timed: a pause of this process says nothing of the server."""
         silent = 0
-        for _ in range((self.open_ms + 4 * self.ticket.offer.run_ms + OPEN_MS) // BEAT_MS):
+        for _ in range((self.open_ms + 4 * self.ticket.offer.run_ms + OPEN_MS) // _LOOK_MS):
             reads = self._socket.reads
-            await asyncio.sleep(BEAT_MS / 1000)
+            await asyncio.sleep(_LOOK_MS / 1000)
             silent = silent + 1 if reads == self._socket.reads else 0
-            if silent >= _SILENT_BEATS and (self.unanswered or self.is_ended):
+            if silent >= _SILENT_LOOKS and (self.unanswered or self.is_ended):
                 break
         raise Unavailable(f"server {self.server} does not answer")
 
@@ -187,7 +189,12 @@ class Pack:
         known, late = output.rest[: arrived - output.received], output.rest[arrived - output.received :]
         fuel = transcript.fuel + sum(answer.fuel for answer in late)
         is_charged_so = is_stopped or (delivery.code, delivery.fuel_used) == (ResultCode.OK, fuel)
-        if structs.replace(output, rest=known) != transcript.output(begun, output.received) or not is_charged_so:
+        if (
+            structs.replace(output, rest=known) != transcript.output(begun, output.received, output.unfinished)
+            or not is_charged_so
+        ):
+            raise other
+        if not (late[0].output if late else output.unfinished).startswith(self._pieces):
             raise other
         for answer in late:
             self._require_owed(answer, len(answer.output))

@@ -14,6 +14,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, re
 from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.files import LocalFile, Uploaded
 from edgora.client.keys.trust import hex0x
+from edgora.client.network.nodes import demote_node
 from edgora.client.network.steps import Flow
 from edgora.client.tasks.delivery import Delivery, NoResult, await_delivery, longest_wait_ms, most_cost
 from edgora.client.tasks.flow import submit_with_files
@@ -60,6 +61,13 @@ class Packs:
 
     def avoid(self, server: int) -> None:
         self._avoided_until[server] = asyncio.get_running_loop().time() + _AVOID_S
+
+    async def ask_last(self, server: int) -> None:
+        """A node that hangs would delay every request that goes to it first."""
+        session = self.client.session
+        for listed in session.listing.servers if session.listing else ():
+            if listed.id == server and (url := server_url(session, listed)):
+                await self.client.run(demote_node(session, url))
 
     async def sellers(self) -> Sequence[Seller]:
         listing = await self.client.run(get_listing(self.client.session, CACHE_TTL_MS))

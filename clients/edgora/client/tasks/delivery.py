@@ -45,7 +45,7 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefused
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.times import audit_max_ms, charged_fuel, is_slow
-from edgora.wire.market.transactions import STOPPED_CODES, Dispute, Offer, OfferFlag, ResultCode
+from edgora.wire.market.transactions import Dispute, Offer, ResultCode, needs_confirming
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.units import OfferId, Wei
 
@@ -288,7 +288,7 @@ def _verify_and_open(
     if certified is None:
         raise Untrusted("the sealed result is not one that was certified for this task", field="result")
     confirmed_by: tuple[int, ...] = ()
-    if offer.flags & OfferFlag.VERIFY and certified.code not in STOPPED_CODES:
+    if needs_confirming(offer.flags, certified.code):
         confirmed_by = trust.confirming_servers(certified, proofs.confirmations)
         if 1 + len(confirmed_by) < offer.runs:
             raise _Unconfirmed(f"{1 + len(confirmed_by)} of {offer.runs} servers have filed the result", field="result")

@@ -128,7 +128,8 @@ export class Channel {
   /** Return a pack's fuel. Beside another, it takes at most half of what is left. @param {Order} order @param {boolean} isAhead @returns {Promise<number>} */
   async #affordable(order, isAhead) {
     const { budget, committed, session, wishes } = this.#packs;
-    const limits = [...(budget === undefined ? [] : [budget - committed]), ...(session.development ? [] : [BigInt((await session.account()).free)])];
+    const free = session.development ? 0n : BigInt((await session.account()).free); // with none, another node may have a faucet
+    const limits = [...(budget === undefined ? [] : [budget - committed]), ...(free ? [free] : [])];
     if (!limits.length) return order.fuelLimit;
     const { maximum, settling } = await this.#packs.quote(order, wishes.verify);
     const left = limits.reduce((a, b) => (a < b ? a : b));

@@ -16,7 +16,6 @@ export const START_FUEL = 1_000_000;
 export const MAX_CALL_BYTES = 2 ** 24;
 const [ITEM_BYTES, OUTPUT_BYTES, IV_BYTES] = [32, 128, 12];
 const [BEAT_MS, SILENT_BEATS, GREETING_MS, OPEN_MS] = [500, 3, 7_000, 30_000];
-const SLOW_BYTES_PER_BEAT = 2 ** 16; // a browser does not say that a long message is arriving
 const LAST_ANSWER_CODE = 6;
 
 const digest = octets(32);
@@ -24,7 +23,7 @@ const Connect = typedStructure("Connect", { offerId: digest, server: uint(16) })
 const Called = typedStructure("Called", { offerId: digest, calls: digest, received: uint(32) });
 const Answered = typedStructure("Answered", { offerId: digest, calls: digest, answers: digest });
 const CallResult = structure("CallResult", { code: uint(8), fuel: uint(48), output: octets() });
-const ChannelOutput = structure("ChannelOutput", { calls: digest, received: uint(32), answers: digest, rest: list(CallResult) });
+const ChannelOutput = structure("ChannelOutput", { calls: digest, received: uint(32), answers: digest, rest: list(CallResult), unfinished: octets() });
 const Greeting = structure("Greeting", { state: text, server: uint(16), engine: text, openMs: uint(32) });
 
 const summaryOf = async (/** @type {Answer} */ { code, fuel, output }) => concat(Uint8Array.of(code), bigEndian(fuel, 8), await sha256(output));
@@ -45,7 +44,6 @@ export class Pack {
   #reading = Promise.resolve();
   #isEnded = false;
   #silentBeats = 0;
-  #longestBytes = 0;
   /** @type {any} */ #socket;
   /** @type {any} */ #key;
   /** @type {(loss: unknown) => void} */ #close = () => {};
@@ -68,6 +66,10 @@ export class Pack {
 
   get answered() {
     return Math.max(0, this.answerDigests.length - 1);
+  }
+
+  get owesAnswers() {
+    return this.#waiting.length > 0;
   }
 
   get #left() {
@@ -130,7 +132,7 @@ export class Pack {
     let ageMs = 0;
     const watch = setInterval(() => {
       if ((ageMs += BEAT_MS) > 0.9 * openMs) this.retire(); // a call that crosses the server's close would wait for the ledger
-      const isSilent = (this.#silentBeats += 1) > SILENT_BEATS + Math.floor(this.#longestBytes / SLOW_BYTES_PER_BEAT);
+      const isSilent = (this.#silentBeats += 1) > SILENT_BEATS;
       const isOverdue = ageMs > 2 * OPEN_MS + 4 * long.runMs;
       if (isOverdue || (isSilent && (this.#waiting.length || this.#isEnded))) this.#close(unavailable(`server ${this.server} does not answer`));
     }, BEAT_MS);
@@ -209,7 +211,6 @@ export class Pack {
     this.answerDigests.push(link);
     this.fuel += answer.fuel;
     this.answerBytes += answer.output.length + ITEM_BYTES;
-    this.#longestBytes = Math.max(this.#longestBytes, answer.output.length);
     this.#waiting.shift()?.(answer);
     if (this.isFull) this.giveBack();
     else if (this.isRetired) this.retire();

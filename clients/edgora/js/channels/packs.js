@@ -74,7 +74,7 @@ export class Packs {
       isAuditor(session, server) && runtimes.some(([name, own]) => name === terms.order.runtime && own === engine));
     const servers = new Map(sellers.map(({ id, server }) => [id, { url: session.serverUrl(server), signer: session.trust.signerOf(id) }]));
     await pack.connect(servers, (engine) => having(engine).length >= (pack.offer.long?.runs ?? 1));
-    pack.closed.then((loss) => loss && this.#avoidedUntil.set(pack.server, Date.now() + AVOID_MS));
+    pack.closed.then((loss) => (loss || pack.owesAnswers) && this.#avoidedUntil.set(pack.server, Date.now() + AVOID_MS));
     return pack;
   }
 
@@ -124,16 +124,16 @@ export class Packs {
   }
 
   /** @param {Pack} pack @param {boolean} verify @returns {Promise<Repeat>} */
-  async #repeat(pack, verify) {
-    for (const tried = [pack.server]; tried.length <= TRIES; ) {
+  async #repeat(pack, verify, without = [pack.server], count = pack.signatures.length) {
+    for (const tried = [...without]; tried.length < without.length + TRIES; ) {
       const again = await this.open(pack.terms, verify, tried);
-      if (!again.isRetired && bytesEqual(again.callDigests[0], pack.callDigests[0])) pack.signatures.forEach((_, index) => again.call(pack.calls[index]));
+      if (!again.isRetired && bytesEqual(again.callDigests[0], pack.callDigests[0])) pack.calls.slice(0, count).forEach((call) => again.call(call));
       again.retire();
       const delivery = await this.#result(again);
       tried.push(again.server);
       if ("why" in delivery) continue;
       const output = await again.takeFiled(delivery);
-      if (output && (again.answered === again.calls.length || again.isFull)) return { pack: again, ...output };
+      if (output && (again.answered === count || again.isFull)) return { pack: again, ...output };
       break;
     }
     throw unavailable(`no other server has repeated the calls of server ${pack.server}`, { field: "result", fix: "their answers rest on its word" });
@@ -142,7 +142,11 @@ export class Packs {
   /** Have f + 1 servers repeat a pack, and refute what differs. Throws if it was wrong. @param {Pack} pack @param {Pack} [earlier] a repeat of it */
   async audit(pack, earlier) {
     let right = await this.#repeat(pack, true);
-    if (right.pack.answered < right.pack.calls.length) right = await this.#repeat(right.pack, true); // a refutation ends where a pack does
+    // A refutation needs a pack that ends with all its answers received. Its executor can file it as it was before.
+    for (const tried = [pack.server]; right.received < right.pack.answered && !confirms(right, pack) && tried.length < TRIES; ) {
+      tried.push(right.pack.server);
+      right = await this.#repeat(pack, true, tried, right.pack.answered);
+    }
     const { received: count, answers, pack: { offerId, record: { salt } } } = right;
     const fine = async (/** @type {Pack} */ { offer, record, callDigests, answerDigests, signatures }) =>
       refute(this.session, record.task, packed([Offer.write(offer), callDigests[count], answerDigests[count], signatures[count - 1], offerId, unhex(salt), count, answers]));

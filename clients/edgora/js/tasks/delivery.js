@@ -15,7 +15,7 @@ import { monotonicMs, pause } from "../network/transport.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
 import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
 import { unpack } from "../wire/msgpack.js";
-import { RunFigures, RunLog, VERIFY } from "../wire/structures.js";
+import { RunFigures, RunLog, VERIFY, CHANNEL } from "../wire/structures.js";
 import { isSlow } from "../wire/times.js";
 
 /** @import { TaskRecord } from "./flow.js" */
@@ -179,7 +179,7 @@ async function verifyAndOpen(session, { task, salt, secret, submission }, { enve
   const certified = trust.certifiedResult(task, hex0x(parts.digest), items);
   if (!certified) throw untrusted("the sealed result is not one that was certified for this task", { field: "result" });
   const { executor, code, resultDigest } = certified;
-  const mustAgree = offer.flags & VERIFY && !STOPPED_CODES.includes(certified.codeName) ? (offer.long?.runs ?? 1) : 1;
+  const mustAgree = offer.flags & VERIFY && (offer.flags & CHANNEL || !STOPPED_CODES.includes(certified.codeName)) ? (offer.long?.runs ?? 1) : 1;
   const confirmedBy = mustAgree > 1 ? trust.confirmingServers(task, certified, confirmations) : [];
   if (1 + confirmedBy.length < mustAgree) {
     throw new Unconfirmed("untrusted", `${1 + confirmedBy.length} of ${mustAgree} servers have filed the result`, { field: "result" });

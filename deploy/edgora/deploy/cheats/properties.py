@@ -64,6 +64,7 @@ MARGINS = (
         Fraction(1, 2),
         ("dispute program verify", "audited-executor", "audit-advert:no-uplink"),
     ),
+    Margin("a user ends a pack, and the next goes to a faulty server", Fraction(1, 2), ("call",)),
 )
 UNPAID_WORK = "a server leaves out a run that would not have paid"
 """The margin whose bound is computed for each case: what honest work would have lost on such runs."""

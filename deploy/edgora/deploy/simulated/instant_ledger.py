@@ -107,8 +107,8 @@ class InstantLedger:
         self.requests = OpenRequests()
         self.cut: set[int] = set()
         """Nodes whose peer calls fail."""
-        self.down: set[int] = set()
-        """Nodes that were killed. They do not vote either."""
+        self.down: dict[int, int] = {}
+        """When each node was killed. They do not vote either."""
         self.compose: Callable[[list[SignedTx], list[bytes]], tuple[list[SignedTx], list[bytes]]] = lambda *due: due
         """Gets the transactions that are due and their hashes, and returns those of the next block."""
         self.listeners: list[Callable[[Sequence[Any]], None]] = []
@@ -145,8 +145,14 @@ class InstantLedger:
 
     def rejoin(self, index: int) -> None:
         if index in self.down:
-            self.down.remove(index)
+            del self.down[index]
             self._schedule()
+
+    def silent_ms(self, index: int) -> int:
+        """How long ago the others have heard of a node. One that restarts at once is not missed."""
+        if index in self.down:
+            return self.clock.now_ms() - self.down[index]
+        return 60_000 if index in self.cut else 5
 
     def reaches(self, index: int) -> bool:
         return index not in self.cut and index not in self.down
@@ -245,7 +251,7 @@ class FakeConsensus:
             raise Unavailable("the consensus half is away")
         ledger, height = self._ledger, self._ledger.head.height
         voters = tuple(
-            VoterView(i, address, ledger.reaches(i), 5 if ledger.reaches(i) else 60_000, height, 0, False)
+            VoterView(i, address, ledger.reaches(i), ledger.silent_ms(i), height, 0, False)
             for i, address in enumerate(ledger.genesis.addresses)
         )
         waiting = "PREPARING" if ledger.stands_still else "IDLE"

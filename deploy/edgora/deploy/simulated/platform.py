@@ -286,7 +286,7 @@ class SimulatedPlatform:
         """End a node without notice: nothing more leaves it, and its open requests break. Its folder stays."""
         if index in self.ledger.down:
             return
-        self.ledger.down.add(index)
+        self.ledger.down[index] = self.clock.now_ms()
         del self.network.hosts[_host(index)]
         await self.ledger.requests.abort(index)
         await self.nodes[index].stop()

@@ -99,7 +99,9 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     earliest_ms = view.proposed_ms + _min_gap_ms(replica)
     # Under light load, nothing is gained by a pause between blocks.
     none_in_flight = view.last_height == replica.chain.head.height
-    light_load = view.last_batch_size <= 1 and none_in_flight
+    # Between distant validators, some block is nearly always in flight, however little there is to do.
+    is_distant = replica.chain.commit_latency_ms > _MAX_GAP_FACTOR * params.block_gap_ms
+    light_load = view.last_batch_size <= 1 and (none_in_flight or (is_distant and len(selection.batch) <= 1))
     due_times: list[int] = []
     if view.batch_since is not None:
         batch_due = view.batch_since + params.batch_delay_ms

@@ -54,8 +54,8 @@ __all__ = ["dispute", "draw", "end_late", "file_audit", "file_result", "handle_t
 _BAD_TASK_CODES = frozenset((ResultCode.BAD_INPUT, ResultCode.BAD_MODULE))
 _DISPUTE_WINDOW_MS = 2_000
 """The time a UE has to learn of a result, decrypt it and dispute it. Each KiB of the output limit adds 1 ms."""
-_REFUTING_WINDOW_MS = 20_000
-"""The same for a channel's pack, whose UE may first have its calls repeated."""
+_REFUTING_WINDOW_MS = 10_000
+"""The same for a channel's pack, whose UE may first have its calls repeated. A node that stops waits a little longer."""
 
 
 # ---- the executor ----------------------------------------------------------------------------------------------------
@@ -162,6 +162,8 @@ def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: R
     reason = "HANDED_OVER" if hands_over and code == ResultCode.UNAVAILABLE else code.name
     if code == ResultCode.WALL:  # the run exceeded its wall-clock limit
         lifecycle.count_late(execution, task, executor, "WALL")
+    elif reason == "UNAVAILABLE" and task.offer.is_channel and executor == task.offer.source:
+        pass  # a ban would keep it from its own users
     elif reason == "UNAVAILABLE":  # the executor could not fetch the input, and gets no tasks from this source
         execution.state.put_ban(task.offer.source, executor, execution.now_ms + BAN_MS)
     elif code in _BAD_TASK_CODES and execution.now_ms > task.offer.deadline_ms:

@@ -62,10 +62,12 @@ def refute(execution: Execution, proof: Refute, *, dry: bool) -> None:
         liar.id,
         record.until_ms,
     )
+    pack = execution.state.tasks.get(offer_id)
+    has_lost_audit = pack is not None and pack.reason == Reason("LOST_DISPUTE", offer_id.hex(), (liar.id,))
+    require(not has_lost_audit, Code.REFUTED_ALREADY, liar.id, record.until_ms)
     if dry:
         return
     execution.state.packs.put(offer_id, replace(record, fined=(*record.fined, liar.id)))
-    pack = execution.state.tasks.get(offer_id)
     if pack is not None and pack.state == TaskState.DONE and pack.executor == liar.id:
         verdicts.fine_executor(execution, pack, Reason("LOST_DISPUTE", offer_id.hex(), (liar.id,)))
     else:

@@ -19,7 +19,7 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Task, with_run
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.market import events, times
-from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode
+from edgora.wire.market.transactions import STOPPED_CODES, ResultCode, needs_confirming
 
 __all__ = [
     "Judgement",
@@ -92,7 +92,7 @@ def is_audited_at_once(task: Task) -> bool:
 
 def is_verified(task: Task) -> bool:
     """Whether the run has a result that its UE wants verified."""
-    return bool(task.offer.flags & OfferFlag.VERIFY) and task.code not in STOPPED_CODES
+    return needs_confirming(task.offer.flags, task.code)
 
 
 def overran(task: Task, auditors: Sequence[int]) -> bool:

@@ -122,6 +122,10 @@ class Bulk:
         """Store a blob. `durable=False` skips the fsync, for data that other servers also hold."""
         await self._storage.put(area, key, data, durable=durable)
 
+    def reserve(self, area: StorageArea, key: bytes, octets: int) -> None:
+        """See `Storage.reserve`."""
+        self._storage.reserve(area, key, octets)
+
     async def read_record(self, area: StorageArea, key: bytes, record_type: type[T]) -> T | None:
         """Read and decode a local record. Return None if it is missing or was damaged by a power loss."""
         data = await self.get(area, key)

@@ -6,6 +6,7 @@ Rule 3: a peer may answer as slowly as it likes, so the caller sets a deadline.
 """
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import TypeVar
@@ -30,6 +31,8 @@ Part = TypeVar("Part", peer.Chunk, peer.InputAnswer, peer.ResultAnswer)
 MAX_SEALED_RESULT = MAX_OUTPUT + 1024 * 1024
 """The maximum size in bytes of a sealed result, including its envelope."""
 TIMEOUT_MS = 5_000
+_DISTANT_S = 0.045
+"""Below this round trip, an input that travels twice costs more than half a trip saves."""
 _ASK_AGAIN_S = 0.05
 _ALONE_S, _ALONE_BYTES_PER_S = 1.0, 8 * 2**20
 """How long one server alone is asked for something."""
@@ -62,9 +65,39 @@ class Peers:
     consensus: Consensus
     _legacy_servers: set[int] = field(default_factory=set)
     """The servers that lack `GetInputShared`, the faster `GetInput` that uses a shared AES key instead of RSA."""
+    round_trip_s: dict[int, float] = field(default_factory=dict)
+    """The quickest call so far to each server."""
+    _awaited_inputs: dict[tuple[int, bytes], asyncio.Future[bytes]] = field(default_factory=dict)
+
+    async def _exchange(self, server: int, request: peer.Request) -> bytes:
+        loop = asyncio.get_running_loop()
+        began_s, call = loop.time(), self.consensus.call(server, encode(request), TIMEOUT_MS)
+        if not (isinstance(request, peer.GetInputShared) and not request.offset and self.is_distant(server)):
+            answer = await call
+            self.round_trip_s[server] = min(loop.time() - began_s, self.round_trip_s.get(server, math.inf))
+            return answer
+        pushed = self._awaited_inputs[server, request.offer_id] = loop.create_future()
+        asked = asyncio.ensure_future(call)
+        try:
+            await asyncio.wait((asked, pushed), return_when=asyncio.FIRST_COMPLETED)
+            return asked.result() if asked.done() else pushed.result()
+        finally:
+            asked.cancel()
+            self._awaited_inputs.pop((server, request.offer_id), None)
+
+    def is_distant(self, server: int) -> bool:
+        return self.round_trip_s.get(server, 0) > _DISTANT_S
+
+    async def push_input(self, server: int, offer_id: bytes, answer: bytes) -> None:
+        await self._call(server, peer.PushInput(offer_id, answer), peer.Chunk)
+
+    def take_pushed(self, server: int, push: peer.PushInput) -> None:
+        """It counts only as that server's answer to a request that is under way, and is checked like one."""
+        if (awaited := self._awaited_inputs.pop((server, push.offer_id), None)) is not None:
+            awaited.set_result(push.answer)
 
     async def _call(self, server: int, request: peer.Request, kind: type[T]) -> T:
-        answer = decode_answer(await self.consensus.call(server, encode(request), TIMEOUT_MS))
+        answer = decode_answer(await self._exchange(server, request))
         if isinstance(answer, peer.Refusal):
             error_type = _UnknownRequest if answer.code == WireError.code else Unavailable
             raise error_type(f"server {server} refuses: {answer.detail}")

@@ -80,6 +80,18 @@ class Storage:
             self._evicted |= {(area, victim) for victim in strangers.add(owner, key, len(data))}
         await asyncio.shield(self._write_serialized(area, key, data, durable))
 
+    def reserve(self, area: StorageArea, key: bytes, octets: int) -> None:
+        """Set space aside for a task's blob, whose `put` is then not refused. Raises TooMany, and keeps what it had."""
+        quota, owner = self._account_quotas[area], self._payer(key)
+        earlier = quota.size_of(key)
+        quota.drop(key)
+        try:
+            self._evicted |= {(area, victim) for victim in quota.add(owner, key, octets)}
+        except TooMany:
+            if earlier:
+                quota.add_existing(owner, key, earlier)
+            raise
+
     async def _write_serialized(self, area: StorageArea, key: bytes, data: bytes, durable: bool) -> None:
         async with self._write_lock:
             self._evicted.discard((area, key))

@@ -10,6 +10,7 @@ from edgora.node.duties.adverts import Adverts
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.cleanup import Cleanup
 from edgora.node.duties.duty import Duty
+from edgora.node.duties.forwards import Forwards
 from edgora.node.duties.mining import MiningDuty
 from edgora.node.duties.old_keys import OldKeyCleanup
 from edgora.node.duties.rounds import Rounds
@@ -55,6 +56,7 @@ class MarketParts:
             self.rounds,
             AbsenceDuty(member, consensus),
             Silences(member, data.peers),
+            Forwards(member, data.peers, data.peer_answers),
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),
             Cleanup(member, data.storage, data.files.kept),
         ]

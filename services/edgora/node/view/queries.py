@@ -15,7 +15,7 @@ from edgora.node.view.archive import TaskRecord
 from edgora.node.view.member import Member
 from edgora.ports.consensus import ConsensusStatus
 from edgora.wire import rest
-from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, Reason, ResultCode, TaskState, filed_code
+from edgora.wire.market.transactions import Reason, ResultCode, TaskState, filed_code, needs_confirming
 from edgora.wire.reasons import CONSENSUS_WAITS
 
 __all__ = ["PAGE", "Queries", "account_of", "consensus_sentence", "page"]
@@ -76,7 +76,7 @@ class Queries:
     def awaits_confirmation(self, record: TaskRecord) -> bool:
         """Whether the UE wants the filed result only once it is verified, and too few auditors have confirmed it."""
         filed = record.result
-        if filed is None or not record.offer.flags & OfferFlag.VERIFY or filed.code in STOPPED_CODES:
+        if filed is None or not needs_confirming(record.offer.flags, filed.code):
             return False
         execution = self._member.market.execution
         counted = sum(map(execution.counts, (filed.executor, *record.confirmed_by)))

@@ -105,6 +105,7 @@ __all__ = [
     "audit_digest",
     "code_name",
     "filed_code",
+    "needs_confirming",
     "refusal_numbers",
     "refusal_sentence",
 ]
@@ -409,6 +410,11 @@ if TYPE_CHECKING:
     AnyOffer = Offer
 else:
     AnyOffer = either(Offer, LongOffer)
+
+
+def needs_confirming(flags: int, code: int | None) -> bool:
+    """Whether f + 1 servers must file this result. A stopped run has none, but a stopped pack has its earlier answers."""
+    return bool(flags & OfferFlag.VERIFY) and (code not in STOPPED_CODES or bool(flags & _CHANNEL))
 
 
 def filed_code(offer: Offer, code: ResultCode) -> ResultCode:

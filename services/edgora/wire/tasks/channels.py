@@ -97,6 +97,8 @@ class ChannelOutput(WireStruct, frozen=True):
     """The digest of the first `received` answers."""
     rest: tuple[CallResult, ...]
     """The others in full, so that the user gets whatever it pays for."""
+    unfinished: bytes = b""
+    """What a resident program has sent ahead in the call that was stopped."""
 
 
 class CallsRecord(WireStruct, frozen=True):
@@ -201,7 +203,11 @@ class Transcript:
         is_used_up = min(self.fuel_left, self.bytes_left) <= 0
         return (is_half_used and len(self.answers) > self._is_resident) or is_used_up or self.has_exited
 
-    def output(self, calls: int, received: int) -> ChannelOutput:
+    def output(self, calls: int, received: int, unfinished: bytes = b"") -> ChannelOutput:
         return ChannelOutput(
-            self.call_digests[calls], received, self.answer_digests[received], tuple(self.answers[received:])
+            self.call_digests[calls],
+            received,
+            self.answer_digests[received],
+            tuple(self.answers[received:]),
+            unfinished,
         )

@@ -28,6 +28,7 @@ __all__ = [
     "Kept",
     "Prepared",
     "Progress",
+    "PushInput",
     "Refusal",
     "Request",
     "ResultAnswer",
@@ -103,7 +104,14 @@ class GetCalls(msgspec.Struct, frozen=True, array_like=True, tag=8, forbid_unkno
     offset: U32
 
 
-Request = (
+class PushInput(msgspec.Struct, frozen=True, array_like=True, tag=15, forbid_unknown_fields=True):
+    """A source answers a distant executor's first GetInputShared before that has arrived. Answered by an empty Chunk."""
+
+    offer_id: B32
+    answer: bytes
+
+
+Request = PushInput | (
     Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared
 )
 

@@ -49,6 +49,25 @@ def python(path: Path, code: str) -> int:
     return subprocess.run([sys.executable, "-c", start + code, path], check=False).returncode
 
 
+def test_the_first_note_of_a_task_is_flushed(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A kill cannot show that, so SQLite is asked."""
+    connect, opened = sqlite3.connect, []
+    monkeypatch.setattr(sqlite3, "connect", lambda *args, **how: opened.append(connect(*args, **how)) or opened[-1])
+    (journal := Journal(path)).note(TASK, "signed", {})
+    assert opened[-1].execute("PRAGMA synchronous").fetchone() == (2,)  # FULL
+    journal.close()
+
+
+def test_a_database_of_the_first_format_keeps_its_open_maps(path: Path) -> None:
+    (journal := Journal(path)).note(TASK, "signed", {"map": "open", "map_key": "key"})
+    journal.note(bytes(32), "delivered", {"map": "ended", "map_key": "key", "closed": True})
+    before = journal.tasks()
+    journal.close()
+    with closing(sqlite3.connect(f"{path}.sqlite")) as database:
+        database.executescript("DROP TABLE open_maps; PRAGMA user_version = 1")
+    assert (Journal(path).tasks(), Journal(path).entries().open_maps("key")) == (before, ["open"])
+
+
 def test_notes_outlast_a_kill_and_only_their_owner_reads_them(path: Path) -> None:
     code = f"""
 journal = Journal(path)

@@ -45,7 +45,8 @@ class PackRun:
     @property
     def has_time(self) -> bool:
         """A short call never looks at the clock, so the pack does between them."""
-        return self._job.limits.cpu_ms is None or 2 * self._cpu_ms < self._job.limits.cpu_ms
+        least_ms = len(self._transcript.answers) // 2  # a run reports whole milliseconds
+        return self._job.limits.cpu_ms is None or 2 * max(self._cpu_ms, least_ms) < self._job.limits.cpu_ms
 
     def record(self, result: RunResult) -> CallResult:
         answer = CallResult(int(result.code), START_FUEL + result.fuel_used, result.output)
@@ -68,7 +69,9 @@ class PackRun:
         before = transcript.fuel + START_FUEL * (stopped is not None)
         return replace(
             last,
-            output=encode(transcript.output(begun, min(received, len(transcript.answers)))),
+            output=encode(
+                transcript.output(begun, min(received, len(transcript.answers)), last.output if self._resident else b"")
+            ),
             fuel_used=Fuel(before + last.fuel_used),
             trace=self._trace.digest(),
             cpu_ms=Millis(self._cpu_ms),

@@ -8,7 +8,7 @@ import asyncio
 import secrets
 from collections import deque
 from collections.abc import AsyncIterator
-from contextlib import closing
+from contextlib import closing, suppress
 
 from msgspec import structs
 
@@ -30,13 +30,13 @@ from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
 from edgora.wire.tasks.channels import (
     ANSWER_CODES,
     BEAT_MS,
-    MAX_CALL_BYTES,
     Answered,
     AnswerMessage,
     Called,
     CallMessage,
     CallResult,
     CallsRecord,
+    ChannelOutput,
     Connect,
     Greeting,
     PackClosed,
@@ -49,6 +49,8 @@ from edgora.wire.tasks.packs import ChannelInput
 
 __all__ = ["OpenPack"]
 
+_PIECE_BYTES = 2**16
+"""A browser hears nothing of a message before its end, and would take a long one on a slow link for silence."""
 _MAX_WAITING_LOGS = 256
 """No limit of the offer counts logs, so a user that does not read gets none."""
 
@@ -64,7 +66,7 @@ class OpenPack(RunControl):
         self._signed: list[tuple[int, bytes]] = []
         """For each call, the user's latest `received` and signature."""
         self._outgoing = deque[bytearray | AnswerMessage | PackClosed]()
-        self._piece_bytes = 0
+        self._piece_bytes = self._reserved_bytes = 0
 
     # ---- the connection
 
@@ -103,8 +105,8 @@ class OpenPack(RunControl):
                 await self._has_output.wait()
             message = self._outgoing.popleft()
             if isinstance(message, bytearray):
-                for start in range(0, len(message) or 1, MAX_CALL_BYTES):
-                    yield seal.seal(encode(Piece(bytes(message[start : start + MAX_CALL_BYTES]))), secrets.token_bytes)
+                for start in range(0, len(message) or 1, _PIECE_BYTES):
+                    yield seal.seal(encode(Piece(bytes(message[start : start + _PIECE_BYTES]))), secrets.token_bytes)
                 continue
             yield seal.seal(encode(message), secrets.token_bytes)
             if isinstance(message, PackClosed):
@@ -144,6 +146,16 @@ class OpenPack(RunControl):
         is_stopping = self.stop.asked or (server is not None and server.has_withdrawn)
         return not (self._is_closed or is_stopping) and self._member.ledger_ms() < self._last_call_ms
 
+    def _has_space(self) -> bool:
+        """Otherwise a user could fill its share of the disk, and get answers that cannot be filed."""
+        needed = self._transcript.call_bytes + self._transcript.answer_bytes
+        with suppress(TooMany):
+            if needed > self._reserved_bytes:
+                self._bulk.reserve(StorageArea.RESULTS, self._duty.offer_id, 1)
+                self._bulk.reserve(StorageArea.CALLS, self._duty.offer_id, needed + _PIECE_BYTES)
+                self._reserved_bytes = needed + _PIECE_BYTES
+        return needed <= self._reserved_bytes
+
     async def _beat(self) -> None:
         while True:
             await asyncio.sleep(BEAT_MS / 1000)
@@ -175,7 +187,7 @@ class OpenPack(RunControl):
         transcript = self._transcript
         while self._takes_calls():
             is_due = len(transcript.answers) < len(self._signed)
-            if is_due and (transcript.is_full or not run.has_time):
+            if is_due and (transcript.is_full or not run.has_time or not self._has_space()):
                 break
             if not is_due:  # even a full pack waits for the user's end, which spares its output the last answers
                 self._changed.clear()
@@ -192,7 +204,7 @@ class OpenPack(RunControl):
         transcript = self._transcript
         calls = transcript.call_digests[len(transcript.answers)]
         signed = Answered(self._duty.offer_id, calls, chained(earlier, answer.summary)).digest(self._domain)
-        if len(answer.output) > MAX_CALL_BYTES:
+        if len(answer.output) > _PIECE_BYTES:
             self._send_piece(answer.output[self._piece_bytes :])
         rest = structs.replace(answer, output=answer.output[self._piece_bytes :])
         self._piece_bytes = 0
@@ -208,7 +220,9 @@ class OpenPack(RunControl):
             return unanswered or RunResult(ResultCode.CANCELLED, reason="no call came")
         received, signature = self._signed[begun - 1]
         result = await run.end(received, stopped)
-        record = CallsRecord(tuple(self._transcript.calls[:begun]), signature, self._transcript.output(begun, received))
+        if result.code is ResultCode.UNAVAILABLE:
+            return result
+        record = CallsRecord(tuple(self._transcript.calls[:begun]), signature, decode(result.output, ChannelOutput))
         seal = MessageSeal(self._given.key, self._duty.offer_id, "record")
         sealed = await to_thread_if_large(
             self._transcript.call_bytes, lambda: seal.seal(encode(record), secrets.token_bytes)
