@@ -58,7 +58,14 @@ class Platform(SimulatedPlatform):
         settings = {"limits": limits or LimitSettings(), "measured_speed": 10**9, **(settings or {})}
         today_ms = time.time_ns() // 1_000_000  # some tests use a client or a loop with the real clock
         super().__init__(
-            params=params, settings=settings, adverts=adverts, work=work, live=live, start_ms=today_ms, **how
+            params=params,
+            settings=settings,
+            adverts=adverts,
+            work=work,
+            live=live,
+            delay_ms=0,
+            start_ms=today_ms,
+            **how,
         )
         self.lies: dict[int, Lie] = {}
         """What nodes lie about; FALSE_SEAL is told only."""
