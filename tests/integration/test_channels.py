@@ -14,14 +14,16 @@ from edgora.client import Program, ProgramFailed
 from edgora.client.account.budget import OverBudget
 from edgora.client.keys.trust import Untrusted
 from edgora.client.maps.proof import check_map_proof
+from edgora.client.tasks.transactions import post_task_action
 from edgora.compute.limits import RunResult
 from edgora.deploy.scenario import Scenario
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.ports.blobs import StorageArea
 from edgora.wire.chain.settlement import decode_payload
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, RuleRefused
+from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import events
-from edgora.wire.market.transactions import ResultCode, TaskState
+from edgora.wire.market.transactions import Refute, ResultCode, TaskState
 from python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 
@@ -368,6 +370,32 @@ async def test_a_server_answers_only_what_it_has_space_to_file(platform, edge):
     assert [result.servers == (0,) for result in results] == [True, False]
     assert await paid(platform, edge) == pytest.approx(sum(result.cost for result in results), rel=0.001)
     assert not platform.ledger.market.execution.state.bans
+
+
+@on_platform()
+async def test_an_honest_server_cannot_be_refuted(platform, edge):
+    async def verified_pack(word):
+        async with edge.channel(ECHO, audit=True) as near:
+            await near(word)
+        return near._calls.checks.latest
+
+    pack, other = await verified_pack(b"one"), await verified_pack(b"two")
+    calls, right, others = (
+        pack.transcript.call_digests[1],
+        pack.transcript.answer_digests[1],
+        other.transcript.answer_digests[1],
+    )
+    for signed, repeat, certified in (
+        (right, pack, right),
+        (right, pack, others),
+        (others, pack, right),
+        (right, other, others),
+    ):
+        proof = Refute(
+            pack.ticket.offer, calls, signed, pack.signatures[0], repeat.ticket.task, repeat.ticket.salt, 1, certified
+        )
+        with pytest.raises(RuleRefused, match="no verified pack has other answers"):
+            await edge._run(post_task_action(edge.session, "refute", Kind.REFUTE, proof, 2))
 
 
 @on_platform()

@@ -14,7 +14,7 @@ from edgora.deploy.cheats.script import Deviation
 from edgora.deploy.cheats.steps import STEPS
 from edgora.deploy.cheats.trial import trials_of
 from edgora.wire.errors import Refused
-from edgora.wire.versions import NEWEST_VERSION
+from edgora.wire.versions import NEWEST_VERSION, rules_of
 
 __all__ = ["DEVIATIONS", "Finding", "Plan", "Report", "parse_case", "quick_plans", "replay", "scene_plans", "search"]
 
@@ -87,6 +87,12 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
         (Deviation("module", "never"),),
         (Deviation("program", "slow"), Deviation("input", "wrong")),
     ]
+    in_channel: list[Case] = [
+        (lie, Deviation("doubt", "audits")),
+        (lie, Deviation("audit-calls", "never")),
+        (Deviation("signed", "otherwise"),),
+        (Deviation("answer", "never"),),
+    ]
     slowed: list[Case] = [(away, other) for other in DEVIATIONS if other.way == "slow"]
     return [
         Plan("validator", [(), (lie,), *lies], 0, seed, version),
@@ -100,6 +106,7 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
             version,
         ),
         Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied")), *withheld], 0, seed, version),
+        *([Plan("validator-channel", in_channel, 0, seed, version)] if rules_of(version).channels else []),
     ]
 
 
