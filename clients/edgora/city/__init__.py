@@ -4,12 +4,17 @@ Everything here is a function of the seed and the time, so a live run and one in
 model is a small class that a scenario can replace by `module:object` (city.md). A new model goes to the file of its kind,
 and into the table of names at that file's end.
 
-settings    the scenario's tables `[city]` and `[[workloads]]`
+settings    the scenario's tables `[city]`, `[device]` and `[[workloads]]`
 models      makes a model from its name and settings
 city        `City`, which joins the models and steps them through time: the entry point
 mobility    how people move
 tracks      reads files of positions
 channel     path loss, shadowing, fading and handover
 energy      the papers' formulas of energy, and batteries
-arrivals    when tasks arrive, and the jobs that they are
+arrivals    when tasks arrive
+sizes       the distributions of their sizes
+columns     reads a column of a table of tasks
+jobs        draws the tasks of workloads
+choices     what a device policy sees and answers, and the baselines
+devices     the phones' queues and decisions in one run
 """

@@ -16,9 +16,9 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.radio import Channel, Fading, PathLoss, distances
-from edgora.city.arrivals import Job, draw_jobs
 from edgora.city.channel import FADING, HANDOVER, PATH_LOSS, SHADOWING, Handover, Shadowing
 from edgora.city.energy import ENERGY, Batteries, Energy
+from edgora.city.jobs import Job, draw_jobs
 from edgora.city.mobility import MOBILITY, Crowd, Follow, Mobility, Point
 from edgora.city.models import make_model
 from edgora.city.settings import CitySettings, Workload
@@ -43,6 +43,12 @@ class Site(NamedTuple):
     radio: bool = True
     """Whether phones can connect to it. A cloud has none."""
     delay_ms: int = 0
+    speed: int = 1_000_000_000
+    """The fuel/s of each slot."""
+    slots: int = 1
+    """The tasks that it computes at once; 0 for a validator that sells nothing."""
+    uplink: int = 12_500_000
+    """In bytes/s."""
 
 
 class Phones(NamedTuple):
@@ -89,7 +95,8 @@ class City:
     @cached_property
     def jobs(self) -> list[Job]:
         """The tasks of the scenario's workloads, in order of arrival."""
-        return draw_jobs(self._workloads, self.settings.seconds, self.ues, self._seed)
+        slowest = min(site.speed for site in self.sites)
+        return draw_jobs(self._workloads, self.settings.seconds, self.ues, self._seed, slowest)
 
     def batteries(self) -> Batteries:
         """Return full batteries."""
@@ -105,14 +112,14 @@ class City:
 
     def serving(self, ue: int, at_ms: float) -> int:
         """Return the server that the phone is connected to."""
-        return int(self._step(at_ms).serving[ue])
+        return self._step(at_ms).serving.item(ue)
 
     def all_serving(self, at_ms: float) -> Ints:
         return self._step(at_ms).serving
 
     def rate(self, ue: int, at_ms: float) -> float:
         """Return the bit/s between the phone and its server, in each direction."""
-        return float(self._step(at_ms).rate[ue])
+        return self._step(at_ms).rate.item(ue)
 
     def gains(self, at_ms: float) -> Floats:
         """Return the power gain of every link (ues, servers); 0 for a server without radio."""
@@ -128,11 +135,11 @@ class City:
         while left > 0:
             if now_ms - at_ms > _GIVE_UP_MS:
                 return (now_ms - at_ms) * bits / max(bits - left, 1.0)
-            step, began_ms = self._step(now_ms), self._index(now_ms) * step_ms
-            if step.changed[ue] and now_ms < began_ms + self.settings.handover_ms:
+            step, began_ms = self._step(now_ms), now_ms // step_ms * step_ms
+            if now_ms < began_ms + self.settings.handover_ms and step.changed[ue]:
                 now_ms = began_ms + self.settings.handover_ms
                 continue
-            per_ms = float(step.rate[ue]) / 1000
+            per_ms = step.rate.item(ue) / 1000
             if left <= per_ms * (began_ms + step_ms - now_ms):
                 return now_ms + left / per_ms - at_ms
             left -= per_ms * (began_ms + step_ms - now_ms)
@@ -148,8 +155,12 @@ class City:
         """Return the one-way delay between two servers."""
         return 0 if one == other else self.sites[one].delay_ms + self.sites[other].delay_ms
 
+    def wire_ms(self, sender: int, receiver: int, size: float) -> float:
+        """Return how long `size` bytes take from one server to another."""
+        return 0.0 if sender == receiver else self.delay_ms(sender, receiver) + 1000 * size / self.sites[sender].uplink
+
     def _index(self, at_ms: float) -> int:
-        return max(0, int(at_ms // self.settings.step_ms))
+        return int(at_ms // self.settings.step_ms) if at_ms > 0 else 0
 
     def _check_size(self, steps: int) -> None:
         if steps * self.ues > MAX_PHONE_STEPS:
@@ -202,7 +213,11 @@ class City:
             gains = mean * _checked(fading.factor(fading_rng, shape), shape, "fading", least=0.0)
             if phones.fixed_fading is not None:
                 gains *= phones.fixed_fading
-            rate = channel.rate(phones.power_w, gains[everyone, serving], 1.0 / np.bincount(serving)[serving])
+            band = 1.0 / np.bincount(serving)[serving] if settings.sharing == "even" else np.ones(self.ues)
+            if settings.rate_bits_s is None:
+                rate = channel.rate(phones.power_w, gains[everyone, serving], band)
+            else:
+                rate = settings.rate_bits_s * band
             changed = np.zeros(self.ues, np.bool_) if before is None else serving != before.serving
             before = _Step(positions, serving, np.maximum(rate, 1.0), changed)
             yield before, gains

@@ -59,13 +59,13 @@ class Batteries:
     def __init__(self, ues: int, full_j: float, energy: Energy) -> None:
         self.full_j = full_j
         self._energy = energy
-        self._drained_j: Floats = np.zeros(ues)
+        self._drained_j = [0.0] * ues
 
     def drain(self, ue: int, joules: float) -> None:
         self._drained_j[ue] += joules
 
     def left_j(self, ue: int, at_ms: float) -> float:
-        return max(0.0, self.full_j - float(self._drained_j[ue]) - self._energy.idle_j(at_ms / 1000))
+        return max(0.0, self.full_j - self._drained_j[ue] - self._energy.idle_j(at_ms / 1000))
 
     def all_left_j(self, at_ms: float) -> Floats:
-        return np.maximum(0.0, self.full_j - self._drained_j - self._energy.idle_j(at_ms / 1000))
+        return np.maximum(0.0, self.full_j - np.array(self._drained_j) - self._energy.idle_j(at_ms / 1000))

@@ -95,6 +95,27 @@ class Drive(StrictStruct, frozen=True):
             column, row = column + dx, row + dy
 
 
+class Nomadic(StrictStruct, frozen=True):
+    """Stay at a place for an exponential time, then appear at any other: EdgeCloudSim's model."""
+
+    places: tuple[tuple[float, float, Positive], ...]
+    """The x and y of each, and the mean seconds of a stay."""
+
+    def __post_init__(self) -> None:
+        if len(self.places) < 2:
+            raise ValueError("places needs at least two of [x, y, seconds]")
+
+    def waypoints(self, ue: int, start: Point, area_m: float, rng: np.random.Generator) -> Iterator[Waypoint]:  # noqa: ARG002 - the Protocol's signature
+        stays = np.array(self.places)[:, 2]
+        at_s, place = 0.0, int(rng.choice(len(stays), p=stays / stays.sum()))  # as after a long time
+        while True:
+            x, y, stay_s = self.places[place]
+            yield at_s, x, y
+            at_s += rng.exponential(stay_s)
+            yield at_s, x, y
+            place = (place + int(rng.integers(1, len(stays)))) % len(stays)
+
+
 class Follow(StrictStruct, frozen=True, dict=True):
     """Follow the tracks of a file of positions. If there are more phones than tracks, they share them in turn."""
 
@@ -131,7 +152,7 @@ def _draw(value: float | tuple[float, ...], rng: np.random.Generator) -> float:
     return rng.uniform(*span(value))
 
 
-MOBILITY = Kind({"stand": Stand, "walk": Walk, "drive": Drive, "file": Follow}, ("waypoints",))
+MOBILITY = Kind({"stand": Stand, "walk": Walk, "drive": Drive, "nomadic": Nomadic, "file": Follow}, ("waypoints",))
 
 
 class Crowd:

@@ -1,20 +1,37 @@
-"""The scenario's tables `[city]` and `[[workloads]]`. Every node reads a scenario, so this module imports no numpy."""
+"""The scenario's tables `[city]`, `[device]` and `[[workloads]]`. Every node reads them, so this imports no numpy."""
 
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
 
-from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_FUEL, MAX_INPUT, MAX_OUTPUT
+from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_FUEL
 
-__all__ = ["CitySettings", "Model", "Workload", "check_span", "span"]
+__all__ = [
+    "DEFAULT_DEADLINE_MS",
+    "MAX_BYTES",
+    "MIN_FUEL",
+    "CitySettings",
+    "DeviceSettings",
+    "Model",
+    "Workload",
+    "check_span",
+    "span",
+]
 
 Model = str | dict[str, Any]
 """A model's name or `module:object`; or a table with that under `model`, and the model's settings."""
 
+DEFAULT_DEADLINE_MS = 10_000
+MIN_FUEL = 1_000
+"""The least that is ordered from a market. A live task needs some of it to start."""
+MAX_BYTES = 2**32 - 1
+"""What an offer can state. The market takes less, and refuses a larger task by name; an ideal platform takes all."""
+
 _Number = TypeVar("_Number", int, float)
-_Fuel = Annotated[int, msgspec.Meta(ge=1_000, le=MAX_FUEL)]
-_InputBytes = Annotated[int, msgspec.Meta(ge=0, le=MAX_INPUT - 1_024)]  # sealing and arguments add some
-_OutputBytes = Annotated[int, msgspec.Meta(ge=0, le=MAX_OUTPUT)]
+_Fuel = Annotated[int, msgspec.Meta(ge=MIN_FUEL, le=MAX_FUEL)]
+_Bytes = Annotated[int, msgspec.Meta(ge=0, le=MAX_BYTES)]
+_Positive = Annotated[float, msgspec.Meta(gt=0, le=1e18)]
+_Weight = Annotated[float, msgspec.Meta(ge=0, le=1e18)]
 _Millis = Annotated[int, msgspec.Meta(ge=1, le=MAX_DEADLINE_MS)]
 _Price = Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
 _Index = Annotated[int, msgspec.Meta(ge=0)]
@@ -28,7 +45,7 @@ class CitySettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, fro
     step_ms: Annotated[int, msgspec.Meta(ge=10, le=60_000)] = 500
     """How often positions, gains and handovers are updated."""
     mobility: Model = "stand"
-    """`stand`, `walk`, `drive`, or a CSV or GPX file of positions."""
+    """`stand`, `walk`, `drive`, `nomadic`, or a file of positions."""
     path_loss: Model = "log-distance"
     """`log-distance` or `power-law`."""
     shadowing: Model = "none"
@@ -43,30 +60,87 @@ class CitySettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, fro
     """The formulas of energy."""
     battery_j: Annotated[float, msgspec.Meta(gt=0)] = 40_000.0
     """The charge of each phone at the start, in joules. A phone with an empty battery sends nothing."""
+    warmup_s: _Weight = 0.0
+    """Tasks that arrive in so many of the first `seconds` run, but count in no figure."""
+    sharing: Literal["even", "none"] = "even"
+    """`even`: the phones of a server divide its band, whether they send or not. `none`: each has all of it."""
+    rate_bits_s: _Positive | None = None
+    """The rate of a whole band, wherever a phone is. If unset, Shannon's formula gives it."""
+
+    def __post_init__(self) -> None:
+        if self.warmup_s >= self.seconds:
+            raise ValueError(f"warmup_s is {self.warmup_s:g}; it must be less than seconds, {self.seconds:g}")
+
+
+class DeviceSettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
+    """Each phone's processor, and [where it has its tasks computed](../offloading.md)."""
+
+    policy: Model = "any"
+    """`any` leaves the server to the platform. The others are `here`, `edge`, `cloud`, `random` and `greedy`."""
+    speed: Annotated[int, msgspec.Meta(ge=1, le=2**48 - 1)] | None = None
+    """In fuel per second. It replaces `fleet.planning.clock`."""
+    compute_w: _Positive | None = None
+    """The power at that speed. It replaces `fleet.planning.compute_w`."""
+    miss_cost: _Weight = 3.0
+    """What a missed task adds to the figure `cost`. One in time adds its latency as a share of its deadline."""
+    joule_cost: _Weight = 0.0
+    """What each joule from the battery adds to it."""
 
 
 class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """A class of tasks. Where a pair [least, most] is given, each task draws its value uniformly."""
+    """A class of tasks. A size is a number, a pair [least, most] to draw from uniformly, or a distribution's table."""
 
     name: Annotated[str, msgspec.Meta(min_length=1, max_length=64)] = "tasks"
     arrivals: Model = "poisson"
-    """`poisson`, `bursts`, `frames`, or a file with a public trace."""
+    """`poisson`, `bursts`, `frames`, `on-off`, or a file of times."""
     ues: tuple[_Index, _Index] | None = None
     """The first and the last phone that send these tasks, counted from 0. If unset, all do."""
-    fuel: _Fuel | tuple[_Fuel, ...] = 1_000_000
-    """The work of a task."""
-    input_bytes: _InputBytes | tuple[_InputBytes, ...] = 10_000
-    output_bytes: _OutputBytes | tuple[_OutputBytes, ...] = 8
-    deadline_ms: _Millis | tuple[_Millis, ...] = 10_000
-    """The time from a task's arrival by which its phone needs the result."""
+    fuel: _Fuel | tuple[_Fuel, ...] | dict[str, Any] = 1_000_000
+    """The work of a task. One fuel stands for one cycle."""
+    input_bytes: _Bytes | tuple[_Bytes, ...] | dict[str, Any] = 10_000
+    output_bytes: _Bytes | tuple[_Bytes, ...] | dict[str, Any] = 8
+    deadline_ms: _Millis | tuple[_Millis, ...] | dict[str, Any] | None = None
+    """The time from a task's arrival by which its phone needs the result. If unset, 10,000, but only a market or a
+    `policy` then gives a task up.
+    """
     desired_ms: _Millis | None = None
     """How long a server should take; it affects the server's reputation. If unset, half the deadline."""
-    price: _Price | tuple[_Price, ...] = 40
+    price: _Price | tuple[_Price, ...] | dict[str, Any] = 40
     """The bid, in gwei per Mfuel."""
+    fuel_per_bit: _Positive | tuple[_Positive, ...] | dict[str, Any] | None = None
+    """In place of `fuel`: the work for each bit of the input."""
+    laxity_ms: _Millis | None = None
+    """In place of `deadline_ms`: the time that a task has beyond its run on the slowest server."""
+    splittable: bool = True
+    """Whether a phone can compute one part of a task while a server computes the rest."""
+    after: tuple[str, ...] = ()
+    """In place of `arrivals`: the earlier workloads whose results each of these tasks waits for."""
+    channel: bool = False
+    """Whether the tasks are calls in a channel, which go straight to their server."""
 
     def __post_init__(self) -> None:
-        for name in ("ues", "fuel", "input_bytes", "output_bytes", "deadline_ms", "price"):
+        for name in ("ues", "fuel", "input_bytes", "output_bytes", "deadline_ms", "price", "fuel_per_bit"):
             check_span(name, getattr(self, name))
+        for name, other, is_set in (
+            ("fuel_per_bit", "fuel", self.fuel != 1_000_000),
+            ("laxity_ms", "deadline_ms", self.deadline_ms is not None),
+            ("after", "arrivals", self.arrivals != "poisson"),
+            ("after", "ues", self.ues is not None),
+        ):
+            if getattr(self, name) and is_set:
+                raise ValueError(f"{name} replaces {other}; leave one of them out")
+
+    @property
+    def most_fuel(self) -> int:
+        return MAX_FUEL if self.fuel_per_bit or isinstance(self.fuel, dict) else span(self.fuel)[1]
+
+    @property
+    def least_deadline_ms(self) -> int:
+        """The shortest deadline, as far as it is known before the tasks are drawn."""
+        if isinstance(self.deadline_ms, dict):
+            stated = self.deadline_ms.get("least", self.deadline_ms.get("mean"))
+            return stated if isinstance(stated, int) and stated > 0 else DEFAULT_DEADLINE_MS
+        return span(self.deadline_ms or self.laxity_ms or DEFAULT_DEADLINE_MS)[0]
 
 
 def check_span(name: str, value: object) -> None:

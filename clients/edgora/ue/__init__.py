@@ -14,6 +14,8 @@ records         what a run returns
 One UE:
 
 equipment       sends a task and follows it to its end
+jobs            its own side of a workload's task
+calls           its channels, for the workloads that have them
 radio           the radio link, as an HTTP transport that delays
 roaming         the same in a city that moves: handover and batteries
 device          the UE's own processor

@@ -25,10 +25,13 @@ from typing import TYPE_CHECKING, TypeVar
 import httpx2
 
 from edgora.allocator.fleet.plan_messages import UeShare
+from edgora.allocator.registry import PolicyError
+from edgora.city.jobs import Job
 from edgora.client import AsyncClient, Delivery, Done, Order, Tell, Ticket, Wallet
 from edgora.client.keys.trust import hex0x, unhex
 from edgora.client.tasks.offers import upload_module
 from edgora.outbound.clients import AsyncTransport, async_http_client
+from edgora.ue.jobs import JobRun
 from edgora.ue.miner import PUZZLE_KERNEL, Puzzle, SolvedPuzzle
 from edgora.ue.offloading import SplitTask, follow, record_measured_times
 from edgora.ue.plan import Arrival, Fleet
@@ -36,6 +39,7 @@ from edgora.ue.radio import RadioTransport
 from edgora.ue.records import TaskRecord
 from edgora.ue.replanning import TaskCache
 from edgora.ue.roaming import CellLink, Roaming, awaited_task
+from edgora.ue.workload import job_task
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, NoSource, Refused, RuleRefused, TooMany, Unavailable
 from edgora.wire.market.gas import max_settlement_fee
@@ -74,6 +78,8 @@ class _ActiveTask:
     """The monotonic time after which the UE stops retrying."""
     on_change: Callable[[TaskRecord], None]
     start: float = field(default_factory=time.monotonic)
+    check: Callable[[], bool] | None = None
+    """Checks the output of a workload's task. That waits until the task's times are taken."""
 
     def record_stage(self, stage: str, state: str | None = None) -> None:
         """Record when the task first reached `stage`, update its state, and call `on_change`."""
@@ -176,12 +182,16 @@ class Equipment:
         is called whenever the record changes. Without `awaits_end`, the record is whole only after `learn_end`.
         """
         active = self._begin(record, changed)
+        if arrival.job is not None:
+            await self._play_job(arrival.job, active, planned, awaits_end=awaits_end)
+            return
         split_task: SplitTask | None = None
         try:
             drawn = await self._task_cache.get(record.number)
             order = drawn.order
             if self._cell is not None and not self._cell.roaming.battery(self.index):
                 record.state, record.reason = "DROPPED", "the battery is empty"
+                self._cell.roaming.row(record).reason = "BATTERY_EMPTY"
                 return
             if planned is not None and arrival.fate == "settle":
                 plan_number, share = planned
@@ -195,11 +205,12 @@ class Equipment:
                 await self._retry(partial(self.client.cancel, ticket.task))
                 active.record_stage("cancelled", "CANCELLED")
             if arrival.fate == "settle":
-                delivery = await self._receive(ticket, arrival)
+                delivery = await self._receive(ticket)
                 record.executor, record.fuel_used = delivery.executor, delivery.fuel_used
                 record.code = delivery.code.name
                 output = delivery.output
                 if split_task is not None and delivery.code is ResultCode.OK:
+                    active.record_stage("received")
                     output = await split_task.merge(output)
                 active.record_stage("delivered", "DONE")
                 record.verified = await asyncio.to_thread(drawn.check, output)
@@ -208,8 +219,6 @@ class Equipment:
                 active.record_stage("ended")
         except EdgoraError as error:
             record.error = error.detail
-            if record.task is None and arrival.job is not None and isinstance(error, Refused):
-                record.state = "DROPPED"
             if awaits_end:  # if the ledger has accepted the task, follow it to its end anyway
                 await self.learn_end(record)
         finally:
@@ -219,6 +228,49 @@ class Equipment:
             self._task_cache.forget(record.number)
             record.done = True
             changed(record)
+
+    async def _play_job(
+        self, job: Job, active: _ActiveTask, planned: tuple[int, UeShare] | None, *, awaits_end: bool
+    ) -> None:
+        """Play the task of a workload. Raises PolicyError if the device policy fails."""
+        record, cell = active.record, self._cell
+        assert cell is not None
+        try:
+            if await JobRun(job, record, cell, planned).play(partial(self._compute_part, cell.roaming)):
+                active.record_stage("delivered", "DONE" if record.task else "ANSWERED" if record.code else "LOCAL")
+            elif record.task is None:
+                record.state = "DROPPED"
+        except PolicyError:
+            raise
+        except EdgoraError as error:
+            record.error = error.detail
+            if record.task is None:
+                cell.roaming.row(record).reason = error.rule if isinstance(error, RuleRefused) else error.code.upper()
+                if isinstance(error, Refused):
+                    record.state = "DROPPED"
+        if active.check is not None:
+            record.verified = active.check() if job.is_call else await asyncio.to_thread(active.check)
+        if awaits_end:
+            await self.learn_end(record)
+            active.record_stage("ended")
+        record_measured_times(record)
+        self._task_cache.forget(record.number)
+        record.done = True
+        active.on_change(record)
+
+    async def _compute_part(self, roaming: Roaming, part: Job, source: int, at_source: bool) -> None:
+        active, drawn = _active_task.get(), job_task(part, roaming.fuel_scale)
+        record = active.record
+        active.record_stage("sealing", "SEALING")
+        left_ms = max(1, int(part.at_ms + part.deadline_ms - roaming.now_ms()))
+        bid = replace(drawn.order, price=part.price, desired_ms=part.desired_ms, patience_ms=left_ms)
+        ticket = await self.client.submit(replace(bid, source=source, at_source=at_source))
+        self._record_ticket(record, ticket)
+        active.record_stage("ordered", "OPEN")
+        awaited_task.set(record)
+        delivery = await self._retry(partial(self.client.deliver, ticket))
+        record.executor, record.fuel_used, record.code = delivery.executor, delivery.fuel_used, delivery.code.name
+        active.check = partial(drawn.check, delivery.output)
 
     async def learn_end(self, record: TaskRecord) -> None:
         """Wait until the task is paid or refunded, if it is on the ledger. An EdgoraError is written into `record`."""
@@ -240,14 +292,13 @@ class Equipment:
             await self.client._run(upload)  # noqa: SLF001 - a user's client uploads a module only with a task
         self.client.session.last_accepted_ms = time.time_ns() // 1_000_000  # the deposit has shown a quorum and funds
 
-    async def _receive(self, ticket: Ticket, arrival: Arrival) -> Delivery:
+    async def _receive(self, ticket: Ticket) -> Delivery:
         """Wait until the task's result has reached this UE."""
         record = _active_task.get().record
         awaited_task.set(record)
         delivery = await self._retry(partial(self.client.deliver, ticket))
         if self._cell is not None:
-            size = len(delivery.output) if arrival.job is None else arrival.job.output_bytes
-            _record_air_time(record, await self._cell.transmit(size, record, up=False), up=False)
+            _record_air_time(record, await self._cell.transmit(len(delivery.output), record, up=False), up=False)
         return delivery
 
     def _record_ticket(self, record: TaskRecord, ticket: Ticket) -> None:
@@ -280,10 +331,6 @@ class Equipment:
             self.near.sort(key=lambda server: server != source)
             seconds = await self._cell.transmit(len(order.plaintext), active.record, up=True)
             _record_air_time(active.record, seconds, up=True)
-            if (job := arrival.job) is not None:
-                left_ms = max(1, int(job.at_ms + job.deadline_ms - self._cell.roaming.now_ms()))
-                bid = replace(order, source=source, price=job.price, desired_ms=job.desired_ms, patience_ms=left_ms)
-                return await self.client.submit(bid)
         while True:
             try:
                 bid = self._price_order(arrival, order, await self._retry(self.client.servers))
@@ -336,6 +383,9 @@ class Equipment:
 
     async def load(self) -> float:
         """Return the load of the nearest live server, from 0 to 1. Return 1 if the load cannot be read."""
+        if self._cell is not None:
+            serving = self._cell.serving()
+            self.near.sort(key=lambda server: server != serving)
         with contextlib.suppress(EdgoraError):
             live = {s.id: s for s in await self.client.servers() if s.live and s.advert is not None}
             nearest = next((live[server] for server in self.near if server in live), None)
@@ -356,7 +406,7 @@ class Equipment:
         self._fleet = fleet
         self._begin(TaskRecord(number=-1, ue=self.index, kernel=bids.kernel, fate="settle", at_ms=0))
         ticket = await self._submit(bids, order)
-        delivery = await self._receive(ticket, bids)
+        delivery = await self._receive(ticket)
         final = await self._retry(partial(self.client.finish, ticket.task))
         if delivery.code is not ResultCode.OK:
             raise Unavailable(f"the puzzle ended {delivery.code.name}: {final.why}", field="mining")

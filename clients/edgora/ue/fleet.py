@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from edgora.allocator.fleet.mining import Miner
 from edgora.allocator.papers import UnusablePaper
 from edgora.allocator.radio import Channel
+from edgora.allocator.registry import PolicyError
 from edgora.client import Done, Wallet
 from edgora.client.keys.trust import hex0x
 from edgora.ue.equipment import Equipment
@@ -168,6 +169,8 @@ async def run_fleet(
             await asyncio.gather(*(ues[record.ue].learn_end(record) for record in records))
         if waves is not None or mined_slots:
             await report(once=True)  # report the final totals
+    except ExceptionGroup as failures:
+        raise next((error for error in failures.exceptions if isinstance(error, PolicyError)), failures) from None
     finally:
         reporter.cancel()
         await asyncio.gather(reporter, return_exceptions=True)

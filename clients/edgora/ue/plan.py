@@ -14,7 +14,7 @@ import msgspec
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
-    from edgora.city.arrivals import Job
+    from edgora.city.jobs import Job
 
 __all__ = [
     "Arrival",
@@ -71,6 +71,8 @@ class Planning(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     """Time limit of the solver for one plan, in seconds."""
     settings: dict[str, bool | int | float | str] = {}
     """Settings of the solver, as for `edgora solve --set`."""
+    block_fuel_per_bit: PositiveFloat = 0.01
+    """A server's work on blocks for each bit of a task. With `enforce`, tasks wait for it."""
 
 
 class Mining(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
@@ -177,7 +179,7 @@ class Arrival(NamedTuple):
 
     @classmethod
     def of(cls, job: "Job") -> "Arrival":
-        return cls(job.at_ms, job.ue, job.workload, job.number, margin=0, fate="settle", job=job)
+        return cls(int(job.at_ms), job.ue, job.workload, job.number, margin=0, fate="settle", job=job)
 
 
 def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:

@@ -56,7 +56,8 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     state: str = "DRAWN"
     """The task's state on the ledger; before it gets there, DRAWN (generated) and then SEALING (being submitted).
 
-    In a city, a task that its phone could not send, or that the market did not take, ends as DROPPED.
+    In a city, a task that its phone could not send, or that the market did not take, ends as DROPPED. One that
+    the phone computed alone ends as LOCAL, and a call in a channel as ANSWERED.
     """
     executor: int | None = None
     code: str | None = None

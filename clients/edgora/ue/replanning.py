@@ -62,6 +62,7 @@ class MovingUes(Protocol):
     """What a planner needs to know of a city: `roaming.Roaming`."""
 
     powers_w: Sequence[float | None]
+    enforce: bool
 
     def for_planners(self) -> tuple[Sequence[tuple[float, float]], Sequence[Mapping[int, float]]]: ...
 
@@ -251,13 +252,14 @@ class Waves:
             policy=policies[self._attempts % len(policies)],
             users=tuple(users),
             servers=servers,
-            costs=Costs(w_t=planning.w_t, w_e=planning.w_e),  # the weights of delay and energy
+            costs=Costs(w_t=planning.w_t, w_e=planning.w_e, omega_b=planning.block_fuel_per_bit),
             phi_min=min_offload,
             phi_max=max_offload,
             seed=self.seed,
             budget_s=planning.budget_s,
             valid_s=planning.every_s + fleet.patience_ms / 1000,
             settings=planning.settings,
+            enforce=self.roaming is not None and self.roaming.enforce,
         )
 
     def _upcoming(self, number: int) -> dict[int, list[int]]:
@@ -276,14 +278,14 @@ class Waves:
     async def _describe_ue(self, ue: int, tasks: Sequence[int], servers: Sequence[int]) -> PlanUser:
         """Describe a UE to the planner by the mean of its `tasks`, which are arrival numbers."""
         drawn = [await self.works.get(i) for i in tasks]
-        count = len(drawn)
+        count, jobs = len(drawn), [self.arrivals[i].job for i in tasks]
         return PlanUser(
             ue=self.ues[ue],
             position_m=self.positions[ue],
             bits=sum(air_bits(len(task.order.plaintext)) for task in drawn) / count,
             fuel=sum(task.order.fuel_limit for task in drawn) / count,
             output_bits=sum(air_bits(task.order.output_octets) for task in drawn) / count,
-            splittable=any(splittable(task.kernel) for task in drawn),
+            splittable=any(splittable(task.kernel) for task in drawn) or any(job and job.is_splittable for job in jobs),
             clock=self.fleet.planning.clock,
             compute_w=self.fleet.planning.compute_w,
             power_w=self.fleet.power_w,

@@ -8,31 +8,54 @@ import asyncio
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
+from typing import Protocol
 
 import httpx2
 
 from edgora.allocator.fleet.plan_messages import UeShare
+from edgora.allocator.outcomes import TaskOutcome
 from edgora.allocator.radio import LogDistance, distances
 from edgora.city.city import City
+from edgora.city.devices import Devices
 from edgora.city.energy import Batteries
 from edgora.ue.records import TaskRecord
 from edgora.ue.workload import air_bits
 
 __all__ = ["CellLink", "Roaming", "awaited_task"]
 
-AirBooking = Callable[[TaskRecord, float, bool, float | None], None]
-"""Is told of each transmission: its task, its milliseconds, whether it goes up, and a plan's power in watts."""
 awaited_task: ContextVar[TaskRecord | None] = ContextVar("awaited_task", default=None)
 """The task whose result the current asyncio task is waiting for."""
+
+
+class Books(Protocol):
+    """The phones of a run, and the books of their energy."""
+
+    batteries: Batteries
+    devices: Devices
+
+    def sent(self, task: TaskOutcome, air_ms: float, power_w: float | None) -> None: ...
+    def received(self, task: TaskOutcome, air_ms: float, power_w: float | None) -> None: ...
+    def computed_locally(self, task: TaskOutcome, fuel: float, speed: float) -> None: ...
 
 
 class Roaming:
     """The city of one run, with its clock and its batteries."""
 
-    def __init__(self, city: City, batteries: Batteries, on_air: AirBooking, powers_w: Sequence[float | None]) -> None:
-        """`on_air` drains the `batteries`. `powers_w` has each server's power with all slots busy, if it states one."""
-        self.city, self.on_air, self.powers_w = city, on_air, powers_w
-        self._batteries = batteries
+    def __init__(
+        self,
+        city: City,
+        books: Books,
+        row: Callable[[TaskRecord], TaskOutcome],
+        powers_w: Sequence[float | None],
+        *,
+        enforce: bool,
+        fuel_scale: int,
+    ) -> None:
+        """`row` gives a task's row, and `powers_w` each server's stated power. The keywords are the scenario's."""
+        self.city, self.books, self.row, self.powers_w = city, books, row, powers_w
+        self.enforce, self.fuel_scale = enforce, fuel_scale
+        self._batteries = books.batteries
+        self._results: dict[int, asyncio.Future[bool]] = {}
         self.ue_of: dict[bytes, int] = {}
         """Each phone's number, by its address."""
         self.is_measured = False
@@ -46,6 +69,18 @@ class Roaming:
 
     def now_ms(self) -> float:
         return 0.0 if self._start is None else 1000 * (time.monotonic() - self._start)
+
+    async def sleep_until(self, at_ms: float) -> None:
+        if (left_ms := at_ms - self.now_ms()) > 0:
+            await asyncio.sleep(left_ms / 1000)
+
+    def on_air(self, record: TaskRecord, air_ms: float, up: bool, power_w: float | None) -> None:
+        """Book a transmission. `power_w` is that of a plan."""
+        (self.books.sent if up else self.books.received)(self.row(record), air_ms, power_w)
+
+    def has_result(self, number: int) -> "asyncio.Future[bool]":
+        """Return what tells, once this task of a graph has ended, whether its phone has the result."""
+        return self._results.setdefault(number, asyncio.Future())
 
     def battery(self, ue: int) -> float:
         """Return the share of the phone's charge that is left."""

@@ -4,7 +4,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
-from edgora.city.arrivals import Job
+from edgora.city.jobs import Job
+from edgora.city.settings import MIN_FUEL
 from edgora.client import Order
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.kernels import load
@@ -15,6 +16,8 @@ __all__ = ["DrawnTask", "air_bits", "draw_task", "job_task"]
 
 _OVERHEAD_OCTETS = 2_048
 """The bytes of overhead on a sealed (encrypted) input or result: keys, offer and header."""
+_CALL_OCTETS = 200
+"""About those on a call or an answer in a channel, which travels as it is: position, signature and tag."""
 _LONG_PUZZLE = (b"edgora demo 1", {"bits": 20, "max_tries": 1_600_000})
 """A header and options. It takes 1,590,752 tries, some seconds of a core. With a drawn header that is luck."""
 
@@ -26,9 +29,9 @@ class DrawnTask(NamedTuple):
     """Returns whether an output is correct, by recomputing it outside the sandbox."""
 
 
-def air_bits(octets: int) -> float:
+def air_bits(octets: int, *, is_call: bool = False) -> float:
     """Return the bits sent for an input or result of `octets` bytes: sealed, in base64, within JSON (protocol.md 2)."""
-    return 8.0 * (_OVERHEAD_OCTETS + 4.0 * octets / 3.0)
+    return 8.0 * (_CALL_OCTETS + octets if is_call else _OVERHEAD_OCTETS + 4.0 * octets / 3.0)
 
 
 def draw_task(kernel: str, seed: int, *, is_long: bool = False) -> DrawnTask:
@@ -41,16 +44,17 @@ def draw_task(kernel: str, seed: int, *, is_long: bool = False) -> DrawnTask:
     return DrawnTask(kernel, order_for_input(kernel, plaintext), check)
 
 
-def job_task(job: Job) -> DrawnTask:
+def job_task(job: Job, fuel_scale: int = 1) -> DrawnTask:
     """Return a task with the fuel and the input size of a workload's job: arithmetic, with zeros as its data.
 
-    Its output has 8 bytes, whatever the job states. The offer, and so the market, has the stated size.
+    Its output has 8 bytes, whatever the job states. The offer, and so the market, has the stated size. It has the
+    stated fuel too, of which the task uses one in `fuel_scale`.
     """
     manifest = load("spin").manifest
     base, first = (manifest.fuel_limit(0, {"rounds": rounds}) for rounds in (0, 1))
-    args = manifest.pack({"rounds": (job.fuel - base) // (first - base), "seed": job.number})
+    args = manifest.pack({"rounds": max(0, job.fuel // fuel_scale - base) // (first - base), "seed": job.number})
     padding = max(0, job.input_bytes - len(TaskInput(args, b"").pack()))
     plaintext = TaskInput(args, bytes(padding)).pack()
     order = order_for_input("spin", plaintext)
-    order = replace(order, fuel_limit=job.fuel, output_octets=max(order.output_octets, job.output_bytes))
+    order = replace(order, fuel_limit=max(MIN_FUEL, job.fuel), output_octets=max(order.output_octets, job.output_bytes))
     return DrawnTask("spin", order, lambda output: verify_output("spin", plaintext, output))

@@ -1,4 +1,4 @@
-"""The energy of a run, and what a policy is told of the city. Live runs and those in virtual time keep the same books."""
+"""The energy and the verdict of each task, and what a policy is told of the city. All kinds of run keep the same books."""
 
 from collections.abc import Sequence
 
@@ -7,7 +7,11 @@ import numpy as np
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.allocator.view import Surroundings
 from edgora.city.city import City
+from edgora.city.devices import Devices
+from edgora.deploy.misses import Misses
 from edgora.deploy.scenario import Scenario
+from edgora.market.model.rules import GWEI
+from edgora.wire.units import ceil_div
 
 __all__ = ["Accounts"]
 
@@ -18,14 +22,25 @@ class Accounts:
     def __init__(self, scenario: Scenario, city: City) -> None:
         self._fleet, self._city = scenario.fleet, city
         self.batteries = city.batteries()
+        self._scenario, self._misses, planning = scenario, Misses(scenario, city), scenario.fleet.planning
+        self.devices = Devices(city, self.batteries, scenario.device, planning.clock, planning.compute_w, scenario.seed)
         self._device_j = self._server_j = 0.0
-        servers = [scenario.server(index) for index in range(scenario.consortium.nodes)]
-        self._speeds = [server.speed or scenario.virtual.processor_speed for server in servers]
+        self._warmup_ms = 1000 * scenario.city.warmup_s
+        self._speeds = [site.speed for site in city.sites]
+        servers = self._servers = [scenario.server(index) for index in range(len(city.sites))]
         self._slot_w = [
-            (server.compute_w or scenario.fleet.planning.server_compute_w)
-            / ((server.slots or 1) if server.speed else 1)
-            for server in servers
+            (server.compute_w or planning.server_compute_w) / (site.slots or city.sites[0].slots)
+            for server, site in zip(servers, city.sites, strict=True)
         ]
+        self.asks = [server.fine_ask for server in servers[: scenario.sellers]]
+        """In wei per fuel."""
+
+    def value_gwei(self, fuel: int, input_bytes: int, fine_price: int, source: int, executor: int) -> float:
+        """Return the value W of a task on a server (market.md 4)."""
+        wei = fuel * (fine_price - self.asks[executor])
+        if executor != source:
+            wei -= (self._servers[source].forward or 0) * ceil_div(input_bytes, 1024)
+        return wei / GWEI
 
     def can_send(self, ue: int, at_ms: float) -> bool:
         return self.batteries.left_j(ue, at_ms) > 0
@@ -60,11 +75,24 @@ class Accounts:
             joules_per_fuel=np.array([self._compute_j(server, 1.0, None) for server in servers]),
         )
 
+    def judge(self, task: TaskOutcome) -> None:
+        """Enter the reason and the cost of a task that has ended."""
+        weights = self._scenario.device
+        if task.latency_ms is None or task.missed:
+            task.reason, task.cost = self._misses.reason(task), weights.miss_cost
+        else:
+            task.reason, task.cost = "IN_TIME", task.latency_ms / task.deadline_ms
+        task.cost += weights.joule_cost * task.device_energy_j
+
     def close(self, outcome: RunOutcome) -> RunOutcome:
         """Enter energy and handovers into the record. Both count until the last arrival, which no policy can move."""
         until_ms = max((task.arrival_ms for task in outcome.tasks), default=0.0)
-        outcome.handovers = self._city.handovers(until_ms)
-        outcome.device_energy_j = self._device_j + self._city.ues * self._city.energy.idle_j(until_ms / 1000)
+        city, warmup_ms = self._city, min(self._warmup_ms, until_ms)
+        outcome.warmup_ms, outcome.slots = self._warmup_ms, sum(site.slots for site in city.sites)
+        outcome.until_ms = 1000 * city.settings.seconds if self._scenario.workloads else until_ms
+        outcome.why = self._misses.explain(outcome.counted)
+        outcome.handovers = city.handovers(until_ms) - city.handovers(warmup_ms)
+        outcome.device_energy_j = self._device_j + city.ues * city.energy.idle_j((until_ms - warmup_ms) / 1000)
         outcome.server_energy_j = self._server_j
         return outcome
 
@@ -74,9 +102,12 @@ class Accounts:
 
     def _drain(self, task: TaskOutcome, joules: float) -> None:
         self.batteries.drain(task.user, joules)
-        self._device_j += joules
+        if task.arrival_ms >= self._warmup_ms or task.task < 0:
+            self._device_j += joules
+        task.device_energy_j += joules
         task.energy_j += joules
 
     def _charge(self, task: TaskOutcome, joules: float) -> None:
-        self._server_j += joules
+        if task.arrival_ms >= self._warmup_ms or task.task < 0:
+            self._server_j += joules
         task.energy_j += joules

@@ -14,7 +14,7 @@ from edgora.wire.market.transactions import RoundInstance
 
 __all__ = ["Load", "uncounted"]
 
-_LONGEST_S = 7_200.0
+_LONGEST_S, _MOST_TASKS = 7_200.0, 300_000
 """All tasks of workloads are drawn in advance, and every step of a city is kept."""
 
 
@@ -22,6 +22,7 @@ class Load:
     """The tasks and phones of one run. Raises Refused for a model of the city that cannot be made."""
 
     def __init__(self, scenario: Scenario) -> None:
+        scenario = replace(scenario, platform="market")
         self.scenario, self.fleet = scenario, scenario.fleet
         city = scenario.build_city()
         self.accounts, self.reading = Accounts(scenario, city), city.reading
@@ -35,14 +36,18 @@ class Load:
         """None if the scenario says nothing of a city: its phones then stand, and every request takes air time."""
         if scenario.is_study or has_cloud or scenario.city != CitySettings():
             powers_w = [scenario.server(index).compute_w for index in range(len(city.sites))]
-            self.roaming = Roaming(city, self.accounts.batteries, self.book_air_time, powers_w)
+            self.roaming = Roaming(
+                city, self.accounts, self.task, powers_w, enforce=scenario.enforce, fuel_scale=scenario.fuel_scale
+            )
 
     @classmethod
     def lasting(cls, scenario: Scenario, per_minute: float, minutes: float | None) -> "Load":
-        """Return the scenario's load for so many minutes. Workloads keep their own rates, and last two hours at most."""
+        """Return the scenario's load for so many minutes. Workloads keep their own rates, for two hours or 300,000 tasks."""
         scenario = replace(scenario, fleet=with_duration(scenario.fleet, per_minute, minutes))
         if scenario.workloads and minutes is not None:
-            scenario = replace(scenario, city=replace(scenario.city, seconds=min(60.0 * minutes, _LONGEST_S)))
+            task_s = scenario.city.seconds / max(1, len(scenario.build_city().jobs))
+            seconds = min(60.0 * minutes, _LONGEST_S, _MOST_TASKS * task_s)
+            scenario = replace(scenario, city=replace(scenario.city, seconds=seconds, warmup_s=0.0))
         return cls(scenario)
 
     def survey(self, instance: RoundInstance) -> Surroundings:
@@ -61,18 +66,17 @@ class Load:
         if record.number < 0:
             return uncounted(record.ue)
         if record.number not in self._tasks:
-            arrival = self.arrivals[record.number]
+            job = self.arrivals[record.number].job
             self._tasks[record.number] = TaskOutcome(
                 task=record.number,
                 user=record.ue,
                 workload=record.kernel,
-                arrival_ms=arrival.at_ms,
-                deadline_ms=self.scenario.fleet.patience_ms if arrival.job is None else arrival.job.deadline_ms,
+                arrival_ms=(job or self.arrivals[record.number]).at_ms,
+                deadline_ms=self.scenario.fleet.patience_ms if job is None else job.deadline_ms,
+                fuel=0 if job is None else job.fuel,
+                graph=None if job is None else job.graph,
             )
         return self._tasks[record.number]
-
-    def book_air_time(self, record: TaskRecord, ms: float, up: bool, power_w: float | None) -> None:
-        (self.accounts.sent if up else self.accounts.received)(self.task(record), ms, power_w)
 
 
 def uncounted(ue: int) -> TaskOutcome:

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
 
 import msgspec
 
-from edgora.city.settings import CitySettings, Workload
-from edgora.market.model.execution import check_params, check_work_params
+from edgora.city.settings import CitySettings, DeviceSettings, Workload
+from edgora.deploy.quantities import plain_numbers
+from edgora.market.model.execution import U48_MAX, check_params, check_work_params
 from edgora.market.model.rules import MAX_POLICY_OCTETS
 from edgora.market.payments.stakes import required_stake_at
 from edgora.ue.plan import Fleet, Refunds, draw_positions
@@ -60,6 +61,12 @@ _AUDIT_MAX_MS = 720_000
 _SOLE_POLICY_TIMES = {"proposal_ms": 500, "solve_ms": 150}
 """A policy that is measured must not miss rounds, and in one process it shares an interpreter with all nodes."""
 
+_MIN_NODES = 4
+_LEAST_MARGIN_MS = 150
+"""About what a proposal, or the filing of a result, takes on one machine."""
+_LIVE_SPEED = 2_000_000
+"""The fuel/s that one machine can compute and check for each of many slots. Ten times as much is left unscaled."""
+
 _DEFAULTS = {"ask": 0.02}
 """The stake follows the asks, so a scenario fixes them. A node finds the other terms from its machine."""
 _PACED_DEFAULTS = {"capacity": 2_000_000_000, "slots": 2, "ask": 20, "forward": 1_000}
@@ -86,6 +93,7 @@ Seconds = Annotated[float, msgspec.Meta(gt=0, le=86_400)]
 class Consortium(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
     id: Positive = 1
     nodes: Annotated[int, msgspec.Meta(ge=4, le=64)] = 4
+    """If unset, as many as there are `[[servers]]`. With workloads, 1 to 3 are filled up by nodes that only validate."""
 
 
 class Chain(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
@@ -172,7 +180,9 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     stands for a slower machine, with this many fuel per second in each slot.
     """
     capacity: Positive | None = None
-    """The most fuel that it takes on at once. If unset, an hour of each core; paced, 2,000,000,000."""
+    """The most fuel that it takes on at once. If unset, an hour of each core; paced, 2,000,000,000, or enough for the
+    largest task of the workloads in each slot.
+    """
     slots: Positive | None = None
     """The tasks that it runs in parallel. If unset, 4 for each core and at least 16; paced, 2."""
     ask: int | float | None = None
@@ -272,10 +282,33 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     """Parameters of work rounds (market.md 11) that differ from their defaults. No table means no work rounds."""
     policy: str = ""
     """The one policy that decides every round, exactly as it says: a solver, `PAPER:SOLVER` or `module:object`. If it
-    fails, the run ends. If empty, the policies of the servers compete with each other and with the built-in greedy.
+    fails, the run ends. If empty or `default`, the servers' policies compete with each other and the built-in greedy.
     """
     enforce: bool = False
     """Makes live servers as slow as the scenario says: in their speed, their uplink, and the delay between them."""
+    platform: Literal["market", "ideal"] = "market"
+    """`ideal` has only servers and a queue: no rounds, slack, credit, sealing or ledger. It turns `enforce` on."""
+    device: DeviceSettings = DeviceSettings()  # each phone's processor and policy
+
+    def __post_init__(self) -> None:
+        planning, replace = self.fleet.planning, msgspec.structs.replace
+        clock, compute_w = self.device.speed or planning.clock, self.device.compute_w or planning.compute_w
+        planning = replace(planning, clock=clock, compute_w=compute_w)
+        msgspec.structs.force_setattr(self, "fleet", replace(self.fleet, planning=planning))
+        msgspec.structs.force_setattr(self, "enforce", self.enforce or self.platform == "ideal")
+
+    @property
+    def sellers(self) -> int:
+        """The number of servers that take tasks. Further nodes only validate."""
+        return len(self.servers) or self.consortium.nodes
+
+    @property
+    def fuel_scale(self) -> int:
+        """How many of a workload's fuel one live fuel stands for. No single machine has the gigahertz of a city."""
+        if not (self.workloads and self.enforce and self.is_paced) or self.fleet.mining.policy:
+            return 1
+        scale = max(self.server(index).speed or 0 for index in range(self.sellers)) // _LIVE_SPEED
+        return scale if scale > 10 else 1
 
     def public(self) -> "Scenario":
         """Return the scenario as it may be stored or shown."""
@@ -285,6 +318,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         """Return the server of a node. One without a table of its own is paced if the others are."""
         if index < len(self.servers):
             return self.servers[index]
+        if self.servers and index < _MIN_NODES:  # it has room for no task
+            return msgspec.structs.replace(self.servers[0], capacity=1, slots=1, radio=False)
         paced = _CITY_SERVERS[index % len(_CITY_SERVERS)]
         return paced if self.is_paced else paced.unpaced()
 
@@ -296,7 +331,18 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         from edgora.ue.radio import draw_fading
 
         fleet, ids = self.fleet, range(self.consortium.nodes)
-        sites = [Site(server.x_m, server.y_m, server.radio, server.delay_ms) for server in map(self.server, ids)]
+        sites = [
+            Site(
+                server.x_m,
+                server.y_m,
+                server.radio,
+                server.delay_ms,
+                speed=server.speed or self.virtual.processor_speed,
+                slots=((server.slots or 1) if server.speed else 1) * (index < self.sellers),
+                uplink=server.uplink,
+            )
+            for index, server in enumerate(map(self.server, ids))
+        ]
         fading = [list(factors.values()) for factors in draw_fading(fleet, self.seed, ids)]
         starts = draw_positions(fleet, self.seed)
         phones = Phones(starts, fleet.area_m, fleet.bandwidth_hz, fleet.power_w, np.array(fading) if fading else None)
@@ -304,11 +350,13 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
 
     def advert_settings(self, index: int) -> dict[str, Any]:
         """Return a node's keyword arguments for `node.host.settings.AdvertSettings`."""
-        return self.server(index).advert_settings() | ({"enforce": True} if self.enforce else {})
+        scale = {"fuel_scale": self.fuel_scale} if self.fuel_scale > 1 else {}
+        return self.server(index).advert_settings() | ({"enforce": True} if self.enforce else {}) | scale
 
     def environment(self, index: int) -> dict[str, str]:
         """Return a node's advert settings as environment variables."""
-        return self.server(index).environment() | ({"EDGORA_ADVERT__ENFORCE": "true"} if self.enforce else {})
+        scale = {"EDGORA_ADVERT__FUEL_SCALE": str(self.fuel_scale)} if self.fuel_scale > 1 else {}
+        return self.server(index).environment() | ({"EDGORA_ADVERT__ENFORCE": "true"} if self.enforce else {}) | scale
 
     def delays_ms(self, index: int) -> tuple[int, ...]:
         """Return the one-way delay that a live node keeps to each founder; () without `enforce`."""
@@ -336,11 +384,14 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
 
     def market_params(self) -> MarketParams:
         # `max_faulty` gives f, the number of faulty validators that PBFT tolerates.
-        defaults = {"auditors": max(2, 2 * max_faulty(self.consortium.nodes)), "audit_max_ms": _AUDIT_MAX_MS}
+        faulty = max_faulty(self.consortium.nodes)
+        defaults = {"auditors": max(2, 2 * faulty), "audit_max_ms": _AUDIT_MAX_MS, "file_ms": 10_000 * (faulty + 1)}
         sole: dict[str, int | str] = {}
         if self.policy:
             defaults |= _SOLE_POLICY_TIMES
             sole = {"prefer": self.policy, "floor_bps": 0}
+        if self.workloads:
+            defaults |= self._market_for_workloads()
         priced = _with_changes(PricedParams, {**defaults, **self.market, **sole}, "market")
         if not self.is_paced and "credit0" not in self.market:
             priced = msgspec.structs.replace(priced, credit0=self._default_credit(priced))
@@ -348,6 +399,23 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
             return priced
         # Without a gas price, drop the fields that `PricedParams` adds.
         return MarketParams(**{name: getattr(priced, name) for name in MarketParams.__struct_fields__})
+
+    @property
+    def _least_deadline_ms(self) -> int:
+        """Of the tasks that wait for the ledger. Calls in a channel do not."""
+        return min((w.least_deadline_ms for w in self.workloads if not w.channel), default=U48_MAX)
+
+    def _market_for_workloads(self) -> dict[str, int]:
+        """Return defaults with which margins leave short deadlines their time, and credit keeps no slot empty."""
+        usual = MarketParams()
+        margin_ms = min(usual.slack_ms, max(_LEAST_MARGIN_MS, self._least_deadline_ms // 10))
+        defaults = {"slack_ms": margin_ms}
+        if self.policy and "proposal_ms" not in self.market:
+            defaults |= {"proposal_ms": margin_ms, "solve_ms": max(usual.solve_ms, 3 * margin_ms // 10)}
+        if self.is_paced and "credit0" not in self.market:
+            credit = max(usual.credit0, *(self.server(index).capacity or 0 for index in range(self.sellers)))
+            defaults |= {"credit0": min(credit, U48_MAX), "probe": min(credit, U48_MAX)}
+        return defaults
 
     def _default_credit(self, params: MarketParams) -> int:
         """Return the credit for the largest task, or as much as the largest stake covers at high asks or rare audits."""
@@ -358,7 +426,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         return max(params.credit0, min(DEFAULT_CREDIT, covered))
 
     def consensus_params(self) -> ConsensusParams:
-        return _with_changes(ConsensusParams, self.consensus, "consensus")
+        gap_ms = min(ConsensusParams().block_gap_ms, self._least_deadline_ms // 40)  # a task waits for four blocks
+        return _with_changes(ConsensusParams, {"block_gap_ms": gap_ms, **self.consensus}, "consensus")
 
     def work_params(self) -> WorkParams | None:
         return None if self.work is None else _with_changes(WorkParams, self.work, "work")
@@ -390,21 +459,56 @@ def _with_changes(kind: type[P], changes: Mapping[str, object], table: str) -> P
 
 def parse(tables: Mapping[str, Any]) -> Scenario:
     """Build and validate a scenario from decoded TOML. Raises Refused with the path of the first invalid field."""
+    tables = plain_numbers(tables)
+    if tables.get("policy") == "default":  # a sweep cannot name the empty text
+        tables = {**tables, "policy": ""}
+    sellers = _count_sellers(tables)
+    if sellers is not None:
+        tables = {**tables, "consortium": {**tables.get("consortium", {}), "nodes": max(_MIN_NODES, sellers)}}
     try:
         scenario = msgspec.convert(tables, Scenario)
     except msgspec.ValidationError as error:
         sentence, _, path = str(error).partition(" - at ")
         raise Refused(f"scenario: {sentence} at {path or '$'}", field=path.strip("`$.") or None) from None
-    if scenario.servers and len(scenario.servers) != scenario.consortium.nodes:
+    sellers = sellers or scenario.consortium.nodes
+    if scenario.servers and len(scenario.servers) != sellers:
         raise Refused(
-            f"scenario: {len(scenario.servers)} servers for consortium.nodes = {scenario.consortium.nodes}; "
+            f"scenario: {len(scenario.servers)} servers for consortium.nodes = {sellers}; "
             "give one [[servers]] table per node, or none",
             field="servers",
         )
     for index, server in enumerate(scenario.servers):
         fine_price(str(server.ask), f"servers.{index}.ask")
+    if scenario.device.policy != "any" and not scenario.workloads:
+        raise Refused("device.policy decides the tasks of workloads", field="device.policy", fix="add [[workloads]]")
+    scenario = _with_servers(scenario, sellers, tables.get("servers", ()))
     _check_rules(scenario)
     return scenario
+
+
+def _count_sellers(tables: Mapping[str, Any]) -> int | None:
+    """Return how many servers the tables ask for; None if they do not say, or say what is refused later."""
+    consortium, servers = tables.get("consortium", {}), tables.get("servers", [])
+    if not (isinstance(consortium, dict) and isinstance(servers, list)):
+        return None
+    least = 1 if tables.get("workloads") or tables.get("platform") == "ideal" else _MIN_NODES
+    count = consortium.get("nodes", len(servers))
+    if count == _MIN_NODES and least <= len(servers) < count:  # as a run folder stores it
+        return len(servers)
+    return count if type(count) is int and count >= least else None
+
+
+def _with_servers(scenario: Scenario, sellers: int, stated: Sequence[Mapping[str, Any]]) -> Scenario:
+    """Return the scenario with so many servers. One that states no capacity can fill its slots with any of the tasks."""
+    servers = [scenario.server(index) for index in range(sellers)]
+    for index, server in enumerate(servers):
+        if scenario.workloads and server.speed and not (stated and stated[index].get("capacity")):
+            # A task weighs a slot's share rounded up, so the last slot needs a capacity that divides evenly.
+            slots, largest = server.slots or 1, max(workload.most_fuel for workload in scenario.workloads)
+            share = min(max(largest, ceil_div(server.capacity or 0, slots)), U48_MAX // slots)
+            servers[index] = msgspec.structs.replace(server, capacity=slots * share)
+    is_same = servers == [scenario.server(index) for index in range(scenario.sellers)]
+    return scenario if is_same else msgspec.structs.replace(scenario, servers=tuple(servers))
 
 
 def _check_rules(scenario: Scenario) -> None:

@@ -115,7 +115,7 @@ class Market(MarketView):
             self._speeds_changed = False
         while (offer_id := execution.state.timers.pop_due(execution.now_ms)) is not None:
             self._on_timeout(execution.state.tasks[offer_id])
-        if self._round_cache is not None and rounds.close_due(execution):
+        if self._round_cache is not None and rounds.close_due(execution, self._round_cache):
             rounds.close_round(execution, self._round_cache)
             self._round_cache = None
         if (round_cache := rounds.open_round(execution, self._placement_cache)) is not None:

@@ -71,6 +71,8 @@ class RuleSet:
     """An audit without a verdict gets a last draw, in which servers have up to half an hour to bring what they owe."""
     fines_follow_asks: bool = False
     """The least fine follows the validators' asks, and `audit_pay` only caps it."""
+    prompt_rounds: bool = False
+    """Where one policy alone decides, a round closes with its answer, and the next one does not wait."""
     standstills: bool = False
     """The time in which the ledger made no block counts against no server."""
     timings_spare_stakes: bool = False
@@ -145,6 +147,7 @@ _FOURTH = replace(
     "An executor that owes its auditors something gets no work, and is fined only after a grace of up to half an hour. "
     "The least fine follows the asks. "
     "Channels answer calls in one round trip, and file them in packs. "
+    "Where a policy is preferred without a floor, a round closes with its answer. "
     "A task that few servers can run is always audited. "
     "A server that stops hands its tasks over. "
     "An executor whose source withholds the input can get it from the user. "
@@ -155,6 +158,7 @@ _FOURTH = replace(
     admission=True,
     grace=True,
     fines_follow_asks=True,
+    prompt_rounds=True,
     standstills=True,
     timings_spare_stakes=True,
     hand_overs=True,

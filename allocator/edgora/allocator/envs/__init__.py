@@ -24,6 +24,7 @@ ENV_CLASSES = {
     "edgora/BaaS-v0": "edgora.allocator.baas.env:BaaSEnv",
     "edgora/Privacy-v0": "edgora.allocator.privacy.env:PrivacyEnv",
     "edgora/City-v0": "edgora.deploy.virtual.env:CityEnv",
+    "edgora/Device-v0": "edgora.deploy.virtual.device_env:DeviceEnv",
 }
 """The environment class for each Gymnasium id."""
 

@@ -29,9 +29,9 @@ from edgora.wire.extras import install_command
 __all__ = ["FigureMean", "Results", "require_pyarrow"]
 
 RESULTS_FILE = "results.parquet"
-_METHODS = ("policy", "solver", "algo")
+_METHODS = ("policy", "device.policy", "solver", "algo")
 """The settings that name a method. If one is swept, its values are what is compared."""
-_AT_MOST_ONE = ("_share", "fairness")
+_AT_MOST_ONE = ("_share", "fairness", "utilisation")
 """The ends of the names of figures that cannot exceed 1."""
 
 
@@ -146,7 +146,21 @@ class Results:
             first = f"{compared} = {_text(self._grid.swept[compared][0])}"
             caption = f"{name}: differences from {first}, paired by seed, ± 95 % intervals"
             tables.append(_text_table(caption, self.differences(shown), "+"))
+        if "time" in self._grid.swept and len(self._grid.swept) > 1:
+            tables[:1] = [self._by_time(name, figure) for figure in shown]
         return [table for table in tables if table.rows]
+
+    def _by_time(self, name: str, figure: str) -> TextTable:
+        """Return the means of one figure, with a column for each kind of time."""
+        lines = [
+            msgspec.structs.replace(
+                line,
+                settings={key: value for key, value in line.settings.items() if key != "time"},
+                figure=line.settings["time"],
+            )
+            for line in self.lines([figure])
+        ]
+        return _text_table(f"{name}: {figure}, means ± 95 % intervals over seeds", lines, "")
 
     def save_tables(self, out: Path, name: str, shown: Sequence[str]) -> list[str]:
         """Write the tables as Markdown and as LaTeX, and return the file names. Nothing is written without a row."""

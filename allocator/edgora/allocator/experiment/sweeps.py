@@ -6,7 +6,7 @@ import warnings
 from collections.abc import Callable, Mapping, Sequence
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, get_args
 
 import msgspec
 
@@ -31,7 +31,7 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Experiment", "Finished", "Time", "sweep"]
 
-Time = Literal["virtual", "real"]
+Time = Literal["ideal", "virtual", "real"]
 _SCENARIO_WORK = "edgora.deploy.experiments.sweep:ScenarioWork"
 """Found by name, as a paper is: a platform stands above the allocators, and needs libraries that they do without."""
 
@@ -54,13 +54,19 @@ class Experiment:
         grid: SweepGrid,
         out: Path,
         places: TracePositions | None = None,
-        time: Time | None = None,
+        time: str | None = None,
         *,
         tasks: bool = False,
     ) -> None:
-        self._name, self._grid, self._out, self._tasks = name, grid, out, tasks
-        if time not in {None, "virtual", "real"}:
-            raise Refused(f"time is {time!r}", field="--time", fix="say virtual or real")
+        """`time` is a `Time`, several with commas, or `all`. Several are swept, as the setting `time`."""
+        times = list(get_args(Time)) if time == "all" else [] if time is None else time.split(",")
+        if not set(times) <= set(get_args(Time)):
+            raise Refused(
+                f"time is {time!r}", field="--time", fix="say ideal, virtual or real, several of them, or all"
+            )
+        if len(times) > 1:
+            grid, time = SweepGrid(grid.fixed, {**grid.swept, "time": times}, grid.seeds), times[0]
+        self._name, self.grid, self._out, self._tasks = name, grid, out, tasks
         is_problem = time is None and name in papers.names()
         self._work = self._problem_work(places) if is_problem else self._scenario_work(time)
 
@@ -69,17 +75,17 @@ class Experiment:
             raise Refused(
                 f"{self._name} is a problem, and has no tasks in time", field="--tasks", fix="name a scenario"
             )
-        if "algo" not in {*self._grid.fixed, *self._grid.swept}:
+        if "algo" not in {*self.grid.fixed, *self.grid.swept}:
             return ProblemWork(self._name, places)
         if places is not None:
             raise Refused("learners learn from drawn slots", field="--data", fix="leave --data out")
         return TrainingWork(self._name, self._out)
 
-    def _scenario_work(self, time: Time | None) -> Work:
+    def _scenario_work(self, time: str | None) -> Work:
         name, problems = self._name, ", ".join(papers.names())
-        has_policy = "policy" in {*self._grid.fixed, *self._grid.swept}
+        keys = {*self.grid.fixed, *self.grid.swept}
         try:
-            work: Work = pkgutil.resolve_name(_SCENARIO_WORK)(name, time, tasks=self._tasks, has_policy=has_policy)
+            work: Work = pkgutil.resolve_name(_SCENARIO_WORK)(name, time, tasks=self._tasks, keys=keys)
         except Refused:  # no setting is applied yet, and bundled scenarios are valid
             if Path(name).exists():
                 raise
@@ -97,7 +103,7 @@ class Experiment:
         note: Callable[[SweepProgress], None] = lambda _: None,
     ) -> Finished:
         """Run the pieces that the folder lacks, and write all files. `about` goes into their metadata."""
-        grid, out = self._grid, self._out
+        grid, out = self.grid, self._out
         outcome = run_pieces(self._work, grid, out, note, workers)
         results = Results(grid, outcome.pieces)
         metadata = {
@@ -132,7 +138,7 @@ def sweep(
     places: TracePositions | None = None,
     workers: Workers = IN_PROCESS,
     *,
-    time: Time | None = None,
+    time: str | None = None,
     tasks: bool = False,
     show: Sequence[str] = (),
 ) -> Results:
@@ -155,5 +161,7 @@ def sweep(
     finished = experiment.run({"command": shlex.join(words), "data": sources}, show, workers)
     if failed := finished.outcome.failed:
         settings, seed, why = failed[0]
-        warnings.warn(f"{len(failed)} of {len(grid)} pieces failed; {settings} with seed {seed}: {why}", stacklevel=2)
+        warnings.warn(
+            f"{len(failed)} of {len(experiment.grid)} pieces failed; {settings} with seed {seed}: {why}", stacklevel=2
+        )
     return finished.results

@@ -10,6 +10,7 @@ __all__ = ["TextTable", "label_of", "latex", "markdown", "printable", "with_inte
 
 _LABELS = {
     "missed_share": "missed deadlines (share)",
+    "latency_mean_ms": "mean latency (ms)",
     "latency_p50_ms": "median latency (ms)",
     "latency_p95_ms": "95th percentile of latency (ms)",
     "utility": "utility (gwei)",

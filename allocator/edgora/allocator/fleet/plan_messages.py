@@ -137,6 +137,8 @@ class PlanRequest(StrictStruct, frozen=True, kw_only=True):
     """The number of seconds for which servers apply the plan's shares."""
     settings: dict[str, bool | int | float | str] = {}
     """The solver's options, as for `--set`."""
+    enforce: bool = False
+    """Whether a task keeps its server until its block is made too, with the part of the clock that is left for that."""
 
     def __post_init__(self) -> None:
         for field, ids in (("users", [u.ue for u in self.users]), ("servers", [s.id for s in self.servers])):
@@ -178,7 +180,10 @@ class UeShare(StrictStruct, frozen=True, kw_only=True):
     """The uplink rate in bit/s. `rate_down` has the same unit."""
     rate_down: int
     speed: int
-    """The speed in fuel/s of this UE's tasks: the part of `clock` not spent on blocks, at most one slot's speed."""
+    """The speed in fuel/s of this UE's tasks: the part of `clock` not spent on blocks, at most one slot's speed.
+
+    With `PlanRequest.enforce` it is lower, so that a run lasts as long as task and block together.
+    """
     local_speed: int
     """The speed in fuel/s at which the UE computes its own part."""
     chain_us: int

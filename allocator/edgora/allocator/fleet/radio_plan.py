@@ -156,6 +156,9 @@ def _share(request: PlanRequest, arrays: PlanArrays, plan: Resources, n: int) ->
     noise = request.radio.noise_w_per_hz * band
     costs = request.costs
     bits = phi_ppm / PPM * user.bits
+    block_s_per_bit = costs.omega_b * costs.eta_b / max(1.0, float(block_speed))
+    if request.enforce:  # both times grow with the task, so one pace stands for the two
+        speed, block_s_per_bit = max(1, int(1 / (1 / speed + block_s_per_bit / arrays.eta))), 0.0
     share = UeShare(
         ue=user.ue,
         server=server.id,
@@ -169,7 +172,7 @@ def _share(request: PlanRequest, arrays: PlanArrays, plan: Resources, n: int) ->
         local_speed=max(1, int(plan.fu[n])),
         clock=int(plan.fs[n]),
         # The time to propagate and verify the block, plus the time to make it.
-        chain_us=round(_MICRO * (float(arrays.chain_s[m]) + bits * costs.omega_b * costs.eta_b / float(block_speed))),
+        chain_us=round(_MICRO * (float(arrays.chain_s[m]) + bits * block_s_per_bit)),
         reasons=tuple(reasons),
         expected_ms=Delays(0.0, 0.0, 0.0, 0.0, 0.0),  # replaced below, once `share.delays` can be called
     )

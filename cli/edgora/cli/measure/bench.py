@@ -316,11 +316,11 @@ def bench_virtual(
     from edgora.deploy.benchmarks.virtual import bench_virtual as measure
 
     results = []
-    for case in ("sparse", "busy", "large") if large else ("sparse", "busy"):
+    for case in ("sparse", "busy", "large", "ideal") if large else ("sparse", "busy", "ideal"):
         with progress.status(f"running the case {case}"):
             results.append(measure(case))
     columns = "case | servers | phones | virtual s | tasks | missed | processor s | tasks/s | peak MiB"
-    return CommandResult(results, build_table("virtual time, policy greedy", columns, map(astuple, results)))
+    return CommandResult(results, build_table("virtual time", columns, map(astuple, results)))
 
 
 @bench_app.command("models")

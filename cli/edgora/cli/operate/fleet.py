@@ -96,7 +96,7 @@ def fleet(
             )
 
     outcome = asyncio.run(run())
-    ended = sum(record.state in {"SETTLED", "REFUNDED", "DROPPED"} for record in outcome.records)
+    ended = sum(record.state in {"SETTLED", "REFUNDED", "DROPPED", "LOCAL", "ANSWERED"} for record in outcome.records)
     tasks = len(outcome.records)
     summary = f"{ended} of {tasks} tasks settled or refunded in {outcome.wall_ms / 1000:.1f} s"
     return CommandResult(outcome, summary, success=ended == tasks)

@@ -71,6 +71,8 @@ def _findings(report: Report) -> Iterator[tuple[str, str]]:
         decided = f"{outcome.policy} decided {outcome.rounds_decided:,} of {outcome.rounds:,} rounds"
         missed = sum(task.missed for task in outcome.tasks)
         yield "Policy", f"{decided}; {missed:,} of {len(outcome.tasks):,} tasks missed their deadline"
+    if outcome is not None and outcome.why:
+        yield "Missed", outcome.why
     if report.optimum:
         share = 100 * report.utility / report.optimum
         best = "the proven optimum" if all(line.proven for line in report.rounds) else "a bound on the optimum"

@@ -9,9 +9,9 @@ import math
 import shlex
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 import typer
@@ -74,9 +74,12 @@ def experiment(
     data: TraceFiles = None,
     on: Workers = "here",
     clock: Annotated[
-        Literal["virtual", "real"] | None,
+        str | None,
         typer.Option(
-            "--time", help="Run a scenario in virtual time, in seconds; or on the real platform, which is the default."
+            "--time",
+            metavar="ideal|virtual|real|all",
+            help="Run a scenario without a market, with it in virtual time, or live, which is the default. Several, "
+            "separated by commas, are printed side by side.",
         ),
     ] = None,
     tasks: Annotated[bool, typer.Option("--tasks", help="Write a row for each task of a scenario, too.")] = False,
@@ -103,6 +106,7 @@ def experiment(
     grid = SweepGrid(fixed, _parse_sweep(sweep), seed_range(seeds))
     places = positions_from_traces(traces) if traces and not is_scenario else None
     planned = Experiment(name, grid, out, places, clock, tasks=tasks)
+    grid = planned.grid
     options = {
         "--time": [clock] if clock else None,
         "--set": settings,
@@ -142,6 +146,7 @@ def experiment(
         *(build_table(table.caption, table.headings, table.rows) for table in tables),
         *order_lines,
         *_undecided_rounds(finished),
+        *_mostly_missed(outcome, grid.swept),
         *_failures(outcome),
         f"{', '.join(files)} written to {out}",
         success=not outcome.failed,
@@ -152,7 +157,7 @@ def _undecided_rounds(finished: "Finished") -> list[str]:
     """Return a line on the rounds that each policy decided, and one on what the others mean."""
     rounds, decided = Counter[str](), Counter[str]()
     for piece in finished.outcome.pieces:
-        if piece.figures.get("rounds_undecided") is not None:
+        if piece.figures.get("rounds_undecided") is not None and piece.figures["rounds"]:
             policy = str(piece.figures["policy"])
             rounds[policy] += int(piece.figures["rounds"] or 0)
             decided[policy] += int(piece.figures["rounds_decided"] or 0)
@@ -163,6 +168,17 @@ def _undecided_rounds(finished: "Finished") -> list[str]:
             f"In {missed:,} the answer came late and greedy decided: raise market.proposal_ms, or free the machine."
         )
     return lines
+
+
+def _mostly_missed(outcome: "SweepResult", swept: Collection[str]) -> list[str]:
+    """Return the first run of each combination of settings that missed most of its tasks, and why."""
+    first: dict[str, str] = {}
+    for piece in outcome.pieces:
+        if why := piece.figures.get("missed_why"):
+            point = "".join(f"{name}={piece.settings[name]} " for name in swept)
+            first.setdefault(point, f"{point}seed={piece.seed}: {why}")
+    lines = list(first.values())[:_MAX_PRINTED_FAILURES]
+    return [*lines, "the column missed_why of results.csv has more"] if len(first) > len(lines) else lines
 
 
 def _failures(outcome: "SweepResult") -> list[str]:

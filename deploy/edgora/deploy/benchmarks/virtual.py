@@ -23,9 +23,11 @@ class Case(NamedTuple):
     run_s: float
     """How long a task of mean size computes."""
     mobility: str
+    platform: str = "market"
 
 
 CASES = {
+    "ideal": Case(4, phones=100, seconds=500, rate_per_s=200, slots=16, run_s=0.25, mobility="stand", platform="ideal"),
     "busy": Case(servers=4, phones=100, seconds=30, rate_per_s=200, slots=100, run_s=0.25, mobility="walk"),
     # The size of RayCloudSim's example with Topo4MEC 25N50E: 800 tasks of some 20 s each on 25 nodes, in 15 minutes.
     "sparse": Case(servers=25, phones=25, seconds=850, rate_per_s=0.94, slots=1, run_s=20, mobility="stand"),
@@ -49,7 +51,7 @@ class VirtualSpeed(msgspec.Struct, frozen=True):
 
 
 def scenario_of(case: Case) -> Scenario:
-    """Return a city with servers on a grid, in which the policy `greedy-global` decides every round."""
+    """Return a city with servers on a grid, in whose market the policy `greedy-global` decides every round."""
     side = math.ceil(math.sqrt(case.servers))
     servers = [
         {
@@ -71,10 +73,9 @@ def scenario_of(case: Case) -> Scenario:
     }
     channel = {} if case.mobility == "stand" else {"shadowing": "log-normal", "fading": "rayleigh"}
     tables: dict[str, Any] = {
-        "policy": "greedy-global",
+        "platform": case.platform,
+        "policy": "greedy-global" if case.platform == "market" else "",
         "enforce": True,
-        "consortium": {"nodes": case.servers},
-        "market": {"file_ms": 10_000 * case.servers},  # more servers need longer to replace a faulty primary
         "servers": servers,
         "fleet": {"ues": case.phones, "area_m": side * _CELL_M},
         "city": {"seconds": case.seconds, "mobility": case.mobility, **channel},

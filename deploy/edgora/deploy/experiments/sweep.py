@@ -1,14 +1,15 @@
 """Lets an experiment sweep over platform runs.
 
-Each piece of the experiment (one combination of settings with one seed) is one run of a scenario: in virtual time, or
-live as by `edgora demo`.
+Each piece of the experiment (one combination of settings with one seed) is one run of a scenario: ideal, in virtual
+time, or live as by `edgora demo`.
 """
 
 import asyncio
 import json
 import statistics
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
+from typing import get_args
 
 import msgspec
 from rich.console import Console
@@ -17,6 +18,8 @@ from edgora.allocator.experiment.pieces import Cell, Detailed, Settings
 from edgora.allocator.experiment.sweeps import Time
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.allocator.policies import policy_runner
+from edgora.city.choices import DEVICE_POLICIES
+from edgora.city.models import make_model
 from edgora.deploy.demo import load_demo_scenario, run_scenario
 from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import Scenario
@@ -28,52 +31,79 @@ DEMO_SCENARIO = "demo"
 """The name that selects the default scenario of `edgora demo`."""
 _MAX_WHY_CHARS = 1_000
 _STUDY_FIGURES = ("missed_share", "utility", "latency_p50_ms", "energy_j", "latency_p95_ms", "fairness")
+_DEVICE_FIGURES = ("missed_share", "cost", "latency_mean_ms", "device_energy_j", "offloaded_share", "latency_p95_ms")
 _PLATFORM_FIGURES = ("total_p50_ms", "utility_share")
 
 
 class ScenarioWork:
     """Implements `allocator.experiment.pieces.Work`. Settings are dotted scenario keys, such as `fleet.ues`."""
 
-    def __init__(self, name: str, time: Time | None = None, *, tasks: bool = False, has_policy: bool = False) -> None:
+    def __init__(self, name: str, time: Time | None = None, *, tasks: bool = False, keys: Collection[str] = ()) -> None:
         """`name` is a scenario file, the name of a bundled scenario, or `DEMO_SCENARIO`. Raises Refused.
 
-        `tasks` asks for a row for each task, and `has_policy` says that the settings will name a `policy`.
+        `tasks` asks for a row for each task, and `keys` are those of the settings. One named `time` replaces `time`.
         """
-        self.name, self._readings = name, {""}
-        self._is_virtual = time == "virtual"
-        self._keeps_tasks = tasks or not self._is_virtual  # a live run is small, and cannot be repeated exactly
-        is_study = self._scenario({}, seed=0).is_study or has_policy or time is not None
+        self.name, self._time, self._tasks, self._said = name, time, tasks, {""}
+        scenario = self._scenario({}, seed=0)
+        is_study = scenario.is_study or {"policy", "platform", "time"} & {*keys} or time is not None
         self.default_figures: tuple[str, ...] = _STUDY_FIGURES if is_study else _PLATFORM_FIGURES
+        if scenario.device.policy != "any" or any(key.startswith("device.policy") for key in keys):
+            self.default_figures = _DEVICE_FIGURES
+        self._has_ideal = bool({"platform", "time"} & {*keys})
 
     def checked_inputs(self, settings: Settings) -> object:
         """Return the complete scenario that `settings` result in, with a fixed seed, and how it is run."""
-        scenario = self._scenario(settings, seed=0)
-        if (reading := scenario.build_city().reading) not in self._readings:
-            self._readings.add(reading)
-            Console(stderr=True).out(reading, highlight=False)
+        scenario, time = self._run_of(settings, seed=0)
+        self._say(scenario.build_city().reading)
+        make_model(DEVICE_POLICIES, scenario.device.policy, "device.policy")
+        if time == "ideal" and self._time == "virtual" and not self._has_ideal:
+            self._say('platform is "ideal", so these runs have no market; --time ideal,virtual runs both')
+        if scenario.workloads and scenario.is_paced and not scenario.enforce:
+            self._say("without enforce = true, the market's servers and links are faster than the scenario states")
         if scenario.policy:
             try:
                 policy_runner(scenario.policy, 0, {})
             except NotFound as error:
                 raise Refused(error.detail, field="policy", fix=error.fix) from None
-        return [msgspec.to_builtins(scenario.public()), self._is_virtual, self._keeps_tasks]
+        return [msgspec.to_builtins(scenario.public()), time, self._tasks or time == "real"]
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell] | Detailed:
-        scenario = self._scenario(settings, seed)
+        scenario, time = self._run_of(settings, seed)
         outcome: RunOutcome | None
-        if self._is_virtual:
-            from edgora.deploy.virtual.run import run_virtual
+        if time != "real":
+            from edgora.deploy.virtual.run import VirtualRun
 
-            outcome, more = run_virtual(scenario), {}
+            outcome, more = VirtualRun(scenario).finish(), {}
         else:
             report = asyncio.run(run_scenario(scenario, keep=None, progress=Console(quiet=True)))
             outcome, more = report.outcome, report_metrics(report)
         if outcome is None:
             return more
-        own = {"policy": outcome.policy, "time": "virtual" if self._is_virtual else "real", **outcome.figures()}
-        figures = {**own, **more}  # the report's `tasks` includes those that were meant to be refunded
-        columns = (*TaskOutcome.__struct_fields__, "missed") if self._keeps_tasks else ()
+        own = {"policy": outcome.policy, "time": time, **outcome.figures(), "missed_why": outcome.why}
+        if scenario.workloads:  # else the report's count stands, which includes those that were meant to be refunded
+            more.pop("tasks", None)
+        figures = {**own, **more}
+        keeps_tasks = self._tasks or time == "real"  # a live run is small, and cannot be repeated exactly
+        columns = (*TaskOutcome.__struct_fields__, "missed") if keeps_tasks else ()
         return Detailed(figures, {name: [getattr(task, name) for task in outcome.tasks] for name in columns})
+
+    def _say(self, line: str) -> None:
+        if line not in self._said:
+            self._said.add(line)
+            Console(stderr=True).out(line, highlight=False)
+
+    def _run_of(self, settings: Settings, seed: int) -> tuple[Scenario, str]:
+        """Return the scenario and its kind of time. Unless times are compared, virtual time follows `platform`."""
+        scenario = self._scenario({name: value for name, value in settings.items() if name != "time"}, seed)
+        is_ideal = scenario.platform == "ideal" and self._time != "real"
+        time = str(settings.get("time", "ideal" if is_ideal else self._time or "real"))
+        if time not in get_args(Time):
+            raise Refused(f"time is {time!r}", field="time", fix="say ideal, virtual or real")
+        platform = "ideal" if time == "ideal" else "market"
+        if settings.get("platform", platform) != platform:
+            detail = f"platform is {settings['platform']}, and the time is {time}"
+            raise Refused(detail, field="platform", fix="leave platform out, and say --time ideal,virtual")
+        return msgspec.structs.replace(scenario, platform=platform), time
 
     def _scenario(self, settings: Settings, seed: int) -> Scenario:
         changes = [f"{name}={json.dumps(value)}" for name, value in {**settings, "seed": seed}.items()]

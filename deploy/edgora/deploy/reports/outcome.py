@@ -1,18 +1,21 @@
 """The record of a live run, as a run in virtual time gives it: what became of each task, and what that took."""
 
+import math
 import statistics
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
 
 from edgora.allocator.live import LiveRound
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
-from edgora.deploy.accounts import Accounts
 from edgora.deploy.load import Load, uncounted
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
 from edgora.deploy.reports.run import Report
 from edgora.market.model.rules import GWEI
 from edgora.node.runs.pacing import Pace
-from edgora.wire.market.events import AuditDrawn, ResultFiled, RoundOpened, TaskAssigned
+from edgora.ue.records import TaskRecord
+from edgora.wire.market.events import ResultFiled, RoundOpened, TaskAssigned, TaskOpened
 from edgora.wire.market.work import PPM, WorkRoundOpened
+from edgora.wire.units import FINE_PER_WHOLE
 
 __all__ = ["outcome_of"]
 
@@ -22,17 +25,17 @@ def outcome_of(load: Load, report: Report, events: Sequence[TimedEvent], paces: 
     by_offer: dict[bytes, TaskOutcome] = {}
     for record in report.records:
         task = load.task(record)
-        task.source, task.latency_ms = record.source, record.seen_ms.get("delivered")
-        task.handed_over = task.latency_ms is not None and record.delivered_by not in {None, record.source}
         if record.task is not None:
             by_offer[bytes.fromhex(record.task[2:])] = task
-        if record.followed is not None and record.followed.local_fuel:
-            load.accounts.computed_locally(task, record.followed.local_fuel, record.followed.local_speed)
-        if load.roaming is None:
-            for direction, ms in record.air_ms.items():
-                load.book_air_time(record, ms, direction == "upload", None)
+        if not load.scenario.workloads:
+            _enter_phone(load, task, record)
+        elif record.task is None and record.executor is not None:
+            _enter_call(load, task, record.executor)
     _enter_values(by_offer, events)
-    _book_runs(load.accounts, by_offer, events, paces)
+    _book_runs(load, by_offer, events, paces)
+    _enter_stages(load, by_offer, events)
+    for record in report.records:
+        load.accounts.judge(load.task(record))
     policy = load.scenario.policy
     outcome = RunOutcome(
         policy=policy,
@@ -44,19 +47,68 @@ def outcome_of(load: Load, report: Report, events: Sequence[TimedEvent], paces: 
     return load.accounts.close(outcome)
 
 
+def _enter_phone(load: Load, task: TaskOutcome, record: TaskRecord) -> None:
+    """Enter what the phone saw of a kernel's task. For a workload's, `ue.jobs` has done that."""
+    task.source, task.latency_ms = record.source, record.seen_ms.get("delivered")
+    task.handed_over = task.latency_ms is not None and record.delivered_by not in {None, record.source}
+    task.fuel, task.offloaded = record.fuel_used, 1.0
+    task.upload_ms, task.download_ms = record.air_ms.get("upload", 0.0), record.air_ms.get("download", 0.0)
+    if (followed := record.followed) is not None and followed.local_fuel:
+        load.accounts.computed_locally(task, followed.local_fuel, followed.local_speed)
+        task.fuel, task.offloaded = task.fuel + followed.local_fuel, followed.phi_met
+        task.local_ms = record.seen_ms["delivered"] - record.seen_ms["received"]
+    ended_ms = task.latency_ms or record.seen_ms.get("ended", 0)
+    task.certify_ms = max(0.0, ended_ms - task.upload_ms - task.download_ms - task.local_ms)
+    task.order_ms = max(0.0, record.seen_ms.get("ordered", 0) - task.upload_ms)
+    if load.roaming is None:
+        load.accounts.sent(task, task.upload_ms)
+        load.accounts.received(task, task.download_ms)
+
+
+def _enter_call(load: Load, task: TaskOutcome, server: int) -> None:
+    """Enter the server's side of a call in a channel, which the ledger knows only as a part of its pack."""
+    job = load.arrivals[task.task].job
+    assert job is not None
+    part = job.part(task.offloaded)
+    task.executor, task.run_ms = server, max(0.0, task.certify_ms - task.order_ms - task.queue_ms)
+    task.certify_ms, task.compute_ms = 0.0, _compute_ms(load, server, part.fuel, None)
+    task.value_gwei = load.accounts.value_gwei(part.fuel, 0, part.price * FINE_PER_WHOLE, server, server)
+    load.accounts.computed(task, server, part.fuel)
+
+
+def _compute_ms(load: Load, server: int, fuel: int, pace: int | None) -> float:
+    scenario = load.scenario
+    return (
+        1000 * fuel / (pace or (scenario.enforce and scenario.server(server).speed) or scenario.virtual.processor_speed)
+    )
+
+
 def _book_runs(
-    accounts: Accounts, tasks: Mapping[bytes, TaskOutcome], events: Sequence[TimedEvent], paces: Mapping[bytes, Pace]
+    load: Load, tasks: Mapping[bytes, TaskOutcome], events: Sequence[TimedEvent], paces: Mapping[bytes, Pace]
 ) -> None:
-    """Charge the servers for every run, in time or late, and for every audit."""
-    fuel: dict[bytes, int] = {}
+    """Charge the servers for every run, in time or late. The calls of packs are booked already."""
+    has_packs = any(workload.channel for workload in load.scenario.workloads)
     for _, filed in of_kind(events, ResultFiled):
-        fuel[filed.offer_id], pace = filed.fuel_used, paces.get(filed.offer_id)
-        task = tasks.get(filed.offer_id) or uncounted(0)
-        accounts.computed(task, filed.executor, filed.fuel_used, None if pace is None else pace.speed)
-    for _, drawn in of_kind(events, AuditDrawn):
-        for auditor in drawn.auditors:
-            task = tasks.get(drawn.offer_id) or uncounted(0)
-            accounts.computed(task, auditor.server, fuel.get(drawn.offer_id, 0))
+        if filed.offer_id in tasks or not has_packs:
+            task, fuel = tasks.get(filed.offer_id) or uncounted(0), filed.fuel_used * load.scenario.fuel_scale
+            pace = paces[filed.offer_id].speed if filed.offer_id in paces else None
+            task.compute_ms = _compute_ms(load, filed.executor, fuel, pace)
+            load.accounts.computed(task, filed.executor, fuel, pace)
+
+
+def _enter_stages(load: Load, tasks: Mapping[bytes, TaskOutcome], events: Sequence[TimedEvent]) -> None:
+    """Divide each task's time at the platform, all of which is in `certify_ms` so far, by the ledger's events."""
+    opened = {event.offer_id: at_ms for at_ms, event in of_kind(events, TaskOpened)}
+    assigned: dict[bytes, int] = {event.offer_id: at_ms for at_ms, event in of_kind(events, TaskAssigned)}
+    filed = {event.offer_id: at_ms for at_ms, event in of_kind(events, ResultFiled)}
+    for offer_id in tasks.keys() & opened.keys():
+        task, opened_ms = tasks[offer_id], opened[offer_id]
+        began_ms = opened_ms - task.order_ms
+        if load.roaming is not None:
+            began_ms = load.roaming.start_unix_ms + task.arrival_ms + task.parents_ms + task.upload_ms
+        marks = (began_ms, opened_ms, assigned.get(offer_id, math.inf), filed.get(offer_id, math.inf), math.inf)
+        since_ms = [min(task.certify_ms, max(0.0, at_ms - began_ms)) for at_ms in marks]
+        task.order_ms, task.queue_ms, task.run_ms, task.certify_ms = (end - start for start, end in pairwise(since_ms))
 
 
 def _enter_values(tasks: Mapping[bytes, TaskOutcome], events: Sequence[TimedEvent]) -> None:

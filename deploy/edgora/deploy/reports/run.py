@@ -185,7 +185,11 @@ def find_problems(
         name = f"task {record.number} ({record.kernel}, device {record.ue})"
         if is_study and record.state in {"REFUNDED", "DROPPED"} and record.verified is None:
             continue
-        if record.state not in {"SETTLED", "REFUNDED"}:
+        if record.state == "LOCAL" or (record.state in {"ANSWERED", "DROPPED"} and record.verified):
+            continue
+        if record.state == "ANSWERED":
+            problems.append(f"{name} got a wrong answer in its channel")
+        elif record.state not in {"SETTLED", "REFUNDED"}:
             problems.append(
                 f"{name} ended neither settled nor refunded: {record.state} {record.error or record.reason}"
             )

@@ -21,8 +21,9 @@ def required_stake_gwei(scenario: Scenario) -> int:
     Raises Refused if audits are disabled on a chain with real money, or if the required stake is too large.
     """
     params, chain = scenario.market_params(), scenario.chain
+    is_real = chain.kind == "rpc" and chain.chain_id != DEVELOPMENT_CHAIN_ID
     if not params.audit_bps:
-        if chain.kind == "rpc" and chain.chain_id != DEVELOPMENT_CHAIN_ID:
+        if is_real:
             raise Refused(
                 "market.audit_bps is 0: no result is checked, so false ones pay",
                 field="market.audit_bps",
@@ -31,6 +32,8 @@ def required_stake_gwei(scenario: Scenario) -> int:
         return chain.min_stake_gwei
     max_ask = shown_price(scenario.max_fine_ask)
     needed = -(-required_stake_at(params, scenario.max_fine_ask) // 10**9)  # in gwei, rounded up
+    if scenario.workloads and "credit0" not in scenario.market and not is_real:
+        needed = min(needed, MAX_STAKE_GWEI)  # the market audits more of the tasks whose fine this does not cover
     if needed > MAX_STAKE_GWEI:
         # The stake is inversely proportional to `audit_bps`.
         min_audit_bps = min(10_000, -(-params.audit_bps * needed // MAX_STAKE_GWEI))

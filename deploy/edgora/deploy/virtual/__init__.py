@@ -4,9 +4,15 @@ What the market or a policy decides is never modelled here; it is called. What t
 on the timeline, and its constants are the scenario's table `[virtual]` (virtual_time.md).
 
 run         joins the parts, and runs them: the entry point
-env         a run as a Gymnasium environment
+env         a run as a Gymnasium environment whose agent decides rounds
+device_env  one whose agent decides for the phones
 rivals      a scenario under other policies, for the board
 phones      each task's way from its phone and back
+trips       a task on its way, and the interface of the two platforms
+ideal       the platform that is only servers and a queue
+market      the platform with the real market
+channels    its calls, which go straight to a server, and their packs
+offers      puts tasks and packs on the ledger
 errands     the tasks of a scenario, from its workloads or its kernels
 plans       the fleet's plans, by the papers tcr and dpe
 miners      mining phones, by the paper on privacy

@@ -72,7 +72,8 @@ class Allocators:
         self._sole: SolePolicy | None = None
         if scenario.policy:
             self._sole = SolePolicy(scenario.policy, seed=scenario.seed, survey=survey, clock=self._thinking.clock)
-        self._competing = {} if scenario.policy else policies_of_servers(scenario, self._thinking)
+        do_compete = not scenario.policy and scenario.platform == "market"
+        self._competing = policies_of_servers(scenario, self._thinking) if do_compete else {}
 
     def proposals(self, instance: RoundInstance) -> list[tuple[int, Allocation]]:
         """Return (server, proposal) for a round. `solver_ms` is the thinking time. Raises PolicyError."""

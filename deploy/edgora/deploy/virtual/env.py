@@ -21,13 +21,24 @@ from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.virtual.run import VirtualRun
 from edgora.wire.errors import Refused
 
-__all__ = ["AgentPolicy", "CityEnv"]
+__all__ = ["AgentPolicy", "CityEnv", "scenario_with"]
 
 _AGENT = "agent"
 """The name of the policy in the market, and in the run's record."""
 _TASK_FEATURES, _SERVER_FEATURES = 6, 6
 _MOST = 50.0
 """No feature is larger. Most are logarithms, which never get there."""
+
+
+def scenario_with(scenario: str | Path | Scenario, settings: Mapping[str, object] | None) -> Scenario:
+    """Return an environment's scenario. `settings` change keys of its file, as `--set` does."""
+    if not isinstance(scenario, Scenario):
+        return load(
+            Path(scenario), [f"{key}={msgspec.json.encode(value).decode()}" for key, value in (settings or {}).items()]
+        )
+    if settings:
+        raise Refused("settings change a scenario's file, not a loaded scenario", field="settings")
+    return scenario
 
 
 class _Placing:
@@ -104,11 +115,7 @@ class CityEnv(gymnasium.Env[Floats32, np.int64]):
         miss_penalty: float = 0.0,
     ) -> None:
         """`settings` change keys of a scenario's file, as `--set` does. A missed task costs `miss_penalty` gwei."""
-        if not isinstance(scenario, Scenario):
-            changes = [f"{key}={msgspec.json.encode(value).decode()}" for key, value in (settings or {}).items()]
-            scenario = load(Path(scenario), changes)
-        elif settings:
-            raise Refused("settings change a scenario's file, not a loaded scenario", field="settings")
+        scenario = scenario_with(scenario, settings)
         self._scenario = msgspec.structs.replace(scenario, policy=_AGENT)
         self._miss_penalty, self._servers = miss_penalty, scenario.consortium.nodes
         self.action_space = spaces.Discrete(self._servers + 1)

@@ -1,10 +1,11 @@
 """The tasks of a scenario: those of its workloads, or else the bundled kernels that its fleet draws."""
 
+from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from edgora.city.arrivals import MAX_JOBS, Job
 from edgora.city.city import City
+from edgora.city.jobs import MAX_JOBS, Job
 from edgora.client import Order
 from edgora.client.split import splittable
 from edgora.deploy.scenario import Scenario
@@ -12,7 +13,7 @@ from edgora.kernels import load
 from edgora.ue.plan import Arrival, Fate, draw_arrivals
 from edgora.ue.workload import draw_task
 from edgora.wire.errors import Refused
-from edgora.wire.units import Fuel, Millis, Octets
+from edgora.wire.units import FINE_PER_WHOLE, Fuel, Millis, Octets
 
 if TYPE_CHECKING:
     from edgora.compute.sandbox import Sandbox
@@ -31,7 +32,14 @@ class Errand(NamedTuple):
     margin: int | None = None
     """What it bids above the highest ask, in place of the job's price (`Fleet.margin`)."""
     fate: Fate = "settle"
-    is_splittable: bool = False
+
+    def fine_price(self, asks: Sequence[int]) -> int:
+        """Return its bid in wei per fuel, as a live phone sets it."""
+        if self.margin is None:
+            return self.job.price * FINE_PER_WHOLE
+        if self.fate != "settle":
+            return min(asks)
+        return max(asks) + self.margin * (1 if max(asks) < FINE_PER_WHOLE else FINE_PER_WHOLE)
 
 
 def errands_of(scenario: Scenario, city: City) -> list[Errand]:
@@ -70,8 +78,9 @@ def errand_of(scenario: Scenario, arrival: Arrival, order: Order) -> Errand:
         deadline_ms=scenario.fleet.patience_ms,
         desired_ms=scenario.fleet.desired_ms,
         price=0,
+        is_splittable=splittable(arrival.kernel),
     )
-    return Errand(job, result.fuel_used, arrival.margin, arrival.fate, splittable(arrival.kernel))
+    return Errand(job, result.fuel_used, arrival.margin, arrival.fate)
 
 
 @cache

@@ -9,9 +9,9 @@ from edgora.allocator.fleet.mining import SlotObservation, SlotPayoff
 from edgora.city.city import City
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.errands import Errand, errand_of
-from edgora.deploy.virtual.ledger import Ledger
 from edgora.deploy.virtual.phones import Phones
 from edgora.deploy.virtual.timeline import Timeline
+from edgora.deploy.virtual.trips import Platform
 from edgora.ue.miner import PUZZLE_KERNEL, draw_puzzle, load_miner
 from edgora.ue.plan import Arrival
 
@@ -25,12 +25,12 @@ class Miners:
         self,
         scenario: Scenario,
         city: City,
-        ledger: Ledger,
+        platform: Platform,
         timeline: Timeline,
         phones: Phones,
         errands: Sequence[Errand],
     ) -> None:
-        self._scenario, self._city, self._ledger, self._timeline = scenario, city, ledger, timeline
+        self._scenario, self._city, self._platform, self._timeline = scenario, city, platform, timeline
         self._phones, self._mining = phones, scenario.fleet.mining
         self._miner = load_miner(self._mining)
         self._payoffs: list[SlotPayoff] = []
@@ -49,6 +49,7 @@ class Miners:
     def _next_slot(self, slots: Iterator[bool]) -> None:
         if next(slots, False):
             self.slots_left -= 1
+            self._timeline.pause()  # the run may be over
             self._timeline.after(self._mining.slot_ms, self._next_slot, slots)
 
     def _slots(self, ue: int) -> Iterator[bool]:
@@ -76,7 +77,4 @@ class Miners:
 
     def _load_level(self, ue: int) -> int:
         """Return the load of the phone's server in thirds: 0, 1 or 2."""
-        server = self._ledger.market.server(self._city.serving(ue, self._timeline.now_ms))
-        assert server is not None
-        assert server.advert is not None
-        return min(2, 3 * server.used // max(1, server.advert.capacity))
+        return min(2, int(3 * self._platform.load(self._city.serving(ue, self._timeline.now_ms))))

@@ -4,6 +4,7 @@ import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import TYPE_CHECKING
 
 from edgora.allocator.fleet.measured_objective import TaskMeans, achieved_objective
 from edgora.allocator.fleet.plan_messages import (
@@ -22,12 +23,13 @@ from edgora.city.city import City
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.allocators import Thinking
 from edgora.deploy.virtual.errands import Errand
-from edgora.deploy.virtual.ledger import Ledger
 from edgora.deploy.virtual.timeline import Timeline
-from edgora.market.model.records import Server, Task
+from edgora.market.model.records import Task
 from edgora.ue.replanning import HISTORY
-from edgora.ue.workload import air_bits
 from edgora.wire.errors import Refused
+
+if TYPE_CHECKING:
+    from edgora.deploy.virtual.trips import Platform
 
 __all__ = ["Plans", "Wave"]
 
@@ -56,15 +58,9 @@ class Plans:
     """Makes a plan before the first task, and again as `[fleet.planning]` says. Raises Refused for an invalid request."""
 
     def __init__(
-        self,
-        scenario: Scenario,
-        city: City,
-        ledger: Ledger,
-        timeline: Timeline,
-        errands: Sequence[Errand],
-        addresses: Sequence[bytes],
+        self, scenario: Scenario, city: City, timeline: Timeline, errands: Sequence[Errand], addresses: Sequence[bytes]
     ) -> None:
-        self._scenario, self._city, self._ledger, self._timeline = scenario, city, ledger, timeline
+        self._scenario, self._city, self._timeline = scenario, city, timeline
         self._errands, self._addresses = errands, addresses
         self._planning = scenario.fleet.planning
         self._policies = split_policies(scenario.fleet.allocation)
@@ -73,39 +69,40 @@ class Plans:
             raise Refused(detail, field="fleet.ues", fix="leave fleet.allocation empty")
         self._thinking = Thinking(scenario.virtual, self._planning.budget_s, scenario.virtual.plan_ms)
         self._waves: list[Wave] = []
-        self._shares: dict[bytes, tuple[Wave, UeShare]] = {}
+        self.shares: dict[int, tuple[Wave, UeShare]] = {}
+        """Each phone's newest plan, and what that gives it."""
         self._first, self._asked_ms = 0, 0.0
         """The first task that the newest plan covers, and when that plan was asked for."""
         self._is_thinking = False
 
-    def begin(self) -> None:
+    def begin(self, platform: "Platform") -> None:
+        self._platform = platform
         if self._policies and (request := self._request(0)):
             self._adopt(Wave(request, self._solve(request)[0]))
 
     def replan_if_due(self, number: int) -> None:
         """Ask for a new plan at the arrival of this task, if one is due. Until it is there, the old one holds."""
+        if not self._policies or self._is_thinking:
+            return
         now_ms, arrived = self._timeline.now_ms, number - self._first
         is_old = now_ms - self._asked_ms >= 1000 * self._planning.every_s
-        if self._policies and not self._is_thinking and (arrived >= self._planning.tasks or (is_old and arrived > 0)):
+        if arrived >= self._planning.tasks or (is_old and arrived > 0):
             self._first, self._asked_ms = number, now_ms
             if request := self._request(number):
                 plan, took_ms = self._solve(request)
                 self._is_thinking = True
                 self._timeline.after(took_ms, self._adopt, Wave(request, plan))
 
-    def share_of(self, address: bytes) -> tuple[Wave, UeShare] | None:
-        return self._shares.get(address)
-
-    def pace_of(self, server: int, task: Task) -> int | None:
+    def pace_of(self, ue: int, server: int, task: Task, ledger_ms: int) -> int | None:
         """Return the speed at which a node would run the task now; None if no plan gives its phone a share there."""
-        wave, share = self._shares.get(task.offer.ue, (None, None))
+        wave, share = self.shares.get(ue, (None, None))
         if share is None or share.server != server or wave is not self._waves[-1]:
             return None
         from edgora.node.runs.pacing import FILE_LEAD_MS, FINISH_LEAD_MS, pace  # a run without plans needs no node
 
         offer = task.offer
         end_ms = min(task.file_by_ms - FILE_LEAD_MS if task.file_by_ms else offer.deadline_ms, offer.deadline_ms)
-        left_ms = end_ms - FINISH_LEAD_MS - self._ledger.now_ms
+        left_ms = end_ms - FINISH_LEAD_MS - ledger_ms
         return pace(task.offer_id, share.speed, task.run.speed, offer.fuel_limit, left_ms).speed
 
     def figures(self) -> dict[str, float | None]:
@@ -122,11 +119,12 @@ class Plans:
     def _adopt(self, wave: Wave) -> None:
         self._is_thinking = False
         self._waves.append(wave)
-        self._shares |= {bytes.fromhex(share.ue[2:]): (wave, share) for share in wave.plan.ues}
+        self.shares |= {self._addresses.index(bytes.fromhex(share.ue[2:])): (wave, share) for share in wave.plan.ues}
 
     def _request(self, number: int) -> PlanRequest | None:
-        fleet, planning, market = self._scenario.fleet, self._planning, self._ledger.market
-        servers = [server for server in market.execution.live() if self._city.sites[server.id].radio]
+        fleet, planning = self._scenario.fleet, self._planning
+        scores = self._platform.punctuality()
+        servers = [self._server(server, score) for server, score in scores.items() if self._city.sites[server].radio]
         upcoming: dict[int, list[Errand]] = {}
         for later in range(number, len(self._errands)):
             errand, is_near = self._errands[later], later < number + planning.tasks
@@ -140,44 +138,43 @@ class Plans:
         return PlanRequest(
             policy=self._policies[len(self._waves) % len(self._policies)],
             users=tuple(self._user(ue, errands, ids) for ue, errands in sorted(upcoming.items())),
-            servers=tuple(map(self._server, servers)),
-            costs=Costs(w_t=planning.w_t, w_e=planning.w_e),
+            servers=tuple(servers),
+            costs=Costs(w_t=planning.w_t, w_e=planning.w_e, omega_b=planning.block_fuel_per_bit),
             phi_min=planning.offload[0],
             phi_max=planning.offload[1],
             seed=self._scenario.seed,
             budget_s=planning.budget_s,
             valid_s=planning.every_s + fleet.patience_ms / 1000,
             settings=planning.settings,
+            enforce=self._scenario.enforce,
         )
 
-    def _server(self, server: Server) -> PlanServer:
-        advert, site = server.advert, self._city.sites[server.id]
-        assert advert is not None
-        settings = self._scenario.server(server.id)
+    def _server(self, server: int, punctuality: float) -> PlanServer:
+        site, settings = self._city.sites[server], self._scenario.server(server)
         return PlanServer(
-            id=server.id,
+            id=server,
             position_m=(site.x_m, site.y_m),
-            speed=advert.speed,
-            slots=advert.slots if settings.speed else 1,
-            uplink=advert.uplink,
+            speed=site.speed,
+            slots=site.slots,
+            uplink=site.uplink,
             bandwidth_hz=self._scenario.fleet.bandwidth_hz,
             power_w=self._planning.server_power_w,
             compute_w=settings.compute_w or self._planning.server_compute_w,
-            score=HISTORY * (min(1.0, server.desired_ms / server.actual_ms) if server.actual_ms else 0.5),
+            score=HISTORY * punctuality,
         )
 
     def _user(self, ue: int, errands: Sequence[Errand], servers: list[int]) -> PlanUser:
-        city, now_ms = self._city, self._timeline.now_ms
+        city, now_ms, air_bits = self._city, self._timeline.now_ms, self._platform.air_bits
         position = city.position(ue, now_ms)
         # A planner computes the default path loss from the positions. All that the city adds to that is its fading.
         assumed = LogDistance().gain(distances([position], [city.sites[server][:2] for server in servers]))[0]
         return PlanUser(
             ue=f"0x{self._addresses[ue].hex()}",
             position_m=position,
-            bits=statistics.fmean(air_bits(errand.job.input_bytes) for errand in errands),
+            bits=statistics.fmean(air_bits(errand.job, errand.job.input_bytes or 1) for errand in errands),
             fuel=statistics.fmean(errand.job.fuel for errand in errands),
-            output_bits=statistics.fmean(air_bits(errand.job.output_bytes) for errand in errands),
-            splittable=any(errand.is_splittable for errand in errands),
+            output_bits=statistics.fmean(air_bits(errand.job, errand.job.output_bytes) for errand in errands),
+            splittable=any(errand.job.is_splittable for errand in errands),
             clock=self._planning.clock,
             compute_w=self._planning.compute_w,
             power_w=self._scenario.fleet.power_w,

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from edgora.allocator.learn.intervals import mean
 from edgora.board.settings import Rival
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.virtual.run import run_virtual
+from edgora.deploy.virtual.run import VirtualRun
 
 __all__ = ["compare_rivals"]
 
@@ -26,7 +26,9 @@ def compare_rivals(scenario: Scenario) -> tuple[Rival, ...]:
         if done >= 2 and time.process_time() > end_s:
             break
         for policy, shares in missed.items():
-            shares.append(run_virtual(replace(scenario, policy=policy, seed=seed)).figures()["missed_share"] or 0.0)
+            shares.append(
+                VirtualRun(replace(scenario, policy=policy, seed=seed)).finish().figures()["missed_share"] or 0.0
+            )
     rivals = []
     for policy, shares in missed.items():
         difference = mean(np.subtract(shares, missed[scenario.policy]))

@@ -1,27 +1,30 @@
-"""Joins the parts of a run in virtual time, and runs them from one round of allocation to the next."""
+"""Joins the parts of a run in virtual time, and runs them from one decision to the next."""
 
-from collections.abc import Callable
+import logging
+from collections import deque
+from functools import cached_property
 
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.allocator.view import Surroundings
+from edgora.city.choices import Answer, DeviceView
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.allocators import Allocators
-from edgora.deploy.virtual.chain import Chain
 from edgora.deploy.virtual.errands import errands_of
-from edgora.deploy.virtual.ledger import START_MS, Ledger, address_of
+from edgora.deploy.virtual.ideal import IdealPlatform
+from edgora.deploy.virtual.ledger import START_MS, address_of
+from edgora.deploy.virtual.market import MarketPlatform
 from edgora.deploy.virtual.miners import Miners
 from edgora.deploy.virtual.phones import Phones
 from edgora.deploy.virtual.plans import Plans
-from edgora.deploy.virtual.races import Races
-from edgora.deploy.virtual.servers import Servers
 from edgora.deploy.virtual.timeline import Timeline
-from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.events import RoundClosed, RoundOpened
+from edgora.deploy.virtual.trips import Platform
+from edgora.market.machine import Market
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
 __all__ = ["VirtualRun", "run_virtual"]
 
+_log = logging.getLogger(__name__)
 _SETUP_MS = 120_000
 """The platform starts this long before the run: time to order the deposits of any fleet over any links."""
 
@@ -29,49 +32,44 @@ _SETUP_MS = 120_000
 def run_virtual(scenario: Scenario) -> RunOutcome:
     """Run a scenario in virtual time, until every task has its result or has none to expect.
 
-    Raises Refused or NotFound for a model or a policy that cannot be made, and PolicyError if `scenario.policy` fails.
+    Raises Refused or NotFound for a model or a policy that cannot be made, and PolicyError if a policy fails.
     """
-    run = VirtualRun(scenario)
-    allocators = Allocators(scenario, run.survey)
-    while (instance := run.next_round()) is not None:
-        for server, proposal in allocators.proposals(instance):
-            run.propose(proposal, server)
-    return run.outcome()
+    outcome = VirtualRun(scenario).finish()
+    if outcome.why:
+        _log.warning("%s", outcome.why)
+    return outcome
 
 
 class VirtualRun:
-    """A run that stops at each round which takes proposals, so that its caller can decide the round."""
+    """A run that can stop at each round, or at each task that is ready, so that its caller decides."""
 
     def __init__(self, scenario: Scenario) -> None:
         self._scenario = scenario
         city = self.city = scenario.build_city()
         errands = self._errands = errands_of(scenario, city)
         timeline = self._timeline = Timeline(-_SETUP_MS)
-        ledger = self._ledger = Ledger(scenario, timeline)
-        self.market = ledger.market
         addresses = [address_of(f"phone {ue}") for ue in range(city.ues)]
         self._ue_of: dict[bytes, int] = {address: ue for ue, address in enumerate(addresses)}
-        self._accounts = Accounts(scenario, city)
-        plans = self._plans = Plans(scenario, city, ledger, timeline, errands, addresses)
-        phones = self._phones = Phones(scenario, city, self._accounts, ledger, timeline, plans, addresses)
-        phones.servers = Servers(scenario, ledger, timeline, phones.work_of, plans.pace_of, len(errands))
-        self._figures: list[Callable[[], dict[str, float | None]]] = [plans.figures]
-        if (work := scenario.work_params()) is not None:
-            self._figures.append(Races(scenario, work, ledger, timeline).figures)
-        self._arrived = self._rounds = self._rounds_decided = 0
-        self._open_round: RoundInstance | None = None
-        """The round that waits for the caller."""
-        ledger.on(RoundOpened, self._on_opened)
-        ledger.on(RoundClosed, self._on_closed)
-        Chain(ledger, timeline).open(addresses, scenario.fleet.deposit_gwei * 10**9)
-        timeline.at(-_SETUP_MS / 2, phones.servers.advertise)
-        timeline.at(0.0, plans.begin)
+        accounts = self._accounts = Accounts(scenario, city)
+        plans = self._plans = Plans(scenario, city, timeline, errands, addresses)
+        self._platform: Platform = (
+            IdealPlatform(scenario, city, accounts, timeline, addresses)
+            if scenario.platform == "ideal"
+            else MarketPlatform(scenario, city, accounts, timeline, addresses, plans)
+        )
+        self._phones = Phones(city, accounts, timeline, plans, self._platform, self._pause_at_end)
+        self._arrived = 0
+        timeline.at(0.0, plans.begin, self._platform)
         self._miners: Miners | None = None
         if scenario.fleet.mining.policy:
-            self._miners = Miners(scenario, city, ledger, timeline, phones, errands)
-            self._figures.append(self._miners.figures)
+            self._miners = Miners(scenario, city, self._platform, timeline, self._phones, errands)
         if errands:
             timeline.at(errands[0].job.at_ms, self._arrive)
+
+    @property
+    def market(self) -> Market:
+        assert isinstance(self._platform, MarketPlatform), "an ideal platform has no market"
+        return self._platform.ledger.market
 
     @property
     def now_ms(self) -> float:
@@ -89,14 +87,33 @@ class VirtualRun:
 
     def next_round(self) -> RoundInstance | None:
         """Run until a round takes proposals, and return it. Return None once the run is over."""
-        self._open_round = None
-        self._timeline.run_until(self._must_stop)
-        return self._open_round
+        self._platform.open_round = None
+        while not self._must_stop():
+            self._timeline.run()
+        return self._platform.open_round
 
     def propose(self, proposal: Allocation, server: int = 0) -> None:
         """Have a server file a proposal, once it has seen the round and has thought for `proposal.solver_ms`."""
-        wait_ms = self._ledger.commit_ms[server] + proposal.solver_ms
-        self._timeline.after(wait_ms, self._ledger.file, server, Kind.ALLOCATION, proposal)
+        self._platform.propose(proposal, server)
+
+    def next_task(self) -> DeviceView | None:
+        """Run until a phone must `decide`, and return what it sees. Return None once the run is over."""
+        if self._phones.undecided is None:
+            self._phones.undecided = deque()
+        self._decide_rounds()
+        if not self._phones.undecided:
+            return None
+        trip = self._phones.undecided[0]
+        return self._accounts.devices.view(trip.part, self.now_ms, trip.share)
+
+    def decide(self, answer: Answer) -> None:
+        assert self._phones.undecided
+        self._phones.start(self._phones.undecided.popleft(), answer)
+
+    def finish(self) -> RunOutcome:
+        """Run to the end with the scenario's own policies."""
+        self._decide_rounds()
+        return self.outcome()
 
     def survey(self, instance: RoundInstance) -> Surroundings:
         servers, ues = [server.id for server in instance.servers], [self._ue_of[task.ue] for task in instance.tasks]
@@ -104,34 +121,38 @@ class VirtualRun:
 
     def outcome(self) -> RunOutcome:
         """Return the record of the run, which must be over."""
-        self._phones.warn_of_refusals()
         outcome = RunOutcome(
             policy=self._scenario.policy,
             tasks=sorted(self.ended, key=lambda task: task.task),
-            rounds=self._rounds,
-            rounds_decided=self._rounds_decided,
-            more={name: value for figures in self._figures for name, value in figures().items()},
+            rounds=self._platform.rounds,
+            rounds_decided=self._platform.rounds_decided,
+            more=self._plans.figures() | self._platform.close() | (self._miners.figures() if self._miners else {}),
         )
         return self._accounts.close(outcome)
 
+    @cached_property
+    def _allocators(self) -> Allocators:
+        return Allocators(self._scenario, self.survey)
+
+    def _decide_rounds(self) -> None:
+        allocators = self._allocators  # a wrong name is refused even if no round opens
+        while (instance := self.next_round()) is not None:
+            for server, proposal in allocators.proposals(instance):
+                self.propose(proposal, server)
+
+    def _pause_at_end(self) -> None:
+        if self._arrived == len(self._errands):
+            self._timeline.pause()
+
     def _must_stop(self) -> bool:
-        if self._open_round is not None:
+        if self._platform.open_round is not None or self._phones.undecided:
             return True
         is_mining = self._miners is not None and self._miners.slots_left > 0
         return not self._phones.under_way and self._arrived == len(self._errands) and not is_mining
 
     def _arrive(self) -> None:
         self._plans.replan_if_due(self._arrived)
-        self._phones.send(self._errands[self._arrived])
         self._arrived += 1
+        self._phones.send(self._errands[self._arrived - 1])
         if self._arrived < len(self._errands):
             self._timeline.at(self._errands[self._arrived].job.at_ms, self._arrive)
-
-    def _on_opened(self, event: RoundOpened) -> None:
-        round_ = self.market.execution.state.round
-        if round_ is not None and round_.instance.round == event.instance.round:  # else it has closed at once
-            self._open_round = event.instance
-
-    def _on_closed(self, event: RoundClosed) -> None:
-        self._rounds += 1
-        self._rounds_decided += event.winner is not None and event.policy == self._scenario.policy

@@ -4,7 +4,7 @@ A run goes as on a node: fetch the input, compute in a free lane, copy the resul
 live platform, speeds, uplinks and delays are kept only if the scenario says `enforce`.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from heapq import heapreplace
 from typing import Protocol
@@ -44,8 +44,8 @@ class Work(Protocol):
     fuel_used: int
     output_bytes: int
 
-    def ran(self, server: int, speed: int | None) -> None:
-        """Note the executor's run, at a plan's speed or else at the server's own."""
+    def run(self, server: int, task: Task) -> None:
+        """Begin, as the executor has the input now. `Servers.file` must follow."""
         ...
 
 
@@ -80,19 +80,13 @@ class _Machine:
 
 
 class Servers:
-    """All servers of a run. `work_of` tells the work of an offer, and `pace_of` the speed that a plan gives it."""
+    """All servers of a run. `works` has the work of each offer."""
 
     def __init__(
-        self,
-        scenario: Scenario,
-        ledger: Ledger,
-        timeline: Timeline,
-        work_of: Callable[[bytes], Work],
-        pace_of: Callable[[int, Task], int | None],
-        tasks: int,
+        self, scenario: Scenario, ledger: Ledger, timeline: Timeline, works: Mapping[bytes, Work], tasks: int
     ) -> None:
         self._ledger, self._timeline, self._market = ledger, timeline, ledger.market
-        self._work_of, self._pace_of = work_of, pace_of
+        self._works = works
         self._model, self._enforces = scenario.virtual, scenario.enforce
         self._draws = _SPARE_DRAWS + _DRAW_SPREAD * tasks // len(ledger.signers)
         self._machines = [self._machine(index, scenario.server(index)) for index in range(len(ledger.signers))]
@@ -157,22 +151,23 @@ class Servers:
         wait_ms = self._ledger.commit_ms[server] + self.fetch_ms(server, offer.source, offer.input_octets)
         self._timeline.after(wait_ms, self._run, server, event.offer_id)
 
-    def _compute(self, server: int, work: Work, pace: int | None) -> float:
-        """Take the lane that is free first. Return when the run ends."""
-        machine = self._machines[server]
-        run_ms = self._model.start_ms + 1000 * work.fuel_used / (pace or machine.speed)
-        ends_ms = max(self._timeline.now_ms, machine.free_ms[0]) + run_ms
-        heapreplace(machine.free_ms, ends_ms)
-        return ends_ms
-
     def _run(self, server: int, offer_id: bytes) -> None:
         task = self._market.task(offer_id)
-        if task is None or task.state != TaskState.ASSIGNED or task.executor != server:
-            return
-        work = self._work_of(offer_id)
-        pace = self._pace_of(server, task)
-        ends_ms = self._compute(server, work, pace)
-        work.ran(server, pace)
+        if task is not None and task.state == TaskState.ASSIGNED and task.executor == server:
+            self._works[offer_id].run(server, task)
+
+    def compute_ms(self, server: int, fuel: int, pace: int | None = None) -> float:
+        return 1000 * fuel / (pace or self._machines[server].speed)
+
+    def take_lane(self, server: int, compute_ms: float) -> float:
+        """Start a run in the lane that is free first. Return when it ends."""
+        free_ms = self._machines[server].free_ms
+        ends_ms = max(self._timeline.now_ms, free_ms[0]) + self._model.start_ms + compute_ms
+        heapreplace(free_ms, ends_ms)
+        return ends_ms
+
+    def file(self, server: int, offer_id: bytes, work: Work, ends_ms: float) -> None:
+        """Copy and file the result of a run that ends then."""
         farthest_ms = self._ledger.link_ms[server][self._machines[server].nearest[-1]]
         held_ms = ends_ms + self._sending_ms(server, work.output_bytes) + self._model.request_ms + 2 * farthest_ms
         self._timeline.at(held_ms, self._file_result, server, offer_id, work.fuel_used, farthest_ms)
@@ -213,13 +208,14 @@ class Servers:
             assert task is not None
             server, offer = auditor.server, task.offer
             wait_ms = self._ledger.commit_ms[server] + self.fetch_ms(server, offer.source, offer.input_octets)
-            self._timeline.after(wait_ms, self._audit, server, event.offer_id, self._work_of(event.offer_id))
+            self._timeline.after(wait_ms, self._audit, server, event.offer_id, self._works[event.offer_id])
 
     def _audit(self, server: int, offer_id: bytes, work: Work) -> None:
         digest, proof = audit_digest(offer_id, offer_id), _proof(server, offer_id)
         filing = ResultHash(offer_id, ResultCode.OK, digest, work.fuel_used, held=(proof,))
         # Only an executor is paced: an auditor computes as fast as it can.
-        done_ms = self._compute(server, work, self._model.processor_speed)
+        speed = max(self._machines[server].speed, self._model.processor_speed)
+        done_ms = self.take_lane(server, self.compute_ms(server, work.fuel_used, speed))
         self._timeline.at(done_ms, self._ledger.file, server, Kind.RESULT_HASH, filing)
 
 

@@ -17,6 +17,7 @@ class Timeline:
         self.now_ms = now_ms
         self._events: list[tuple[float, int, Callable[..., object], tuple[Any, ...]]] = []
         self._order = count()
+        self._is_running = False
 
     def at(self, at_ms: float, action: Callable[[*_Arguments], object], *arguments: *_Arguments) -> None:
         heappush(self._events, (max(at_ms, self.now_ms), next(self._order), action, arguments))
@@ -24,8 +25,12 @@ class Timeline:
     def after(self, wait_ms: float, action: Callable[[*_Arguments], object], *arguments: *_Arguments) -> None:
         self.at(self.now_ms + wait_ms, action, *arguments)
 
-    def run_until(self, is_done: Callable[[], object]) -> None:
-        events = self._events
-        while events and not is_done():
+    def pause(self) -> None:
+        """Have `run` return after the present event."""
+        self._is_running = False
+
+    def run(self) -> None:
+        events, self._is_running = self._events, True
+        while self._is_running:
             self.now_ms, _, action, arguments = heappop(events)
             action(*arguments)

@@ -4,6 +4,7 @@ A round opens if some task can be placed, and its instance is then fixed. The bu
 - If no proposal could beat greedy by more than 0.1%, the round closes at once.
 - Otherwise it takes proposals for `proposal_ms`, or until each validator has an accepted one.
 - Between two rounds that take proposals, at least `round_ms` pass.
+- A policy that is preferred without a floor decides alone. Its answer closes the round, and the next need not wait.
 
 In a `rules.Table`, j is a task's index and i a server's; `T` holds durations and `W` values. A voter is a validator
 that has proposed; a seller, a live server with its advert. Room is the fuel that a server can still take on; a task
@@ -286,11 +287,26 @@ class _Candidate(NamedTuple):
     voter: Voter | None
 
 
-def close_due(execution: Execution) -> bool:
-    round_ = execution.state.round
-    return round_ is not None and (
-        execution.now_ms >= round_.closes_ms or len(_accepted_voters(execution)) >= execution.validators
+def close_due(execution: Execution, round_cache: RoundCache) -> bool:
+    round_, voters = execution.state.round, _accepted_voters(execution)
+    if round_ is None:
+        return False
+    if execution.now_ms >= round_.closes_ms or len(voters) >= execution.validators:
+        return True
+    # Any validator can use the policy's name. If a plan that leaves servers idle closed the round, a faulty one could
+    # stop the market by answering first.
+    return _has_sole_policy(execution) and any(
+        voter.policy == execution.params.prefer and _is_full(round_cache.table, voter.pairs or ()) for voter in voters
     )
+
+
+def _has_sole_policy(execution: Execution) -> bool:
+    return execution.rules.prompt_rounds and bool(execution.params.prefer) and not execution.params.floor_bps
+
+
+def _is_full(table: rules.Table, pairs: rules.Pairs) -> bool:
+    """Whether no further task fits beside the plan."""
+    return set(rules.greedy(table, first=pairs).pairs) <= set(pairs)
 
 
 def _drop_stale_pairs(execution: Execution, table: rules.Table, pairs: rules.Pairs) -> rules.Plan:
@@ -349,7 +365,7 @@ def close_round(execution: Execution, round_cache: RoundCache) -> None:
     for server in execution.state.voters.ordered():
         execution.state.voters.delete(server)
     execution.state.round = None
-    if not at_once:
+    if not at_once and not (_has_sole_policy(execution) and winner.policy == execution.params.prefer):
         execution.state.meta = replace(execution.state.meta, last_close_ms=execution.now_ms)
     execution.state.placement_dirty = True
 

@@ -70,6 +70,8 @@ class AdvertSettings(BaseModel):
     valid_ms: Annotated[int, Field(ge=10_000, le=3_600_000)] = 600_000
     """How long each advert is valid. The node renews it after half of this time."""
     position_m: tuple[float, float] | None = None  # where the server stands on the map, in metres
+    fuel_scale: Annotated[int, Field(ge=1)] = 1
+    """For studies: a paced run takes as long as if it had used so many times its fuel."""
     enforce: bool = False
     """For experiments: the server is as slow as it advertises. Each task takes the time that `speed` and the uplinks
     imply. Otherwise they are only promises, and a task ends as soon as it can.

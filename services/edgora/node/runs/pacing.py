@@ -43,6 +43,13 @@ class Pace:
     """The speed in fuel/s. None means full speed: the UE has no share."""
     reason: Reason | None
     """Why this speed was chosen. None if the UE has no share."""
+    scale: int = 1
+    """The setting `advert.fuel_scale`."""
+
+    @property
+    def metered(self) -> int | None:
+        """The speed in the fuel that the sandbox counts."""
+        return self.speed and max(1, self.speed // self.scale)
 
 
 def pace(offer_id: bytes, share: int | None, advertised: int, fuel_limit: int, left_ms: int) -> Pace:
@@ -63,9 +70,9 @@ class Pacing:
 
     name = "pacing"
 
-    def __init__(self, member: Member, bus: Bus, default_speed: int, *, enforces: bool = False) -> None:
+    def __init__(self, member: Member, bus: Bus, default_speed: int, *, enforces: bool = False, scale: int = 1) -> None:
         """`default_speed` is used while this server has no advert on the ledger."""
-        self._enforces = enforces
+        self._enforces, self._scale = enforces, scale
         self._member, self._bus, self._default_speed = member, bus, default_speed
         self.says = "no shares received: every task runs " + ("as advertised" if enforces else "as fast as it can")
         """The status line of this duty in /v1/status."""
@@ -95,7 +102,7 @@ class Pacing:
         chosen = pace(duty.offer_id, self.share(offer.ue), self.advertised_speed(), offer.fuel_limit, left_ms)
         if chosen.speed is None and self._enforces:
             chosen = Pace(self.advertised_speed(), None)
-        self.paces[duty.offer_id] = chosen
+        chosen = self.paces[duty.offer_id] = Pace(chosen.speed, chosen.reason, self._scale)
         return chosen
 
     async def transfer(self, sender: int, size: int) -> None:

@@ -31,7 +31,8 @@ class RunParts:
         builds: BuildsInUse | None = None,
         classes: ClassesInUse | None = None,
     ) -> None:
-        self.pacing = Pacing(member, bus, settings.advert.speed or PACED_SPEED, enforces=settings.advert.enforce)
+        advert = settings.advert
+        self.pacing = Pacing(member, bus, advert.speed or PACED_SPEED, enforces=advert.enforce, scale=advert.fuel_scale)
         self.runs = Runs(member, bulk, runner, self.pacing)
         self.duties: list[Duty] = [self.runs, Draws(member, audit_chains), Audits(member, bulk, runner), self.pacing]
         if builds is not None and settings.runtime_names:

@@ -402,7 +402,7 @@ class Runs:
         wall_ms = end_ms - self._member.ledger_ms()
         try:
             outcome = await self._runner.run(
-                fetched.record, fetched.wasm, wall_ms, pace.speed, files=fetched.files, control=work.control
+                fetched.record, fetched.wasm, wall_ms, pace.metered, files=fetched.files, control=work.control
             )
         finally:
             if timer is not None:

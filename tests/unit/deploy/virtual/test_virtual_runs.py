@@ -18,6 +18,7 @@ from edgora.deploy.scenario import Scenario, load, parse
 from edgora.deploy.virtual import VirtualRun, run_virtual
 from edgora.deploy.virtual.env import AgentPolicy
 
+THINKING_MS = 10
 SERVER = {"speed": 100_000, "slots": 1, "ask": 10, "uplink": 10_000, "forward": 10**8}
 
 
@@ -58,17 +59,17 @@ def test_a_task_takes_its_round_its_run_and_its_output() -> None:
     outcome = run_virtual(small())
     [task] = outcome.tasks
     assert (task.source, task.executor, outcome.rounds, outcome.rounds_decided) == (0, 0, 1, 1)
-    assert task.latency_ms == pytest.approx(500 + 2_000 + 500, abs=10)
+    assert task.latency_ms == pytest.approx(THINKING_MS + 2_000 + 500, abs=10)
     assert task.value_gwei == 0.2 * (60 - 10)
     assert outcome.server_energy_j == pytest.approx(40 * 2, rel=1e-3)
-    assert run_virtual(small(enforce=False)).tasks[0].latency_ms == pytest.approx(500, abs=10)
+    assert run_virtual(small(enforce=False)).tasks[0].latency_ms == pytest.approx(THINKING_MS, abs=10)
 
 
 def test_a_cloud_costs_forwarding_and_its_delay(own: Any) -> None:
     cloud = {**SERVER, "radio": False, "delay_ms": 100}
     [task] = run_virtual(small(servers=[SERVER] * 3 + [cloud], policy=own(lambda _: [3]))).tasks
     trips = 1 + 2 + 2 + 1  # the block; the input; the result's copies; the filing
-    assert task.latency_ms == pytest.approx(500 + 1_024 + 2_000 + 500 + 100 * trips, abs=10)
+    assert task.latency_ms == pytest.approx(THINKING_MS + 1_024 + 2_000 + 500 + 100 * trips, abs=10)
     assert task.value_gwei == pytest.approx(0.2 * (60 - 10) - 0.1 * 10)
 
 
@@ -88,7 +89,7 @@ def test_a_result_finds_the_phone_at_its_new_server(tmp_path: Path) -> None:
     outcome = run_virtual(small(servers=servers, city={"seconds": 2, "mobility": str(tmp_path / "way.csv")}))
     [task] = outcome.tasks
     assert (task.source, task.handed_over) == (0, True)
-    assert task.latency_ms == pytest.approx(3_000 + 500, abs=30)  # servers 1 and 2 hold copies, and 3 fetches one
+    assert task.latency_ms == pytest.approx(2_510 + 500, abs=30)  # servers 1 and 2 hold copies, and 3 fetches one
 
 
 def test_a_phone_with_an_empty_battery_sends_nothing() -> None:
@@ -161,7 +162,10 @@ def test_gymnasiums_checker_is_content() -> None:
     check_env(env.unwrapped, skip_render_check=True)
 
 
-def test_an_episode_is_the_run_of_its_agent_as_a_policy(own: Any) -> None:
+def test_an_episode_is_the_run_of_its_agent_as_a_policy(own: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    # The name is in the genesis document, from which ids and so witnesses follow.
+    monkeypatch.setattr("edgora.deploy.virtual.env._AGENT", "own_virtual:policy")
+
     def act(_: Any, mask: Any) -> int:
         return int(np.flatnonzero(mask)[0])
 

@@ -1,0 +1,156 @@
+"""A device policy: what it sees of a task, what it may answer, and the baselines (offloading.md)."""
+
+from dataclasses import dataclass
+from typing import Literal, Protocol
+
+import numpy as np
+
+from edgora.allocator.formats.arrays import NotNegative, Share, StrictStruct
+from edgora.city.city import Site
+from edgora.city.models import Kind
+from edgora.city.settings import DeviceSettings
+from edgora.wire.errors import Refused
+
+__all__ = ["DEVICE_POLICIES", "Answer", "Anywhere", "DevicePolicy", "DeviceView", "Place"]
+
+Place = Literal["here", "edge", "cloud", "any"] | int
+"""The phone; the server that it is connected to; the nearest without a radio; the platform's choice; or a server."""
+Answer = Place | tuple[Place, float]
+"""A place, perhaps with the share of the task that goes there. The phone computes the rest meanwhile."""
+
+
+@dataclass(slots=True, kw_only=True)
+class DeviceView:
+    """What a phone knows when a task is ready. [The device decides](../offloading.md) lists the fields."""
+
+    number: int
+    ue: int
+    workload: str
+    now_ms: float
+    fuel: int
+    input_bytes: int
+    output_bytes: int
+    deadline_ms: float
+    left_ms: float
+    splittable: bool
+    planned_share: float
+    speed: int
+    queue_ms: float
+    battery: float
+    rate_bits_s: float
+    radio_queue_ms: float
+    serving: int
+    servers: tuple[Site, ...]
+    backlog_ms: tuple[float, ...]
+    lag_ms: tuple[float, ...]
+    local_j: float
+    radio_j: float
+    settings: DeviceSettings
+    rng: np.random.Generator
+
+    def server(self, place: Place) -> int:
+        """Return the number of the server at a place. `any` counts as `edge`."""
+        if place in {"edge", "any"}:
+            return self.serving
+        if place == "cloud":
+            if clouds := [(site.delay_ms, number) for number, site in enumerate(self.servers) if not site.radio]:
+                return min(clouds)[1]
+            raise Refused("there is no cloud: give a server radio = false", field="device.policy")
+        if isinstance(place, bool) or not isinstance(place, int | np.integer) or not 0 <= place < len(self.servers):
+            detail = f"{place!r:.40} is no place: use here, edge, cloud, any, or a server 0..{len(self.servers) - 1}"
+            raise Refused(detail, field="device.policy")
+        return int(place)
+
+    def remote_ms(self, server: int, share: float = 1.0) -> float:
+        """Return when a server's part would be back, by rates, speeds and queues alone."""
+        site, cell = self.servers[server], self.servers[self.serving]
+        seconds = 8 * (self.input_bytes + self.output_bytes) / self.rate_bits_s + self.fuel / site.speed
+        waiting_ms = self.radio_queue_ms + self.backlog_ms[server]
+        if server != self.serving:
+            seconds += self.input_bytes / cell.uplink + self.output_bytes / site.uplink
+            waiting_ms += 2 * (site.delay_ms + cell.delay_ms)
+        return waiting_ms + 1000 * share * seconds
+
+    def estimate_ms(self, place: Place, share: float = 1.0) -> float:
+        """Return the expected time to the result, if `share` of the task goes to `place`."""
+        if place == "here" or not share:
+            return self.queue_ms + 1000 * self.fuel / self.speed
+        server = self.server(place)
+        local_ms = self.queue_ms + 1000 * (1 - share) * self.fuel / self.speed if share < 1 else 0.0
+        return max(local_ms, self.remote_ms(server, share) + self.lag_ms[server])
+
+    def estimate_j(self, place: Place, share: float = 1.0) -> float:
+        """Return what that would take from the battery."""
+        return self.local_j if place == "here" else share * self.radio_j + (1 - share) * self.local_j
+
+    def estimate_cost(self, place: Place, share: float = 1.0) -> float:
+        """Return the task's `cost` by these two estimates. A miss costs more the later it is, as it is then more certain."""
+        used = 1 + (self.estimate_ms(place, share) - self.left_ms) / self.deadline_ms
+        of_time = used if used <= 1 else self.settings.miss_cost + used - 1
+        return of_time + self.settings.joule_cost * self.estimate_j(place, share)
+
+
+class DevicePolicy(Protocol):
+    """One object decides for all phones of a run."""
+
+    def decide(self, task: DeviceView) -> Answer: ...
+
+
+class Anywhere(StrictStruct, frozen=True):
+    """The platform chooses the server. It gets the share that the fleet's plan says, and without a plan everything."""
+
+    def decide(self, task: DeviceView) -> Answer:
+        return "any", task.planned_share
+
+
+class Here(StrictStruct, frozen=True):
+    def decide(self, task: DeviceView) -> Answer:  # noqa: ARG002 - the Protocol's signature
+        return "here"
+
+
+class Edge(StrictStruct, frozen=True):
+    share: Share = 1.0
+
+    def decide(self, task: DeviceView) -> Answer:
+        return "edge", self.share if task.splittable else 1.0
+
+
+class Cloud(StrictStruct, frozen=True):
+    share: Share = 1.0
+
+    def decide(self, task: DeviceView) -> Answer:
+        return "cloud", self.share if task.splittable else 1.0
+
+
+class Random(StrictStruct, frozen=True):
+    """Draws a place by these weights. Without any, the phone and each server are equally likely."""
+
+    here: NotNegative = 0.0
+    edge: NotNegative = 0.0
+    cloud: NotNegative = 0.0
+    any: NotNegative = 0.0
+
+    def decide(self, task: DeviceView) -> Answer:
+        weights: dict[Place, float] = {"here": self.here, "edge": self.edge, "cloud": self.cloud, "any": self.any}
+        if not any(weights.values()):
+            weights = {"here": 1.0, **dict.fromkeys(range(len(task.servers)), 1.0)}
+        return min(
+            (place for place in weights if weights[place]), key=lambda place: task.rng.exponential() / weights[place]
+        )
+
+
+class Greedy(StrictStruct, frozen=True):
+    """The least estimated cost of this task, whatever that does to later ones."""
+
+    shares: tuple[Share, ...] = (1.0,)
+
+    def decide(self, task: DeviceView) -> Answer:
+        shares = self.shares if task.splittable else (1.0,)
+        options: list[tuple[Place, float]] = [("here", 1.0)]
+        options += [(server, share) for server in range(len(task.servers)) for share in shares]
+        return min(options, key=lambda option: task.estimate_cost(*option))
+
+
+DEVICE_POLICIES = Kind(
+    {"any": Anywhere, "here": Here, "edge": Edge, "cloud": Cloud, "random": Random, "greedy": Greedy}, ("decide",)
+)

@@ -1,0 +1,78 @@
+"""Reads one column of numbers from a table with a row for each task."""
+
+import csv
+import io
+import math
+import re
+from pathlib import Path
+
+import numpy as np
+
+from edgora.allocator.formats.arrays import Floats
+from edgora.allocator.formats.spreadsheets import detect_separator, with_decimal_point
+from edgora.user_files import read_file
+from edgora.wire.errors import Refused
+from edgora.wire.text import decode_text
+
+__all__ = ["read_column"]
+
+_MAX_FILE_BYTES = 128 * 2**20
+_FIELD = "workloads"
+_HEAD_ROWS = 20
+"""Headings may stand below a title."""
+_UNIT_IN_HEADING = re.compile(
+    r"[(\[].+[)\]]|[ _]([kmg]i?(b|bits?|bytes|cycles)|bits|mi|[mun]?s|sec|seconds|min)$", re.IGNORECASE
+)
+
+
+def read_column(file: str, column: str | int, unit: float | None) -> Floats:
+    """Return a column, named by its heading or counted from 1, times `unit`. Raises Refused.
+
+    No row is skipped for a bad cell, because the columns of a task would then come from different rows.
+    """
+    text = decode_text(read_file(Path(file), _MAX_FILE_BYTES, _FIELD), file, _FIELD)
+    separator = detect_separator(text)
+    reader = csv.reader(io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True)
+    try:
+        rows = [(reader.line_num, cells) for cells in reader if any(map(str.strip, cells))]
+    except csv.Error as error:
+        raise Refused(f"{file} cannot be read: {error}", field=_FIELD, fix="name a CSV file") from None
+    above, index = _find(file, [cells for _, cells in rows[:_HEAD_ROWS]], column, separator)
+    if len(rows) == above:
+        raise Refused(f"{file} has no row of numbers", field=_FIELD, fix="give it a row for each task")
+    first = rows[max(0, above - 1)][1]
+    if above and unit is None and _UNIT_IN_HEADING.search(first[index].strip()):
+        fix = 'say what 1 in it is, as unit = "1 kB" or "1 ms"'
+        raise Refused(f"{file}: the column {first[index]!r} seems to have a unit", field=_FIELD, fix=fix)
+    values = []
+    for line, cells in rows[above:]:
+        cell = cells[index] if index < len(cells) else ""
+        values.append(_number(cell, separator))
+        if any(map(str.strip, cells[len(first) :])):
+            detail = f"{file}, line {line} has {len(cells)} cells, and the first row {len(first)}"
+            raise Refused(detail, field=_FIELD, fix="write numbers without commas")
+        if not 0 <= values[-1] < math.inf or cells[0].strip().casefold() in {"total", "sum", "mean", "average"}:
+            detail = f"{file}, line {line}: {cell!r:.40} in column {column!r} is no number of a task"
+            raise Refused(detail, field=_FIELD, fix="write a number that is not negative, or remove the row")
+    return np.array(values) * (unit or 1.0)
+
+
+def _find(file: str, head: list[list[str]], column: str | int, separator: str) -> tuple[int, int]:
+    """Return the number of rows above the numbers, and the column's index."""
+    if isinstance(column, int):
+        if head and 1 <= column <= len(head[0]):
+            return int(all(math.isnan(_number(cell, separator)) for cell in head[0])), column - 1
+    else:
+        for above, cells in enumerate(head, 1):
+            headings = [cell.strip().casefold() for cell in cells]
+            if headings.count(column.casefold()) == 1:
+                return above, headings.index(column.casefold())
+    fix = f"name one of {max(head, key=len, default=[])!r:.200}, or count from 1"
+    raise Refused(f"{file} has no single column {column!r}", field=_FIELD, fix=fix)
+
+
+def _number(cell: str, separator: str) -> float:
+    try:
+        return float(with_decimal_point(cell, separator))
+    except ValueError:
+        return math.nan

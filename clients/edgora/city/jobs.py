@@ -1,0 +1,198 @@
+"""Draws the tasks of a run from its workloads."""
+
+from collections.abc import Sequence
+from itertools import islice, repeat
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from edgora.allocator.formats.arrays import Floats, Ints
+from edgora.city.arrivals import ARRIVALS, Arrivals
+from edgora.city.models import make_model
+from edgora.city.settings import DEFAULT_DEADLINE_MS, MAX_BYTES, Workload, span
+from edgora.city.sizes import SIZES, Sizes
+from edgora.wire.errors import Refused
+from edgora.wire.market.transactions import MAX_DEADLINE_MS
+
+__all__ = ["MAX_JOBS", "Job", "draw_jobs"]
+
+MAX_JOBS = 1_000_000
+"""The most tasks of a run. Their records take about a gigabyte."""
+_STREAM = 17
+"""Separates the arrivals' random numbers from the seed's other streams."""
+_RANGES = {
+    "fuel": (1, 2**48 - 1),
+    "input_bytes": (0, MAX_BYTES),
+    "output_bytes": (0, MAX_BYTES),
+    "deadline_ms": (1, MAX_DEADLINE_MS),
+    "price": (1, 1_000_000),
+}
+"""What an offer can state."""
+
+
+class Job(NamedTuple):
+    """A task as its phone wants it done."""
+
+    number: int
+    at_ms: float
+    """Its arrival, since the start of the run."""
+    ue: int
+    workload: str
+    fuel: int
+    input_bytes: int
+    output_bytes: int
+    deadline_ms: int
+    """Counted from its arrival."""
+    desired_ms: int
+    price: int
+    """In gwei per Mfuel."""
+    is_splittable: bool = False
+    is_firm: bool = False
+    """Whether it is given up once it cannot meet its deadline."""
+    is_call: bool = False
+    """Whether it goes through a channel."""
+    graph: int | None = None
+    """The number of the first task of its graph. All tasks of a graph have that one's arrival."""
+    after: tuple[int, ...] = ()
+    """The numbers of the tasks whose results it waits for."""
+
+    def part(self, share: float) -> "Job":
+        """Return what a server gets of a task that is split."""
+        if share == 1:
+            return self
+        fuel, sent, returned = (max(1, round(n * share)) for n in (self.fuel, self.input_bytes, self.output_bytes))
+        return self._replace(fuel=fuel, input_bytes=sent, output_bytes=returned)
+
+
+class _Times(NamedTuple):
+    """The arrivals of one workload, in order of time."""
+
+    at_ms: Floats
+    ues: Ints
+    rows: Ints
+    """The position of each among all that its model gave."""
+
+
+def draw_jobs(workloads: Sequence[Workload], seconds: float, ues: int, seed: int, slowest: int = 1) -> list[Job]:
+    """Draw all tasks of a run, in order of arrival. A change to one workload leaves the others' tasks as they are.
+
+    `slowest` is the speed of the slowest server.
+    """
+    parents, roots = _graphs(workloads)
+    times: list[_Times] = []
+    for index, workload in enumerate(workloads):
+        rng = np.random.default_rng([seed, _STREAM, index, 0])
+        times.append(times[roots[index]] if workload.after else _draw_times(workload, index, seconds, ues, rng))
+        _check_count(sum(len(drawn.rows) for drawn in times), index)
+    if not times:
+        return []
+    order = np.argsort(np.concatenate([drawn.at_ms for drawn in times]), kind="stable")
+    ends = np.cumsum([len(drawn.rows) for drawn in times])
+    numbers = [part.tolist() for part in np.split(np.argsort(order), ends[:-1])]
+    jobs: list[Job] = []
+    deadlines: list[tuple[Ints, bool]] = []
+    for index, (workload, root, drawn) in enumerate(zip(workloads, roots, times, strict=True)):
+        fuel, sent, returned, deadline_ms, price = _draw_terms(workload, index, drawn.rows, seed, slowest)
+        is_firm = bool(workload.deadline_ms or workload.laxity_ms)
+        if workload.after and not is_firm:
+            deadline_ms, is_firm = deadlines[root]
+        deadlines.append((deadline_ms, is_firm))
+        jobs += map(
+            Job,
+            numbers[index],
+            drawn.at_ms.tolist(),
+            drawn.ues.tolist(),
+            repeat(workload.name),
+            *(column.tolist() for column in (fuel, sent, returned, deadline_ms)),
+            repeat(workload.desired_ms) if workload.desired_ms else np.maximum(1, deadline_ms // 2).tolist(),
+            price.tolist(),
+            *map(repeat, (workload.splittable, is_firm, workload.channel)),
+            numbers[root] if roots.count(root) > 1 else repeat(None),
+            zip(*(numbers[parent] for parent in parents[index]), strict=True) if workload.after else repeat(()),
+        )
+    return [jobs[position] for position in order.tolist()]
+
+
+def _graphs(workloads: Sequence[Workload]) -> tuple[list[list[int]], list[int]]:
+    """Return the workloads that each waits for, and the one whose arrivals it has."""
+    parents: list[list[int]] = []
+    roots: list[int] = []
+    for index, workload in enumerate(workloads):
+        field, earlier = f"workloads.{index}.after", [other.name for other in workloads[:index]]
+        for name in workload.after:
+            if earlier.count(name) != 1:
+                detail = f"{field} has {name!r}, which is the name of {earlier.count(name)} workloads above it"
+                raise Refused(detail, field=field, fix="name each workload once, below those that it waits for")
+        parents.append(sorted(set(map(earlier.index, workload.after))))
+        root, *others = {roots[parent] for parent in parents[-1]} or {index}
+        if others:
+            fix = "give a graph one first workload, and all others `after`"
+            raise Refused(f"{field} joins workloads that arrive independently", field=field, fix=fix)
+        roots.append(root)
+    return parents, roots
+
+
+def _check_count(tasks: int, index: int) -> None:
+    if tasks > MAX_JOBS:
+        detail = f"with workloads.{index} the run has more than {MAX_JOBS:,} tasks"
+        raise Refused(detail, field=f"workloads.{index}.arrivals", fix="lower its rate, or city.seconds")
+
+
+def _draw_times(workload: Workload, index: int, seconds: float, ues: int, rng: np.random.Generator) -> _Times:
+    field = f"workloads.{index}"
+    first, last = workload.ues or (0, ues - 1)
+    if last >= ues:
+        detail = f"{field}.ues ends at phone {last}, but fleet.ues is {ues}"
+        raise Refused(detail, field=f"{field}.ues", fix=f"phones are numbered 0 to {ues - 1}")
+    arrivals: Arrivals = make_model(ARRIVALS, workload.arrivals, f"{field}.arrivals")
+    senders = last - first + 1
+    times = list(islice(arrivals.times(seconds, senders, rng), MAX_JOBS + 1))
+    _check_count(len(times), index)
+    for arrival in times:
+        is_pair = hasattr(arrival, "__len__") and len(arrival) == 2
+        if not (is_pair and arrival[0] >= 0 and 0 <= arrival[1] < senders):
+            fix = f"yield (second, phone), with phones 0 to {senders - 1}"
+            raise Refused(f"{field}.arrivals gives {arrival!r:.60}", field=f"{field}.arrivals", fix=fix)
+    at_s, sender = np.array(times, dtype=np.float64).reshape(-1, 2).T
+    rows = np.lexsort((sender, at_s))[: np.count_nonzero(at_s < seconds)]
+    return _Times(np.round(1000 * at_s[rows], 6), first + sender[rows].astype(np.int64), rows)
+
+
+def _draw_terms(workload: Workload, index: int, rows: Ints, seed: int, slowest: int) -> list[Ints]:
+    """Return a column for each key of `_RANGES`."""
+
+    def rng(stream: int) -> np.random.Generator:
+        return np.random.default_rng([seed, _STREAM, index, stream])
+
+    field = f"workloads.{index}"
+    shares = rng(1).random((len(rows), len(_RANGES)))
+    terms: dict[str, Floats] = {}
+    for column, name in enumerate(_RANGES):
+        term = getattr(workload, name)
+        if isinstance(term, dict):
+            terms[name] = _draw_sizes(term, f"{field}.{name}", rows, rng(3 + column))
+        else:
+            least, most = span(DEFAULT_DEADLINE_MS if term is None else term)
+            terms[name] = np.floor(least + shares[:, column] * (most - least + 1))
+    if isinstance(per_bit := workload.fuel_per_bit, dict):
+        terms["fuel"] = 8 * terms["input_bytes"] * _draw_sizes(per_bit, f"{field}.fuel_per_bit", rows, rng(2))
+    elif per_bit:
+        terms["fuel"] = 8 * terms["input_bytes"] * rng(2).uniform(*span(per_bit), len(rows))
+    if workload.laxity_ms:
+        terms["deadline_ms"] = workload.laxity_ms + 1000 * terms["fuel"] / slowest
+    for name, (_, most) in _RANGES.items():
+        if (largest := terms[name].max(initial=0)) > most:
+            detail = f"{field}.{name} is {largest:,.0f} for one task; the most is {most:,}"
+            raise Refused(detail, field=f"{field}.{name}", fix="check its unit, or take a distribution with a bound")
+    return [np.maximum(least, np.rint(terms[name])).astype(np.int64) for name, (least, _) in _RANGES.items()]
+
+
+def _draw_sizes(model: dict[str, Any], field: str, rows: Ints, rng: np.random.Generator) -> Floats:
+    if not {"model", "file"} & model.keys():
+        raise Refused(f"{field} names no distribution", field=field, fix='add model = "exponential", or another')
+    sizes: Sizes = make_model(SIZES, model, field)
+    count = int(rows.max(initial=-1)) + 1
+    values = np.asarray(sizes.draw(count, rng))
+    if values.shape != (count,) or values.dtype.kind not in "iuf" or not (values >= 0).all():
+        raise Refused(f"{field} gives {values!r:.80}", field=field, fix=f"draw {count:,} numbers, none negative")
+    return values[rows].astype(np.float64)

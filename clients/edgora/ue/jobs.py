@@ -1,0 +1,124 @@
+"""A live phone's side of a workload's task: the wait for other tasks, the decision, its own part, and the radio.
+
+The phone is the `city.devices.Devices` of virtual time, on the wall clock. So its own part takes its time and its
+energy, but computes nothing. The server's part is real.
+"""
+
+from collections.abc import Awaitable, Callable
+
+from edgora.allocator.fleet.plan_messages import UeShare
+from edgora.city.devices import Choice
+from edgora.city.jobs import Job
+from edgora.ue.records import FollowedPlan, TaskRecord
+from edgora.ue.roaming import CellLink
+from edgora.ue.workload import air_bits
+
+__all__ = ["JobRun"]
+
+Remote = Callable[[Job, int, bool], Awaitable[None]]
+"""Has a part computed, given its source and whether only that may compute it. Raises EdgoraError."""
+
+
+class JobRun:
+    """One task. It fills the task's row, except for what only the ledger knows."""
+
+    def __init__(self, job: Job, record: TaskRecord, cell: CellLink, planned: tuple[int, UeShare] | None) -> None:
+        self._job, self._record, self._cell, self._roaming = job, record, cell, cell.roaming
+        self._books, self._devices, self._row = cell.roaming.books, cell.roaming.books.devices, cell.roaming.row(record)
+        self._wave, self._plan = planned or (0, None)
+        self._stage_began_ms = job.at_ms
+
+    async def play(self, remote: Remote) -> bool:
+        """Return whether the phone has the result. Raises what `remote` raises, and PolicyError."""
+        try:
+            if reason := await self._play(remote):
+                self._row.reason = self._record.reason = reason
+            return not reason
+        finally:
+            if self._job.graph is not None and not (result := self._roaming.has_result(self._job.number)).done():
+                result.set_result(self._row.latency_ms is not None)
+
+    def _lap(self) -> float:
+        began_ms, self._stage_began_ms = self._stage_began_ms, max(self._stage_began_ms, self._roaming.now_ms())
+        return self._stage_began_ms - began_ms
+
+    async def _play(self, remote: Remote) -> str:
+        """Return what stopped the task, if the phone did."""
+        job, row, roaming, devices, plan = self._job, self._row, self._roaming, self._devices, self._plan
+        for parent in job.after:
+            has_result = await roaming.has_result(parent)
+            row.parents_ms += self._lap()
+            if not has_result:
+                return "WAITED_FOR_PARENT"
+        if not roaming.battery(job.ue):
+            return "BATTERY_EMPTY"
+        ready_ms = self._stage_began_ms  # not the clock: a phone does not wait for this process to get to it
+        choice = devices.choose(job, ready_ms, plan)
+        row.offloaded, row.chosen, local_fuel = choice.share, choice.server, job.fuel * (1 - choice.share)
+        done_ms = devices.compute(job, local_fuel, ready_ms, plan) if local_fuel else ready_ms
+        if done_ms is None:
+            return "DEVICE_TOO_SLOW"
+        if local_fuel:
+            self._books.computed_locally(row, local_fuel, devices.speed(plan))
+        if plan is not None:
+            self._note_plan(plan, choice.share, done_ms - ready_ms)
+        if choice.share and not await self._offload(remote, choice):
+            return "RADIO_TOO_SLOW"
+        await roaming.sleep_until(done_ms)
+        row.local_ms = max(0.0, done_ms - self._stage_began_ms)
+        row.latency_ms = self._stage_began_ms + row.local_ms - job.at_ms
+        return ""
+
+    def _note_plan(self, plan: UeShare, share: float, local_ms: float) -> None:
+        job = self._job
+        delays = plan.delays(air_bits(job.input_bytes), job.fuel, air_bits(job.output_bytes), share)
+        self._record.followed = FollowedPlan(
+            wave=self._wave,
+            server=plan.server,
+            speed=plan.speed,
+            local_speed=plan.local_speed,
+            phi=plan.phi,
+            phi_met=share,
+            split=f"the phone sends {100 * share:.1f} % of it",
+            planned_ms={**delays._asdict(), "total": delays.total},
+            met_ms={"local": local_ms},
+        )
+
+    async def _offload(self, remote: Remote, choice: Choice) -> bool:
+        """Return whether the radio got the part there and its result back."""
+        part, row, devices, city = self._job.part(choice.share), self._row, self._devices, self._roaming.city
+        row.source = devices.serving(part.ue, self._stage_began_ms, self._plan)
+        source, back_ms = row.source if choice.server is None else choice.server, None
+        devices.sent(part, choice)
+        try:
+            row.upload_ms, is_sent = await self._transmit(
+                part.input_bytes, city.wire_ms(row.source, source, part.input_bytes), up=True
+            )
+            if not is_sent:
+                return False
+            try:
+                await remote(part, source, choice.server is not None)
+            finally:
+                row.certify_ms = self._lap()  # all the time at the platform, until the ledger's events divide it
+            cell = devices.serving(part.ue, self._stage_began_ms, self._plan)
+            row.handed_over = cell != row.source
+            wire_ms = city.wire_ms(source, cell, part.output_bytes) * part.is_call  # servers relay the result of a task
+            row.download_ms, is_received = await self._transmit(part.output_bytes, wire_ms, up=False)
+            back_ms = self._stage_began_ms if is_received else None
+            return is_received
+        finally:
+            devices.ended(part, choice, back_ms)
+
+    async def _transmit(self, size: int, wire_ms: float, *, up: bool) -> tuple[float, bool]:
+        """Wait for the radio and the wire. Return how long the two take, and whether all got through."""
+        job, plan, record, began_ms = self._job, self._plan, self._record, self._stage_began_ms
+        bits = air_bits(size, is_call=job.is_call) / self._cell.fading
+        air_ms, end_ms, is_through = self._devices.transmit(job, bits, began_ms, plan, up=up)
+        power_w = None if plan is None else (plan.power_up_uw if up else plan.power_down_uw) / 1e6
+        self._roaming.on_air(record, air_ms, up, power_w)
+        record.air_ms["upload" if up else "download"] = air_ms
+        if record.followed is not None:
+            record.followed.met_ms |= record.air_ms
+        self._stage_began_ms = end_ms + wire_ms
+        await self._roaming.sleep_until(self._stage_began_ms)
+        return self._stage_began_ms - began_ms, is_through

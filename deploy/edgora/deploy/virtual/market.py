@@ -1,0 +1,165 @@
+"""The platform with the real market: a task's way onto the ledger, and its result's back to where the phone is then."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from edgora.city.city import City
+from edgora.city.jobs import Job
+from edgora.deploy.accounts import Accounts
+from edgora.deploy.scenario import Scenario
+from edgora.deploy.virtual.chain import Chain
+from edgora.deploy.virtual.ledger import Ledger
+from edgora.deploy.virtual.offers import Offers
+from edgora.deploy.virtual.plans import Plans
+from edgora.deploy.virtual.races import Races
+from edgora.deploy.virtual.servers import Servers
+from edgora.deploy.virtual.timeline import Timeline
+from edgora.deploy.virtual.trips import Platform, Trip
+from edgora.market.model.records import Task
+from edgora.ue.plan import Fleet
+from edgora.ue.workload import air_bits
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskAssigned, TaskOpened
+from edgora.wire.market.transactions import Allocation, Cancel, Offer, OfferFlag
+
+__all__ = ["MarketPlatform"]
+
+_EXPIRES_AFTER_MS = 4_000
+"""The deadline of a task that is meant to expire, as in a live fleet."""
+_AMPLE_WEI = 2**90
+"""The deposit of a phone with workloads, unless the scenario states one."""
+
+
+class MarketPlatform(Platform):
+    """It starts at once, and needs the timeline's time before 0 to get ready."""
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        city: City,
+        accounts: Accounts,
+        timeline: Timeline,
+        addresses: Sequence[bytes],
+        plans: Plans,
+    ) -> None:
+        self._policy, self.request_ms = scenario.policy, scenario.virtual.request_ms
+        self.accounts, self.timeline, self.plans = accounts, timeline, plans
+        ledger = self.ledger = Ledger(scenario, timeline)
+        self._offers = Offers(city, ledger, addresses)
+        tasks = len(city.jobs) or scenario.fleet.tasks
+        self.servers = Servers(scenario, ledger, timeline, self._offers.by_id, tasks)
+        work = scenario.work_params()
+        self._races = None if work is None else Races(scenario, work, ledger, timeline)
+        ledger.on(RoundOpened, self._on_opened)
+        ledger.on(RoundClosed, self._on_closed)
+        is_ample = scenario.workloads and scenario.fleet.deposit_gwei == Fleet().deposit_gwei
+        Chain(ledger, timeline).open(addresses, _AMPLE_WEI if is_ample else scenario.fleet.deposit_gwei * 10**9)
+        timeline.at(timeline.now_ms / 2, self.servers.advertise)
+
+    def take(self, trip: Trip) -> None:
+        part, asks = trip.part, self.accounts.asks
+        if trip.errand.fate != "settle":
+            trip.source = asks.index(max(asks))  # from there, forwarding costs more than the task earns
+        if trip.errand.fate == "expire":
+            part = part._replace(deadline_ms=_EXPIRES_AFTER_MS)
+        bid, flags = trip.errand.fine_price(asks), 0 if trip.choice.server is None else OfferFlag.AT_SOURCE
+        if flags and bid < asks[trip.source]:
+            trip.outcome.reason = "PRICE_TOO_LOW"
+            self.on_failure(trip)
+        else:  # the input is one request, and the offer another
+            self.timeline.after(
+                2 * self.request_ms, self._offers.submit, _Task(self, trip), part, bid, trip.source, flags
+            )
+
+    def propose(self, proposal: Allocation, server: int) -> None:
+        wait_ms = self.ledger.commit_ms[server] + proposal.solver_ms
+        self.timeline.after(wait_ms, self.ledger.file, server, Kind.ALLOCATION, proposal)
+
+    def air_bits(self, job: Job, size: int) -> float:
+        return air_bits(size, is_call=job.is_call)
+
+    def load(self, server: int) -> float:
+        record = self.ledger.market.server(server)
+        assert record is not None
+        assert record.advert is not None
+        return record.used / max(1, record.advert.capacity)
+
+    def punctuality(self) -> dict[int, float]:
+        live = self.ledger.market.execution.live()
+        return {s.id: min(1.0, s.desired_ms / s.actual_ms) if s.actual_ms else 0.5 for s in live}
+
+    def close(self) -> dict[str, float | None]:
+        self._offers.warn_of_refusals()
+        return {} if self._races is None else self._races.figures()
+
+    def _on_opened(self, event: RoundOpened) -> None:
+        round_ = self.ledger.market.execution.state.round
+        if round_ is not None and round_.instance.round == event.instance.round:  # else it has closed at once
+            self.open_round = event.instance
+            self.timeline.pause()
+
+    def _on_closed(self, event: RoundClosed) -> None:
+        self.rounds += 1
+        self.rounds_decided += event.winner is not None and event.policy == self._policy
+
+
+class _Task:
+    """A trip on the ledger. It is an `offers.Offered`."""
+
+    _offer: Offer
+
+    def __init__(self, platform: MarketPlatform, trip: Trip) -> None:
+        self._platform, self._trip, self._ledger, self._timeline = platform, trip, platform.ledger, platform.timeline
+        self.fuel_used, self.output_bytes = trip.fuel_used, trip.part.output_bytes
+        self._stage: str | None = "order_ms"
+        """None once the result is on its way."""
+
+    def _enter(self, stage: str | None) -> None:
+        if self._stage is not None:
+            outcome = self._trip.outcome
+            setattr(outcome, self._stage, getattr(outcome, self._stage) + self._trip.lap(self._timeline.now_ms))
+            self._stage = stage
+
+    def opened(self, event: TaskOpened) -> None:
+        offer = self._offer = event.offer
+        self._enter("queue_ms")
+        if self._trip.errand.fate == "cancel":
+            cancel = partial(self._ledger.submit, offer.source, offer.ue, Kind.CANCEL, Cancel(event.offer_id))
+            self._timeline.after(self._ledger.commit_ms[offer.source] + self._platform.request_ms, cancel)
+
+    def assigned(self, event: TaskAssigned) -> None:
+        offer, outcome = self._offer, self._trip.outcome
+        self._enter("run_ms")
+        outcome.executor = event.executor
+        outcome.value_gwei = self._platform.accounts.value_gwei(
+            offer.fuel_limit, offer.input_octets, offer.fine_price, offer.source, event.executor
+        )
+
+    def run(self, server: int, task: Task) -> None:
+        platform, outcome = self._platform, self._trip.outcome
+        pace = platform.plans.pace_of(outcome.user, server, task, self._ledger.now_ms)
+        outcome.compute_ms = platform.servers.compute_ms(server, self.fuel_used, pace)
+        platform.accounts.computed(outcome, server, self.fuel_used, pace)
+        platform.servers.file(server, task.offer_id, self, platform.servers.take_lane(server, outcome.compute_ms))
+
+    def filed(self, event: ResultFiled) -> None:
+        if event.done_ms <= self._offer.deadline_ms:  # no server hands out a late result, and the task ends unpaid
+            self._enter(None)
+            # The block after this one certifies the result.
+            wait_ms = self._ledger.ordering_ms(self._offer.source) + self._ledger.commit_ms[self._offer.source]
+            self._timeline.after(wait_ms, self._fetch, (event.executor, *event.holders))
+
+    def ended(self, rule: str) -> None:
+        if self._stage is not None:
+            self._enter(None)
+            self._trip.outcome.reason = rule
+            self._platform.on_failure(self._trip)
+
+    def _fetch(self, holders: tuple[int, ...]) -> None:
+        """The phone asks the server that it is connected to now. That one gets the result from one that holds it."""
+        platform, trip, now_ms = self._platform, self._trip, self._timeline.now_ms
+        server = platform.accounts.devices.serving(trip.part.ue, now_ms, trip.share)
+        holder = server if server in holders else min(holders, key=self._ledger.link_ms[server].__getitem__)
+        there_ms = now_ms + platform.request_ms + platform.servers.fetch_ms(server, holder, self.output_bytes)
+        trip.outcome.certify_ms, trip.outcome.handed_over = trip.lap(there_ms), server != trip.outcome.source
+        self._timeline.at(there_ms, platform.on_result, trip)

@@ -1,0 +1,116 @@
+"""Puts the phones' offers on the ledger, and tells each what becomes of it. An offer is made once."""
+
+import logging
+from collections import Counter
+from collections.abc import Sequence
+from functools import partial
+from itertools import count
+from typing import Protocol
+
+from edgora.city.city import City
+from edgora.city.jobs import Job
+from edgora.city.settings import MIN_FUEL
+from edgora.deploy.virtual.ledger import START_MS, Ledger, signature_of
+from edgora.deploy.virtual.servers import Work
+from edgora.wire.encoding.codec import to_u96
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market import times
+from edgora.wire.market.events import ResultFiled, TaskAssigned, TaskEnded, TaskFinal, TaskOpened
+from edgora.wire.market.transactions import (
+    MAX_PAGES,
+    Code,
+    LongOffer,
+    Offer,
+    OfferFlag,
+    TaskPayload,
+    VoucherPart,
+    code_name,
+)
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE
+from edgora.wire.units import ceil_div, whole_price
+
+__all__ = ["Offered", "Offers"]
+
+_log = logging.getLogger(__name__)
+_NO_DIGEST = bytes(32)
+_MODULE_BYTES = 1_000
+"""About the size of a bundled kernel."""
+_VOUCHER_CAP = to_u96(2**95)
+"""Only the deposit limits a phone."""
+
+
+class Offered(Work, Protocol):
+    """A task or a pack, which hears of each event when its block is proposed."""
+
+    def opened(self, event: TaskOpened) -> None: ...
+    def assigned(self, event: TaskAssigned) -> None: ...
+    def filed(self, event: ResultFiled) -> None: ...
+    def ended(self, rule: str) -> None:
+        """It ends unpaid. `rule` is the one by which the ledger refused it, if it did."""
+        ...
+
+
+class Offers:
+    def __init__(self, city: City, ledger: Ledger, addresses: Sequence[bytes]) -> None:
+        self._ledger, self._addresses = ledger, addresses
+        self._slowest = min(site.speed for site in city.sites)
+        self._nonces = count()
+        self._sent: dict[int, Offered] = {}
+        """By nonce, until the ledger has answered."""
+        self.by_id: dict[bytes, Offered] = {}
+        """While a server may still run the task."""
+        self._refusals: Counter[int] = Counter()
+        ledger.on(TaskOpened, self._on_opened)
+        ledger.on(TaskAssigned, lambda event: self.by_id[event.offer_id].assigned(event))
+        ledger.on(ResultFiled, lambda event: self.by_id[event.offer_id].filed(event))
+        ledger.on(TaskEnded, lambda event: self.by_id.pop(event.offer_id).ended(""))
+        ledger.on(TaskFinal, self._on_final)
+
+    def submit(self, offered: Offered, job: Job, fine_price: int, source: int, flags: int) -> None:
+        ledger, params = self._ledger, self._ledger.market.params
+        address, nonce = self._addresses[job.ue], next(self._nonces)
+        offer = Offer(
+            ue=address,
+            nonce=nonce,
+            module_digest=_NO_DIGEST,
+            input_digest=_NO_DIGEST,
+            input_octets=max(1, job.input_bytes),
+            output_octets=job.output_bytes,
+            memory_pages=min(MAX_PAGES, 2 + ceil_div(job.input_bytes, PAGE)),
+            fuel_limit=max(MIN_FUEL, job.fuel),
+            price=whole_price(fine_price),
+            desired_ms=job.desired_ms,
+            deadline_ms=START_MS + int(job.at_ms) + job.deadline_ms,
+            result_key=_NO_DIGEST,
+            key_commit=_NO_DIGEST,
+            source=source,
+            flags=OfferFlag.AUDITABLE | flags,
+        )
+        if ledger.has_terms or flags:
+            run_ms, runs = times.budget_ms(job.fuel, 0, self._slowest), ledger.market.execution.f + 1
+            offer = LongOffer.of(
+                offer, fine_price=fine_price, run_ms=run_ms, runs=runs, module_bytes=_MODULE_BYTES, runtime=CLASSIC
+            )
+        # The longest voucher that the ledger takes, in whole minutes so that two which overtake each other are equal.
+        until_s = (ledger.now_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000 // 60 * 60
+        voucher = VoucherPart(_VOUCHER_CAP, until_s, signature_of(address))
+        self._sent[nonce] = offered
+        payload = TaskPayload(offer, signature_of(ledger.signers[source]), voucher)
+        ledger.submit(source, address, Kind.TASK, payload, partial(self._on_refusal, nonce))
+
+    def warn_of_refusals(self) -> None:
+        """Name the rules by which the ledger refused tasks. Those were missed, and no policy could have helped."""
+        for code, tasks in sorted(self._refusals.items()):
+            if code != Code.DEADLINE_TOO_SOON:  # an ordinary fate behind a slow link, which the task's row has
+                _log.warning("the ledger refused %d tasks by its rule %s", tasks, code_name(code))
+
+    def _on_refusal(self, nonce: int, code: int) -> None:
+        self._refusals[code] += 1
+        self._sent.pop(nonce).ended(code_name(code))
+
+    def _on_opened(self, event: TaskOpened) -> None:
+        offered = self.by_id[event.offer_id] = self._sent.pop(event.offer.nonce)
+        offered.opened(event)
+
+    def _on_final(self, event: TaskFinal) -> None:
+        self.by_id.pop(event.offer_id, None)
