@@ -12,6 +12,7 @@ import pytest
 from rich.console import Console
 
 from edgora.allocator.allocd.engine import WARM_UP_ROUND, ProcessEngine
+from edgora.allocator.outcomes import STAGES
 from edgora.allocator.registry import PolicyError
 from edgora.deploy.demo import run_scenario
 from edgora.deploy.reports.run import Report
@@ -77,6 +78,39 @@ def test_one_policy_on_slow_servers() -> None:
     assert (servers[3, 0], energy[3, 0]) == (9_000, pytest.approx(30))
     assert ((users >= 0) & (users <= 400)).all()
     assert ((battery > 0.9) & (battery < 1)).all()
+
+
+class ByName:
+    def decide(self, task: Any) -> Any:
+        return {"read": "here", "find": ("edge", 0.5), "match": "cloud", "draw": "edge"}[task.workload]
+
+
+def test_a_graph_in_gigahertz_runs_where_its_phone_says() -> None:
+    steps = [
+        {"name": "read", "arrivals": f"{__name__}:Once", "deadline_ms": "200 s"},
+        {"name": "find", "after": ["read"]},
+        {"name": "match", "after": ["read"]},
+        {"name": "draw", "after": ["find", "match"], "channel": True},
+    ]
+    tables = {
+        "enforce": True,
+        "market": {"batch_ms": 1_000},
+        "servers": [{"speed": "50 GHz", "slots": 4}, {"speed": "100 GHz", "radio": False, "ask": 30}],
+        "fleet": {"ues": 1},
+        "device": {"policy": f"{__name__}:ByName", "speed": "40 GHz"},
+        "workloads": [{**step, "fuel": "40 Gcycles"} for step in steps],
+    }
+    report = asyncio.run(run_scenario(parse(tables), None, Console(quiet=True)))
+    assert report.problems == []
+    assert [record.state for record in report.records] == ["LOCAL", "SETTLED", "SETTLED", "ANSWERED"]
+    read, find, match, draw = tasks = report.outcome.tasks
+    assert [(task.executor, task.reason) for task in tasks] == [(server, "IN_TIME") for server in (None, 0, 1, 0)]
+    assert [task.compute_ms for task in tasks] == pytest.approx([0, 400, 400, 800], rel=0.1)
+    assert read.latency_ms == 1_000
+    assert draw.parents_ms >= max(find.latency_ms, match.latency_ms) > 1_400
+    for task in tasks:
+        assert task.run_ms >= 0.9 * task.compute_ms
+        assert sum(getattr(task, stage) for stage in STAGES) == pytest.approx(task.latency_ms)
 
 
 def test_a_failure_ends_the_run_with_its_traceback() -> None:

@@ -1,4 +1,4 @@
-"""Policies for live rounds that need no paper. Both are deterministic and fast enough to ignore the deadline.
+"""Policies for live rounds that need no paper. All are deterministic and fast enough to ignore the deadline.
 
 A table has n servers (index i) and m tasks (index j). A task's weight is what it takes of a server's room.
 `table.rejected()` is the empty plan, and `table.fill` adds tasks to a plan in order of decreasing value.
@@ -8,11 +8,11 @@ from collections.abc import Callable
 
 import numpy as np
 
-from edgora.allocator.formats.arrays import Bools, Ints
+from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import Plan, Table
 
-__all__ = ["Associated", "GreedyGlobal", "assign_in_order"]
+__all__ = ["Associated", "Deadline", "GreedyGlobal", "assign_in_order"]
 
 
 class GreedyGlobal(SolverOptions, frozen=True):
@@ -35,6 +35,23 @@ class Associated(SolverOptions, frozen=True):
             return Found(table.fill(table.rejected()))
         is_source = np.arange(table.n)[:, None] == table.home
         return Found(table.fill(assign_in_order(table, table.feasible & is_source, lambda _task, servers: servers[0])))
+
+
+class Deadline(SolverOptions, frozen=True):
+    """The most urgent task chooses first: the server where it is worth most among those that leave it half of its time.
+
+    If none does, it takes the one that ends it soonest.
+    """
+
+    def on_round(self, table: Table, time: Floats, deadline: Floats) -> Found:
+        plan, room, weights = table.rejected(), table.room.copy(), table.weights()
+        merit = np.where(2 * time <= deadline, table.value, -time)  # no feasible value is negative
+        for j in np.argsort(deadline, kind="stable").tolist():
+            candidates = np.flatnonzero(table.feasible[:, j] & (weights[:, j] <= room))
+            if len(candidates):
+                plan[j] = i = candidates[merit[candidates, j].argmax()]
+                room[i] -= weights[i, j]
+        return Found(plan)
 
 
 def assign_in_order(table: Table, allowed: Bools, choose: Callable[[int, Ints], int]) -> Plan:

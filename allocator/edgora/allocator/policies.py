@@ -3,6 +3,7 @@
 A live round allocates the open tasks of a running platform. A paper is the package of one research paper's solvers.
 
     greedy-global, associated    the built-in policies (`greedy`)
+    deadline                     another, which needs the times of a round
     SOLVER                       a solver of the paper mta
     PAPER:SOLVER                 a solver of another paper that supports live rounds, for example baas:pair-q
     module:object                a user's policy
@@ -17,8 +18,8 @@ from typing import Any
 
 from edgora.allocator import papers
 from edgora.allocator.formats.arrays import Settings
-from edgora.allocator.greedy import Associated, GreedyGlobal
-from edgora.allocator.live import LivePolicy
+from edgora.allocator.greedy import Associated, Deadline, GreedyGlobal
+from edgora.allocator.live import LivePolicy, LiveRound
 from edgora.allocator.registry import PolicyRunner, policy, user_policy
 from edgora.allocator.solvers import Found, Search, read_table_answer, solver_of, table_of
 from edgora.wire.errors import Refused
@@ -27,7 +28,7 @@ __all__ = ["live_policy", "policy_runner"]
 
 _DEFAULT_PAPER = "mta"
 """The paper whose solvers need no `PAPER:` prefix."""
-_BUILT_IN: Mapping[str, type[Any]] = {"greedy-global": GreedyGlobal, "associated": Associated}
+_BUILT_IN: Mapping[str, type[Any]] = {"greedy-global": GreedyGlobal, "associated": Associated, "deadline": Deadline}
 
 
 class _BuiltInSolvers:
@@ -37,6 +38,10 @@ class _BuiltInSolvers:
         return solver_of("the platform", _BUILT_IN, name, settings)
 
     def search(self, solver: Any, instance: object, search: Search) -> Found:
+        if isinstance(solver, Deadline):
+            if not isinstance(instance, LiveRound):
+                raise Refused("deadline decides only rounds of tasks", field="policy")
+            return solver.on_round(instance.table, instance.time, instance.deadline)
         found: Found = solver.on_table(table_of(instance), search)
         return found
 

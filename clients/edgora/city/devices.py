@@ -6,7 +6,7 @@ A phone computes one task at a time, sends one at a time, and receives one at a 
 
 import traceback
 from numbers import Real
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -162,9 +162,9 @@ class Devices:
         return air_ms, free_ms[ue], is_through
 
 
-def _checked(answer: Answer, job: Job, view: DeviceView) -> Choice:
+def _checked(answer: Any, job: Job, view: DeviceView) -> Choice:
     place, share = answer if isinstance(answer, tuple) and len(answer) == 2 else (answer, 1.0)
-    if not (isinstance(place, str | int | np.integer) and issubclass(type(share), Real) and 0 <= share <= 1):
+    if not (issubclass(type(place), str | int | np.integer) and issubclass(type(share), Real) and 0 <= share <= 1):
         raise Refused(f"it answers {answer!r:.60}: return a place, or (place, share) with a share within 0..1")
     if 0 < share < 1 and (place == "here" or not job.is_splittable):
         why = "a share is what a server gets" if place == "here" else f"{job.workload} is not splittable"

@@ -81,7 +81,8 @@ class SciPy(StrictStruct, frozen=True):
         family = getattr(stats, self.name, None)
         if not isinstance(family, stats.rv_continuous | stats.rv_discrete):
             raise TypeError(f"scipy.stats has no distribution {self.name!r}")
-        if len(self.shapes) != family.numargs or np.isnan(family.support(*self.shapes)).any():
+        names = family.shapes.split(",") if family.shapes else []
+        if len(self.shapes) != len(names) or np.isnan(family.support(*self.shapes)).any():
             raise ValueError(f"shapes is {list(self.shapes)}; {self.name} needs valid [{family.shapes or ''}]")
 
     def draw(self, count: int, rng: np.random.Generator) -> Floats:

@@ -25,7 +25,7 @@ class JobRun:
     def __init__(self, job: Job, record: TaskRecord, cell: CellLink, planned: tuple[int, UeShare] | None) -> None:
         self._job, self._record, self._cell, self._roaming = job, record, cell, cell.roaming
         self._books, self._devices, self._row = cell.roaming.books, cell.roaming.books.devices, cell.roaming.row(record)
-        self._wave, self._plan = planned or (0, None)
+        self._wave, self._plan = planned[0] if planned else 0, planned[1] if planned else None
         self._stage_began_ms = job.at_ms
 
     async def play(self, remote: Remote) -> bool:

@@ -255,6 +255,23 @@ def test_a_preferred_policy_wins_over_larger_values():
     assert from_u128(event.value) < from_u128(event.greedy)
 
 
+@pytest.mark.parametrize("version", [3, 4])
+def test_the_full_plan_of_a_sole_policy_closes_its_round_and_the_next_does_not_wait(version):
+    w = World(params=replace(WAITING, floor_bps=0, prefer="mine", proposal_ms=5_000, round_ms=5_000), version=version)
+    w.advertise(0, slots=2)
+    w.advertise(1, slots=1, ask=40)
+    ue = w.funded_ue()
+    first = w.submit(ue)
+    assert propose(w, 1, [], policy="mine").code == 0  # a faulty validator is quickest
+    assert propose(w, 2, [(0, 1)], policy="theirs").code == 0
+    assert w.task(first).state == TaskState.OPEN
+    assert propose(w, 3, [(0, 0)], policy="mine").code == 0
+    assert w.task(first).executor == (0 if version == 4 else None)
+    w.until_state(first, TaskState.ASSIGNED)
+    w.submit(ue)
+    assert (w.market.round_state() is not None) == (version == 4)
+
+
 def test_a_preferred_policy_below_the_floor_is_refused_all_the_same():
     w = World(params=replace(WAITING, floor_bps=9_000, prefer="mine"))
     w.advertise(0, slots=1)
