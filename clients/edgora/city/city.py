@@ -98,6 +98,10 @@ class City:
         slowest = min(site.speed for site in self.sites)
         return draw_jobs(self._workloads, self.settings.seconds, self.ues, self._seed, slowest)
 
+    def first_calls(self) -> list[Job]:
+        """Return each phone's first task of each workload that has channels."""
+        return sorted({(job.ue, job.workload): job for job in reversed(self.jobs) if job.is_call}.values())
+
     def batteries(self) -> Batteries:
         """Return full batteries."""
         return Batteries(self.ues, self.settings.battery_j, self.energy)

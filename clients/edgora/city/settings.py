@@ -132,7 +132,8 @@ class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
 
     @property
     def most_fuel(self) -> int:
-        return MAX_FUEL if self.fuel_per_bit or isinstance(self.fuel, dict) else span(self.fuel)[1]
+        """Of one task on the ledger, which may be a pack."""
+        return MAX_FUEL if self.channel or self.fuel_per_bit or isinstance(self.fuel, dict) else span(self.fuel)[1]
 
     @property
     def least_deadline_ms(self) -> int:

@@ -27,10 +27,12 @@ import httpx2
 from edgora.allocator.fleet.plan_messages import UeShare
 from edgora.allocator.registry import PolicyError
 from edgora.city.jobs import Job
+from edgora.city.settings import MIN_FUEL
 from edgora.client import AsyncClient, Delivery, Done, Order, Tell, Ticket, Wallet
 from edgora.client.keys.trust import hex0x, unhex
 from edgora.client.tasks.offers import upload_module
 from edgora.outbound.clients import AsyncTransport, async_http_client
+from edgora.ue.calls import Calls
 from edgora.ue.jobs import JobRun
 from edgora.ue.miner import PUZZLE_KERNEL, Puzzle, SolvedPuzzle
 from edgora.ue.offloading import SplitTask, follow, record_measured_times
@@ -126,6 +128,8 @@ class Equipment:
         """The server ids, nearest first."""
         self._task_cache = works
         self.device = device
+        self._channels: dict[tuple[str, int], Calls] = {}
+        """By workload and server."""
         transport = AsyncTransport()
         self.radio = RadioTransport(transport, rate_bits_s, aired=self._on_transmission)
         self._cell = None if roaming is None else CellLink(transport, roaming, index, servers)
@@ -140,7 +144,29 @@ class Equipment:
             on_done=on_done,
         )
 
+    def _calls(self, roaming: Roaming, workload: str, server: int) -> Calls:
+        if (workload, server) not in self._channels:
+            self._channels[workload, server] = Calls(self.client, roaming, workload, server)
+        return self._channels[workload, server]
+
+    async def open_channel(self, roaming: Roaming, job: Job) -> None:
+        """Open the channel for such tasks to the phone's own server, as an application does when it starts."""
+        order = job_task(job._replace(fuel=MIN_FUEL)).order
+        with contextlib.suppress(Refused):  # the tasks will meet this refusal, and record it
+            await self._calls(roaming, job.workload, roaming.city.serving(self.index, 0)).open(order, job.price)
+
+    async def close_channels(self) -> None:
+        """Wait until all packs are certified and paid. Raises Untrusted if an answer is not what was certified."""
+        channels = [calls.channel for calls in self._channels.values()]
+        await asyncio.gather(*(channel.aclose() for channel in channels))
+        self._channels.clear()
+        self._begin(TaskRecord(number=-1, ue=self.index, kernel="", fate="settle", at_ms=0))
+        for channel in channels:
+            for task in channel.tasks:
+                await self._retry(partial(self.client.finish, task))
+
     async def close(self) -> None:
+        await asyncio.gather(*(calls.channel.aclose(is_interrupted=True) for calls in self._channels.values()))
         await self._http.aclose()
         if self.device is not None:
             await self.device.close()
@@ -262,13 +288,17 @@ class Equipment:
         active, drawn = _active_task.get(), job_task(part, roaming.fuel_scale)
         record = active.record
         active.record_stage("sealing", "SEALING")
-        left_ms = max(1, int(part.at_ms + part.deadline_ms - roaming.now_ms()))
-        bid = replace(drawn.order, price=part.price, desired_ms=part.desired_ms, patience_ms=left_ms)
-        ticket = await self.client.submit(replace(bid, source=source, at_source=at_source))
-        self._record_ticket(record, ticket)
-        active.record_stage("ordered", "OPEN")
-        awaited_task.set(record)
-        delivery = await self._retry(partial(self.client.deliver, ticket))
+        if part.is_call:
+            record.source = source
+            delivery = await self._calls(roaming, part.workload, source).call(drawn.order, part, roaming.row(record))
+        else:
+            left_ms = max(1, int(part.at_ms + part.deadline_ms - roaming.now_ms()))
+            bid = replace(drawn.order, price=part.price, desired_ms=part.desired_ms, patience_ms=left_ms)
+            ticket = await self.client.submit(replace(bid, source=source, at_source=at_source))
+            self._record_ticket(record, ticket)
+            active.record_stage("ordered", "OPEN")
+            awaited_task.set(record)
+            delivery = await self._retry(partial(self.client.deliver, ticket))
         record.executor, record.fuel_used, record.code = delivery.executor, delivery.fuel_used, delivery.code.name
         active.check = partial(drawn.check, delivery.output)
 

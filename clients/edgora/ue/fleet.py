@@ -142,6 +142,7 @@ async def run_fleet(
         if roaming is not None and arrivals:
             for ue in ues:  # in turn, so that each server checks the module once
                 await ue.get_ready()
+            await asyncio.gather(*(ues[job.ue].open_channel(roaming, job) for job in roaming.city.first_calls()))
         if waves is not None:
             await waves.begin()
         if roaming is not None:
@@ -165,6 +166,7 @@ async def run_fleet(
                 record = TaskRecord(number=number, ue=arrival.ue, kernel=arrival.kernel, fate=arrival.fate, at_ms=at_ms)
                 records.append(record)
                 group.create_task(ues[arrival.ue].play(arrival, record, planned, changed, awaits_end=awaits_end))
+        await asyncio.gather(*(ue.close_channels() for ue in ues))
         if not awaits_end:
             await asyncio.gather(*(ues[record.ue].learn_end(record) for record in records))
         if waves is not None or mined_slots:

@@ -21,7 +21,7 @@ class Misses:
 
     def reason(self, task: TaskOutcome) -> str:
         """Return what stopped a missed task. Of one that was merely late, that is what took longest."""
-        if task.reason not in {"", "DEADLINE_TOO_SOON"}:  # the ledger says that of a slow radio or server too
+        if task.reason not in {"", "DEADLINE_TOO_SOON", "CHANNEL_BUSY"}:  # a slow radio or server ends so too
             return task.reason
         spent = {"WAITED_FOR_PARENT": task.parents_ms, "RADIO_TOO_SLOW": task.upload_ms + task.download_ms}
         if task.executor is None and task.latency_ms is None:
@@ -29,8 +29,8 @@ class Misses:
             spent["SERVER_TOO_SLOW"] = 1000 * task.offloaded * task.fuel / max(site.speed for site in sites)
             left_ms = task.deadline_ms - sum(spent.values())
             if left_ms >= 0:
-                return (
-                    "DEADLINE_TOO_SOON" if task.reason or left_ms < task.order_ms + self._margin_ms else "NO_FREE_SLOT"
+                return task.reason or (
+                    "DEADLINE_TOO_SOON" if left_ms < task.order_ms + self._margin_ms else "NO_FREE_SLOT"
                 )
         else:
             spent |= {
@@ -77,7 +77,8 @@ class Misses:
             f"({params.slack_ms:,}) free; lower them, set workloads.N.channel = true, {ideal}",
             "PLATFORM_TOO_SLOW": "ordering, forwarding and certifying took longest; see servers.N.delay_ms and uplink, "
             "or set workloads.N.channel = true. A live run also needs an idle machine",
-            "NO_CHANNEL": "the server had no room for the phone's channel; raise servers.N.slots",
+            "NO_CHANNEL": "their channel was still opening, or found no slot; raise city.warmup_s or servers.N.slots",
+            "CHANNEL_BUSY": "a channel computes one call at a time; raise servers.N.speed, or spread the calls by device.policy",
             "WAITED_FOR_PARENT": "an earlier task of their graph was slow or missed; raise workloads.N.deadline_ms",
             "PRICE_TOO_LOW": f"raise workloads.N.price above servers.N.ask (up to {max(s.ask or 0 for s in servers):g})",
             "FUEL_TOO_LARGE": f"raise {room}",

@@ -251,6 +251,8 @@ class Virtual(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=T
     """What a server needs to open an input, start the sandbox and seal the result."""
     processor_speed: Positive = 1_000_000_000
     """The fuel per second of a server that states no `speed`."""
+    call_ms: Annotated[float, msgspec.Meta(ge=0, le=60_000)] = 4.0
+    """What a call in a channel takes beyond its computing: sealing, signing and starting the sandbox."""
 
 
 class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):

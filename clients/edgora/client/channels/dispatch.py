@@ -35,9 +35,9 @@ from edgora.wire.tasks.channels import MAX_CALL_BYTES, MAX_CALLS, CallResult
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.versions import rules_of
 
-__all__ = ["Dispatcher"]
+__all__ = ["PACK_S", "Dispatcher"]
 
-_PACK_S = 8.0
+PACK_S = 8.0
 """How long after its first call a pack is renewed."""
 _MAX_SENT = 64
 """The most unanswered calls in a pack."""
@@ -162,7 +162,7 @@ class Dispatcher:
             if wanted := [call.outcome for call in self._calls() if not call.outcome.done()]:
                 await asyncio.wait(wanted)
             with suppress(TimeoutError):
-                async with asyncio.timeout(_PACK_S if is_interrupted else None):
+                async with asyncio.timeout(PACK_S if is_interrupted else None):
                     await self._end_packs(self._tasks)
         finally:
             for task in self._tasks:
@@ -242,7 +242,7 @@ class Dispatcher:
             self._retire(opened)
             return
         if not opened.calls:
-            opened.timers.append(asyncio.get_running_loop().call_later(_PACK_S, self._renew, opened))
+            opened.timers.append(asyncio.get_running_loop().call_later(PACK_S, self._renew, opened))
         opened.calls += 1
         opened.sent.append(self._waiting.popleft())
         opened.pack.call(encoded)

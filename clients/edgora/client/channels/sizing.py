@@ -26,12 +26,12 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, ChannelInput
 from edgora.wire.tasks.runtimes import WASI
 
-__all__ = ["Sizing"]
+__all__ = ["CORE_MS", "FIRST_BYTES", "Sizing"]
 
-_CORE_MS = 24_000
+CORE_MS = 24_000
 """A pack's fuel as a core's time. It is renewed at a third of that, so even a busy channel files one in 8 s."""
 _SHARE_OF_SERVER = 8
-_FIRST_BYTES = 16 * 2**20
+FIRST_BYTES = 16 * 2**20
 
 
 def _larger(one: Rung, other: Rung) -> Rung:
@@ -44,7 +44,7 @@ class Sizing:
     def __init__(self, work: Work, packs: Packs, *, audits_all: bool) -> None:
         self._work, self._packs, self._audits_all, self._sizer = work, packs, audits_all, work.new_sizer()
         self._top = work.top._replace(output_bytes=min(work.top.output_bytes, MAX_PACK_BYTES))
-        self._least, self._bytes = Rung(0, 0, 0), _FIRST_BYTES
+        self._least, self._bytes = Rung(0, 0, 0), FIRST_BYTES
         self.dearest_fuel = START_FUEL
         """Of the calls so far."""
 
@@ -73,7 +73,7 @@ class Sizing:
         Beside another pack, it takes at most half of what is left. Raises EdgoraError.
         """
         packs, sellers = self._packs, await self._packs.sellers()
-        fuel = median_low(min(_CORE_MS * s.advert.speed // 1000, s.room // _SHARE_OF_SERVER) for s in sellers)
+        fuel = median_low(min(CORE_MS * s.advert.speed // 1000, s.room // _SHARE_OF_SERVER) for s in sellers)
         wanted, first = self.wanted(unit), self._sizer.rung([unit])
         roomy = Rung(
             fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes

@@ -31,6 +31,8 @@ def outcome_of(load: Load, report: Report, events: Sequence[TimedEvent], paces: 
             _enter_phone(load, task, record)
         elif record.task is None and record.executor is not None:
             _enter_call(load, task, record.executor)
+        elif record.task is None:  # no server took it
+            task.order_ms, task.certify_ms = max(0.0, task.certify_ms - task.queue_ms), 0.0
     _enter_values(by_offer, events)
     _book_runs(load, by_offer, events, paces)
     _enter_stages(load, by_offer, events)

@@ -63,6 +63,7 @@ class Ledger:
         servers = [scenario.server(index) for index in range(len(self.signers))]
         self.has_terms = any(server.speed is None or server.fine_ask % FINE_PER_WHOLE for server in servers)
         """Whether adverts and offers need their long forms. The market decides the same for short ones, but faster."""
+        self.has_terms |= any(workload.channel for workload in scenario.workloads)
         own_ms = np.array([server.delay_ms * scenario.enforce for server in servers])
         delays = np.add.outer(own_ms, own_ms)
         np.fill_diagonal(delays, 0)

@@ -8,6 +8,7 @@ from edgora.city.jobs import Job
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.chain import Chain
+from edgora.deploy.virtual.channels import Channels
 from edgora.deploy.virtual.ledger import Ledger
 from edgora.deploy.virtual.offers import Offers
 from edgora.deploy.virtual.plans import Plans
@@ -48,6 +49,7 @@ class MarketPlatform(Platform):
         self._offers = Offers(city, ledger, addresses)
         tasks = len(city.jobs) or scenario.fleet.tasks
         self.servers = Servers(scenario, ledger, timeline, self._offers.by_id, tasks)
+        self._channels = Channels(self, scenario.virtual, city, accounts, timeline, ledger, self._offers, self.servers)
         work = scenario.work_params()
         self._races = None if work is None else Races(scenario, work, ledger, timeline)
         ledger.on(RoundOpened, self._on_opened)
@@ -66,6 +68,8 @@ class MarketPlatform(Platform):
         if flags and bid < asks[trip.source]:
             trip.outcome.reason = "PRICE_TOO_LOW"
             self.on_failure(trip)
+        elif part.is_call:
+            self._channels.call(trip)
         else:  # the input is one request, and the offer another
             self.timeline.after(
                 2 * self.request_ms, self._offers.submit, _Task(self, trip), part, bid, trip.source, flags

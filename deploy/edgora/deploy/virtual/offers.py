@@ -26,7 +26,7 @@ from edgora.wire.market.transactions import (
     VoucherPart,
     code_name,
 )
-from edgora.wire.tasks.runtimes import CLASSIC, PAGE
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE, WASI
 from edgora.wire.units import ceil_div, whole_price
 
 __all__ = ["Offered", "Offers"]
@@ -89,7 +89,12 @@ class Offers:
         if ledger.has_terms or flags:
             run_ms, runs = times.budget_ms(job.fuel, 0, self._slowest), ledger.market.execution.f + 1
             offer = LongOffer.of(
-                offer, fine_price=fine_price, run_ms=run_ms, runs=runs, module_bytes=_MODULE_BYTES, runtime=CLASSIC
+                offer,
+                fine_price=fine_price,
+                run_ms=run_ms,
+                runs=runs,
+                module_bytes=_MODULE_BYTES,
+                runtime=WASI if job.is_call else CLASSIC,
             )
         # The longest voucher that the ledger takes, in whole minutes so that two which overtake each other are equal.
         until_s = (ledger.now_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000 // 60 * 60

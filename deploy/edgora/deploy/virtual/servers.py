@@ -22,7 +22,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import AuditDrawn, ResultFiled, ServerNotLive, TaskAssigned
 from edgora.wire.market.terms import WHOLE_CORE, LongAdvert, Terms, default_capacity
 from edgora.wire.market.transactions import Advert, Draw, HeldPart, ResultCode, ResultHash, TaskState, audit_digest
-from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.runtimes import CLASSIC, WASI
 from edgora.wire.units import whole_price
 
 __all__ = ["Servers", "Work"]
@@ -32,7 +32,8 @@ _ADVERT_MS = 600_000
 _RETRY_MS = 200
 """The wait after a refused advert, as on a node."""
 _UNPACED_SLOTS = 16
-_MEMORY_MIB = 4_096
+_MEMORY_MIB = 2**24
+"""A scenario states no memory, so it limits nothing."""
 _DRAW_SPREAD = 3
 """A server's hash chain has this many times its share of all draws. A node's takes longer to make than a short run."""
 _SPARE_DRAWS = 64
@@ -61,7 +62,7 @@ def _advert_of(server: Server, processor_speed: int, *, has_terms: bool) -> Adve
         forward=server.forward or 0,
         until_ms=0,
     )
-    terms = Terms(server.fine_ask, cores, _MEMORY_MIB, ((CLASSIC, ENGINE),))
+    terms = Terms(server.fine_ask, cores, _MEMORY_MIB, ((CLASSIC, ENGINE), (WASI, ENGINE)))
     return LongAdvert(**asdict(advert), terms=terms) if has_terms else advert
 
 
@@ -159,10 +160,14 @@ class Servers:
     def compute_ms(self, server: int, fuel: int, pace: int | None = None) -> float:
         return 1000 * fuel / (pace or self._machines[server].speed)
 
-    def take_lane(self, server: int, compute_ms: float) -> float:
+    def take_lane(self, server: int, compute_ms: float, start_ms: float | None = None) -> float:
         """Start a run in the lane that is free first. Return when it ends."""
         free_ms = self._machines[server].free_ms
-        ends_ms = max(self._timeline.now_ms, free_ms[0]) + self._model.start_ms + compute_ms
+        ends_ms = (
+            max(self._timeline.now_ms, free_ms[0])
+            + (self._model.start_ms if start_ms is None else start_ms)
+            + compute_ms
+        )
         heapreplace(free_ms, ends_ms)
         return ends_ms
 

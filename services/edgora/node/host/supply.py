@@ -82,7 +82,7 @@ class Supply:
         settings, limits = self._advert, self.limits
         if self.paced:
             slot_speed = core_speed * min(self.millicores, WHOLE_CORE * self.slots) // (WHOLE_CORE * self.slots)
-            short = short_advert(settings, self._measured_speed or slot_speed)
+            short = short_advert(settings, settings.fuel_scale * (self._measured_speed or slot_speed))
             fine_ask, cores = _fine_ask(settings, _PACED_FINE_ASK), 0
         else:
             fine_ask, cores = _fine_ask(settings, _FINE_ASK), self.millicores
