@@ -38,18 +38,19 @@ class Associated(SolverOptions, frozen=True):
 
 
 class Deadline(SolverOptions, frozen=True):
-    """The most urgent task chooses first: the server where it is worth most among those that leave it half of its time.
+    """The most urgent task chooses first, and takes the server that ends it soonest, unless it can afford a cheaper one.
 
-    If none does, it takes the one that ends it soonest.
+    It can afford one that leaves it half of its time, and that keeps room for another such task.
     """
 
     def on_round(self, table: Table, time: Floats, deadline: Floats) -> Found:
         plan, room, weights = table.rejected(), table.room.copy(), table.weights()
-        merit = np.where(2 * time <= deadline, table.value, -time)  # no feasible value is negative
         for j in np.argsort(deadline, kind="stable").tolist():
             candidates = np.flatnonzero(table.feasible[:, j] & (weights[:, j] <= room))
             if len(candidates):
-                plan[j] = i = candidates[merit[candidates, j].argmax()]
+                can_afford = (2 * time[:, j] <= deadline[j]) & (2 * weights[:, j] <= room)
+                merit = np.where(can_afford, table.value[:, j], -time[:, j])  # no feasible value is negative
+                plan[j] = i = candidates[merit[candidates].argmax()]
                 room[i] -= weights[i, j]
         return Found(plan)
 

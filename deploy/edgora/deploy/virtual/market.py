@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from functools import partial
 
+from msgspec.structs import replace
+
 from edgora.city.city import City
 from edgora.city.jobs import Job
 from edgora.deploy.accounts import Accounts
@@ -27,6 +29,10 @@ __all__ = ["MarketPlatform"]
 
 _EXPIRES_AFTER_MS = 4_000
 """The deadline of a task that is meant to expire, as in a live fleet."""
+_SOLE = "sole"
+"""The name of every `policy` on the ledger. Witnesses and audits follow from the genesis document, and must not differ
+between the two sides of a comparison.
+"""
 _AMPLE_WEI = 2**90
 """The deposit of a phone with workloads, unless the scenario states one."""
 
@@ -43,9 +49,9 @@ class MarketPlatform(Platform):
         addresses: Sequence[bytes],
         plans: Plans,
     ) -> None:
-        self._policy, self.request_ms = scenario.policy, scenario.virtual.request_ms
+        self._policy, self.request_ms = scenario.policy and _SOLE, scenario.virtual.request_ms
         self.accounts, self.timeline, self.plans = accounts, timeline, plans
-        ledger = self.ledger = Ledger(scenario, timeline)
+        ledger = self.ledger = Ledger(replace(scenario, policy=self._policy), timeline)
         self._offers = Offers(city, ledger, addresses)
         tasks = len(city.jobs) or scenario.fleet.tasks
         self.servers = Servers(scenario, ledger, timeline, self._offers.by_id, tasks)
@@ -76,6 +82,7 @@ class MarketPlatform(Platform):
             )
 
     def propose(self, proposal: Allocation, server: int) -> None:
+        proposal = replace(proposal, policy=self._policy or proposal.policy)
         wait_ms = self.ledger.commit_ms[server] + proposal.solver_ms
         self.timeline.after(wait_ms, self.ledger.file, server, Kind.ALLOCATION, proposal)
 

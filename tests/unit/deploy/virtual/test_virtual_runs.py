@@ -162,10 +162,7 @@ def test_gymnasiums_checker_is_content() -> None:
     check_env(env.unwrapped, skip_render_check=True)
 
 
-def test_an_episode_is_the_run_of_its_agent_as_a_policy(own: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    # The name is in the genesis document, from which ids and so witnesses follow.
-    monkeypatch.setattr("edgora.deploy.virtual.env._AGENT", "own_virtual:policy")
-
+def test_an_episode_is_the_run_of_its_agent_as_a_policy(own: Any) -> None:
     def act(_: Any, mask: Any) -> int:
         return int(np.flatnonzero(mask)[0])
 
