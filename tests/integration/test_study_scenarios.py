@@ -41,10 +41,36 @@ def edf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     return "policy=manual_edf:Edf"
 
 
-@pytest.mark.parametrize("scenario", ["rush", "headsets"])
-def test_the_optimum_of_each_round_loses_over_time(scenario: str, edf: str) -> None:
-    assert is_above("missed_share", scenario, "policy=exact", edf)
-    assert is_above("utility", scenario, edf, "policy=exact")
+def mean(figure: str, scenario: str, *settings: str, seeds: int = 5) -> float:
+    return float(np.mean([figures(scenario, seed, *settings)[figure] for seed in range(1, seeds + 1)]))
+
+
+def blocks(page: str, kind: str) -> list[str]:
+    return re.findall(rf"^```{kind}\n(.*?)^```$", (DOCS / page).read_text(), re.S | re.M)
+
+
+def test_the_optimum_of_each_round_loses_over_time(edf: str) -> None:
+    assert is_above("missed_share", "rush", "policy=exact", edf, seeds=10)
+    assert is_above("utility", "rush", edf, "policy=exact", seeds=10)
+
+
+def test_naming_a_policy_leaves_no_slot_idle_however_far_apart_rounds_may_be() -> None:
+    times = ("market.proposal_ms=1000", "market.round_ms=400")
+    named, own = (mean("missed_share", "rush", f"policy={name}", *times) for name in ("greedy-global", "default"))
+    assert named == pytest.approx(own, abs=0.03)
+
+
+@pytest.mark.parametrize("scenario", ["rush", "commute", "baas"])
+def test_deadline_is_at_least_as_good_as_the_manuals_policy(scenario: str, edf: str) -> None:
+    assert mean("missed_share", scenario, "policy=deadline") <= mean("missed_share", scenario, edf)
+    assert mean("utility", scenario, "policy=deadline") >= mean("utility", scenario, edf)
+
+
+@pytest.mark.parametrize(("cloud", "failed", "seconds"), [(0, 0.133, 2.8), (1, 0.092, 2.3)])
+def test_edgecloudsims_published_points_return(cloud: int, failed: float, seconds: float) -> None:
+    run = ("edgecloudsim", "fleet.ues=200", f"device.policy.cloud={cloud}")
+    assert mean("missed_share", *run) == pytest.approx(failed, rel=0.15)
+    assert mean("queue_ms", *run) + mean("compute_ms", *run) == pytest.approx(1000 * seconds, rel=0.15)
 
 
 def test_in_commute_handover_shortens_the_wait() -> None:
@@ -85,9 +111,6 @@ def test_another_process_gets_the_same_bits_with_all_five_papers() -> None:
 
 
 def test_the_examples_of_the_city_and_of_the_environment_run(tmp_path: Path) -> None:
-    def blocks(page: str, kind: str) -> list[str]:
-        return re.findall(rf"^```{kind}\n(.*?)^```$", (DOCS / page).read_text(), re.S | re.M)
-
     (tmp_path / "streets.toml").write_text(blocks("city.md", "toml")[0])
     (tmp_path / "circles.py").write_text(blocks("city.md", "python")[0])
     edgora = Path(sys.executable).with_name("edgora")

@@ -78,9 +78,9 @@ class DeviceSettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, f
     policy: Model = "any"
     """`any` leaves the server to the platform. The others are `here`, `edge`, `cloud`, `random` and `greedy`."""
     speed: Annotated[int, msgspec.Meta(ge=1, le=2**48 - 1)] | None = None
-    """In fuel per second. It replaces `fleet.planning.clock`."""
+    """In fuel per second. If unset, `fleet.planning.clock`."""
     compute_w: _Positive | None = None
-    """The power at that speed. It replaces `fleet.planning.compute_w`."""
+    """The power at that speed. If unset, `fleet.planning.compute_w`."""
     miss_cost: _Weight = 3.0
     """What a missed task adds to the figure `cost`. One in time adds its latency as a share of its deadline."""
     joule_cost: _Weight = 0.0

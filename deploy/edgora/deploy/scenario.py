@@ -6,6 +6,7 @@ secrets. An unknown key or a value of the wrong type is refused, and the error n
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
 
@@ -61,6 +62,8 @@ _AUDIT_MAX_MS = 720_000
 _SOLE_POLICY_TIMES = {"proposal_ms": 500, "solve_ms": 150}
 """A policy that is measured must not miss rounds, and in one process it shares an interpreter with all nodes."""
 
+_SAME_KEYS = {"speed": "clock", "compute_w": "compute_w"}
+"""Keys of `[device]`, and their older names in `[fleet.planning]`."""
 _MIN_NODES = 4
 _LEAST_MARGIN_MS = 150
 """About what a proposal, or the filing of a result, takes on one machine."""
@@ -483,6 +486,11 @@ def parse(tables: Mapping[str, Any]) -> Scenario:
         fine_price(str(server.ask), f"servers.{index}.ask")
     if scenario.device.policy != "any" and not scenario.workloads:
         raise Refused("device.policy decides the tasks of workloads", field="device.policy", fix="add [[workloads]]")
+    for key, older in _SAME_KEYS.items():
+        value, other = getattr(scenario.device, key), tables.get("fleet", {}).get("planning", {}).get(older)
+        if value and other and value != other:
+            detail = f"device.{key} is {value}, and fleet.planning.{older}, which means the same, is {other}"
+            raise Refused(detail, field=f"device.{key}", fix="leave one of them out")
     scenario = _with_servers(scenario, sellers, tables.get("servers", ()))
     _check_rules(scenario)
     return scenario
@@ -572,6 +580,12 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
         if isinstance(table, list):
             raise Refused(f"--set {setting}: {parents[-1]} is not a table", field=path, fix=f"{parents[-1]}.0.{leaf}")
         table[leaf] = value
+        for key, older in _SAME_KEYS.items():  # a setting replaces the file's value under either name
+            with suppress(KeyError, TypeError):
+                if path == f"device.{key}":
+                    del tables["fleet"]["planning"][older]
+                elif path == f"fleet.planning.{older}":
+                    del tables["device"][key]
     return tables
 
 

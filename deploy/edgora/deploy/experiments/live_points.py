@@ -134,7 +134,8 @@ _TCR: _Figures = {
         seed_count=3,
         columns=_objective_columns("TCR"),
         simulated_trend="rises",
-        caveat=_DELAY_CAVEAT,
+        caveat=f"{_DELAY_CAVEAT} That doubles the longest delay of `priced`, whose plan has no time to spare "
+        "([why](allocators/live.md#where-a-run-differs-from-its-plan)).",
     ),
     "tcr.fig7": FigureRuns(
         scenario="tcr",

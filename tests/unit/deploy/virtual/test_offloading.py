@@ -194,6 +194,13 @@ def test_every_slot_of_any_number_of_servers_works(platform: str, servers: int, 
     assert parse(msgspec.json.decode(msgspec.json.encode(scenario))) == scenario, "as a run folder keeps it"
 
 
+def test_a_phones_speed_can_be_set_under_either_name() -> None:
+    assert load(Path("rush"), ["fleet.planning.clock=7 kHz"]).fleet.planning.clock == 7_000
+    assert load(Path("papers"), ["device.speed=7e3"]).fleet.planning.clock == 7_000
+    with pytest.raises(Refused, match="means the same"):
+        study(fleet={"planning": {"clock": 5}})
+
+
 def test_a_warm_up_counts_in_no_figure() -> None:
     steady = at_once(arrivals={"model": "bursts", "size": 1, "within_s": 0, "every_s": 1})
     figures = run(steady, at_once(2), servers=[EDGE], city={"seconds": 4, "warmup_s": 2}).figures()

@@ -1,0 +1,49 @@
+"""docs/offloading.md is executed from an empty folder."""
+
+import csv
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+PAGE = (Path(__file__).parents[2] / "docs/offloading.md").read_text()
+
+
+def blocks(kind: str) -> list[str]:
+    return re.findall(rf"^```{kind}\n(.*?)^```$", PAGE, re.S | re.M)
+
+
+def follow(folder: Path, example: int, more: str) -> dict[tuple[str, str], dict[str, str]]:
+    """Run an example of the page with one seed. Return the rows by policy and time."""
+    code = blocks("python")[example]
+    (folder / code[3:].partition(":")[0]).write_text(code)
+    for line in f"{blocks('sh')[example].strip()} --seeds 1..1 {more}".splitlines():
+        program, *words = shlex.split(line)
+        done = subprocess.run(
+            [Path(sys.executable).with_name(program), *words], cwd=folder, check=False, capture_output=True, text=True
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+    assert re.search(r"ideal +. virtual", done.stdout)
+    [table] = folder.glob("*/results.csv")
+    return {(row["device.policy"], row["time"]): row for row in csv.DictReader(table.read_text().splitlines())}
+
+
+@pytest.mark.virtual
+def test_the_manuals_agent_beats_the_baselines(tmp_path: Path) -> None:
+    rows = follow(tmp_path, 1, "")
+    for time in ("ideal", "virtual"):
+        best = min(float(rows[policy, time]["cost"]) for policy in ("here", "edge", "random", "greedy"))
+        assert float(rows["agent:Learnt", time]["cost"]) < best
+
+
+def test_the_manuals_policy_runs_in_all_three_kinds_of_time(tmp_path: Path) -> None:
+    rows = follow(tmp_path, 0, "--set city.seconds=1 --set city.warmup_s=0 --set market.batch_ms=500")
+    ideal, virtual, real = (rows["halves:Balanced", time] for time in ("ideal", "virtual", "real"))
+    assert ideal["tasks"] == virtual["tasks"] == real["tasks"]
+    assert float(ideal["latency_mean_ms"]) < float(virtual["latency_mean_ms"]) < 20
+    assert real["problems"] == "0"
+    assert int(real["verified"]) > 0  # however busy the machine is, the first frame is sent and answered
