@@ -43,6 +43,9 @@ def _labelled(label: str, text: str, indent: int = _INDENT) -> list[str]:
 def _headline(report: Report) -> list[str]:
     refunds = "as planned" if report.refunded == report.refunds_planned else f"({report.refunds_planned:,} planned)"
     refunded = f", {report.refunded:,} refunded {refunds}" if report.refunded or report.refunds_planned else ""
+    for state, words in (("ANSWERED", "answered in channels"), ("LOCAL", "computed by their phones")):
+        if count := sum(record.state == state for record in report.records):
+            refunded += f", {count:,} {words}"
     took = format_ms(round(1000 * report.wall_s))
     return textwrap.wrap(f"{report.tasks:,} tasks in {took}: {report.settled:,} settled{refunded}.", COLUMNS)
 
@@ -55,6 +58,7 @@ def _kernel_rows(records: Sequence[TaskRecord]) -> Iterator[str]:
     for kernel, tasks in sorted(kernels, key=lambda entry: -len(entry[1]))[:_MAX_KERNELS]:
         waits = [task.seen_ms["delivered"] for task in tasks]
         cost = format_money(sum(task.amount for task in tasks) // len(tasks))
+        cost = "paid in packs" if any(task.state == "ANSWERED" for task in tasks) else cost
         yield row(kernel, f"{len(tasks):,}", format_ms(round(statistics.median(waits))), format_ms(max(waits)), cost)
 
 

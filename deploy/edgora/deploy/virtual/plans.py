@@ -4,7 +4,7 @@ import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from edgora.allocator.fleet.measured_objective import TaskMeans, achieved_objective
 from edgora.allocator.fleet.plan_messages import (
@@ -20,6 +20,7 @@ from edgora.allocator.fleet.plan_messages import (
 from edgora.allocator.fleet.radio_plan import solve_plan
 from edgora.allocator.radio import LogDistance, distances
 from edgora.city.city import City
+from edgora.city.jobs import Job
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.allocators import Thinking
 from edgora.deploy.virtual.errands import Errand
@@ -28,10 +29,14 @@ from edgora.market.model.records import Task
 from edgora.ue.replanning import HISTORY
 from edgora.wire.errors import Refused
 
-if TYPE_CHECKING:
-    from edgora.deploy.virtual.trips import Platform
-
 __all__ = ["Plans", "Wave"]
+
+
+class _Platform(Protocol):
+    """What a planner needs of a `trips.Platform`."""
+
+    def air_bits(self, job: Job, size: int) -> float: ...
+    def punctuality(self) -> dict[int, float]: ...
 
 
 @dataclass(slots=True)
@@ -75,7 +80,7 @@ class Plans:
         """The first task that the newest plan covers, and when that plan was asked for."""
         self._is_thinking = False
 
-    def begin(self, platform: "Platform") -> None:
+    def begin(self, platform: _Platform) -> None:
         self._platform = platform
         if self._policies and (request := self._request(0)):
             self._adopt(Wave(request, self._solve(request)[0]))
