@@ -190,6 +190,8 @@ async def run_scenario(
         tasks.roaming.is_measured = bool(scenario.workloads)
     async with Cluster(scenario, keep) as cluster:
         await _announce_when_live(cluster, progress, with_urls=verbose)
+        if scenario.workloads:  # else the tasks of the first second would wait for it
+            await asyncio.wait_for(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
         display = _Progress(progress, len(tasks.arrivals), verbose=verbose)
         with display.status, short_gc_pauses():
             run = await _run_load(cluster, tasks, display.update)

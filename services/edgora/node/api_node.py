@@ -284,6 +284,12 @@ class ApiNode:
         self._metrics.set_gauges(self._health.gauges() | {"disk_octets": disk.total, "disk_free_octets": disk.free})
         return self._metrics.exposition()
 
+    async def see_chain(self) -> None:
+        """Return once a quorum has reported the chain's head. An idle platform leaves that to its first task."""
+        while not self.follower.market.execution.chain_seen():
+            await self._chain.facts.look()
+            await self.follower.wait_for_block()
+
     async def start(self) -> None:
         """Catch up with the ledger, then start serving peers and running the duties.
 

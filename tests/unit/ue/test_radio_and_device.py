@@ -1,6 +1,7 @@
 """A UE's link takes the time that its rates give it, and its processor the time that its clock gives it."""
 
 import asyncio
+import time
 
 import httpx2
 import pytest
@@ -74,10 +75,11 @@ async def test_a_device_runs_its_parts_one_by_one_at_its_clock() -> None:
     plaintext = demo_input("matmul", 1)
     alone = await device.run("matmul", plaintext, 10**12)
     speed = alone.fuel_used * 20  # a twentieth of a second each
+    began = time.monotonic()
     first, second = await asyncio.gather(*(device.run("matmul", plaintext, speed) for _ in range(2)))
     assert first.output == second.output == alone.output
     assert first.ms >= 50
-    assert second.ms >= 100, "it waited for the first one"
+    assert time.monotonic() - began >= 0.1, "the second waited for the first"
     await device.close()
     with pytest.raises(Unavailable):
         await device.run("matmul", plaintext, 10**12)
