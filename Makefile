@@ -71,6 +71,7 @@ test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virt
 
 $(VENV)/.tools: $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(HARDHAT)
 	$(BIN)/edgora runtime install onnx
+	-$(BIN)/edgora runtime install science
 	@touch $@
 
 test-slow: $(VENV)/.tools ## the rest of those two tiers; installs torch, Ray and Hardhat, and downloads models

@@ -51,6 +51,8 @@ x-node: &node
     <<: [*trace, *direct]
     EDGORA_LIMITS__HISTORY_BYTES: ${EDGORA_LIMITS__HISTORY_BYTES:-2GiB}
     EDGORA_OWN_MODELS_DIR: /models/own # empty without the profile `vision`
+    EDGORA_ENVIRONMENTS: ${EDGORA_NODE_ENVIRONMENTS:-none} # these two are set by deploy/science.env
+    EDGORA_APPROVED_ENVIRONMENTS: ${EDGORA_NODE_APPROVALS:-none}
     EDGORA_CONTAINERS_PER_MACHINE: 4 # each sells a quarter of the host's cores, and of its memory up to mem_limit
     # The board's page, as a browser on this host names it, may read /v1.
     EDGORA_CORS_ORIGINS: '["http://127.0.0.1:${EDGORA_BOARD_PORT:-8080}", "http://localhost:${EDGORA_BOARD_PORT:-8080}"]'
@@ -132,23 +134,37 @@ services:
   node0: # also the development faucet, so the one node that holds the deployer's key
     <<: *node
     command: ["--index=${EDGORA_NODE0_INDEX:-0}", "--faucet-key=/deployer/deployer.key"]
-    volumes: ["genesis:/genesis:ro", "models:/models:ro", "node0:/node", "deployer:/deployer:ro"]
+    volumes: ["genesis:/genesis:ro", "models:/models:ro", "environments:/environments:ro", "node0:/node", "deployer:/deployer:ro"]
     ports: ["127.0.0.1:${EDGORA_NODE0_PORT:-8100}:8000"]
   node1:
     <<: *node
     command: ["--index=${EDGORA_NODE1_INDEX:-1}"]
-    volumes: ["genesis:/genesis:ro", "models:/models:ro", "node1:/node"]
+    volumes: ["genesis:/genesis:ro", "models:/models:ro", "environments:/environments:ro", "node1:/node"]
     ports: ["127.0.0.1:${EDGORA_NODE1_PORT:-8110}:8000"]
   node2:
     <<: *node
     command: ["--index=${EDGORA_NODE2_INDEX:-2}"]
-    volumes: ["genesis:/genesis:ro", "models:/models:ro", "node2:/node"]
+    volumes: ["genesis:/genesis:ro", "models:/models:ro", "environments:/environments:ro", "node2:/node"]
     ports: ["127.0.0.1:${EDGORA_NODE2_PORT:-8120}:8000"]
   node3:
     <<: *node
     command: ["--index=${EDGORA_NODE3_INDEX:-3}"]
-    volumes: ["genesis:/genesis:ro", "models:/models:ro", "node3:/node"]
+    volumes: ["genesis:/genesis:ro", "models:/models:ro", "environments:/environments:ro", "node3:/node"]
     ports: ["127.0.0.1:${EDGORA_NODE3_PORT:-8130}:8000"]
+
+  science: # runs native tasks for all four nodes: another user, with no key and no network
+    <<: *hardened
+    profiles: [science]
+    image: edgora-science
+    build: { <<: *build, target: science }
+    command: [runtime, serve, science, --socket=/environments/science]
+    network_mode: none
+    volumes: ["environments:/environments"]
+    depends_on:
+      genesis: { condition: service_completed_successfully } # so that its image is built on the node's layers
+    restart: unless-stopped
+    shm_size: ${EDGORA_SCIENCE_MEMORY:-12g} # the tasks' files
+    mem_limit: ${EDGORA_SCIENCE_MEMORY:-12g} # what the four nodes sell
 
   allocator: # the only image with solvers; one worker process and policy a node
     <<: *hardened
@@ -269,6 +285,7 @@ services:
       retries: 12
 
 volumes:
+  environments:
   genesis:
   jobs:
   models:

@@ -1,8 +1,9 @@
 # Three images: node (API and consensus processes), fleet (UEs), allocator (the only one with solvers). A fourth, native,
-# is built only on request: a node with onnxruntime, for models that its operator installs.
+# is built only on request: a node with onnxruntime, for models that its operator installs. So is science, which
+# serves that environment as uid 10002.
 # Classic instructions only, so that an engine without BuildKit builds them too. What changes seldom comes first: other
 # people's packages are a layer of their own, made from nothing but their pins; ours is one small wheel on top.
-# Everything runs as uid 10001, and nothing needs a writable root.
+# All else runs as uid 10001, and nothing needs a writable root.
 
 FROM python:3.11-slim-bookworm AS base
 RUN groupadd --gid 10001 edgora \
@@ -52,6 +53,7 @@ RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 \
 FROM node-packages AS node
 RUN mkdir -p /genesis /node /deployer /nodes/deployer /nodes/node0 /nodes/node1 /nodes/node2 /nodes/node3 /backup /models \
  && chown -R edgora:edgora /genesis /node /deployer /nodes /backup /models \
+ && install -d -o 10002 -g edgora -m 750 /environments \
  && chmod 700 /node /deployer /nodes/* /backup
 COPY --from=runtimes /opt/runtimes /opt/runtimes
 ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
@@ -84,3 +86,8 @@ COPY --from=lists /src/native.txt /lists/
 RUN HOME=/root sh /lists/install.sh native
 ENV ORT_DISABLE_TELEMETRY=1
 USER 10001:10001
+
+FROM node AS science
+USER 0:0
+RUN HOME=/root PIP_NO_CACHE_DIR=1 edgora runtime install science && chmod -R a+rX,a-w /opt/runtimes/environments
+USER 10002:10001

@@ -42,7 +42,7 @@ class Virtual(Hosted):
     @asynccontextmanager
     async def _running(self) -> AsyncIterator[None]:
         # As `conftest.py` and `python_offered` have set them. A simulated node reads no environment.
-        names = ("runtimes", "runtimes_dir", "own_models_dir")
+        names = ("runtimes", "runtimes_dir", "own_models_dir", "environments")
         offered = {name: value for name in names if (value := os.environ.get(f"EDGORA_{name.upper()}"))}
         how = {**self._how, "settings": {**offered, **self._how.get("settings", {})}}
         self.simulated = SimulatedPlatform(start_ms=time.time_ns() // 10**6, **how)  # files have today's date

@@ -11,11 +11,12 @@ from typing import Any
 from edgora.client.account.budget import require_budget
 from edgora.client.account.orders import Order, Price, exact_price
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
+from edgora.client.programs.environments import SANDBOX, Wanted, checked_choice
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
-from edgora.wire.tasks.runtimes import PAGE
+from edgora.wire.tasks.runtimes import PAGE, PYTHON
 from edgora.wire.units import ceil_div
 
 __all__ = ["LIMITS", "Limits", "refuse_unknown"]
@@ -43,16 +44,20 @@ class Limits:
     price: Price | None = None
     verify: bool = False
     deadline: float | None = None
+    runtime: str | None = None
+    """A choice and no bound: the last one holds, and only `limited` takes it."""
 
     def tightened(self, given: Mapping[str, Any]) -> "Limits":
         """Raises Refused for what is no limit."""
+        given = dict(given)
+        runtime = self.runtime if (chosen := given.pop("runtime", None)) is None else checked_choice(chosen)
         refuse_unknown(given, "a limited client")
         for name, value in given.items():
             if name == "verify" and not isinstance(value, bool | None):
                 raise Refused(f"verify is {value!r}", field=name, fix="give True or False")
             if name != "verify" and value is not None:
                 _measure(name, value)
-        tighter = Limits(**self.keywords(given))
+        tighter = Limits(**self.keywords(given), runtime=runtime)
         tighter.keywords({})  # its own two prices must agree
         return tighter
 
@@ -82,6 +87,10 @@ class Limits:
         vars(within).update(self._terms(program))
         within.memory_pages = self._least("memory", program.memory_pages)
         within.max_cost = self._least("max_cost", program.max_cost)
+        if self.runtime == SANDBOX and program.wanted is not None:
+            raise Refused(program.wanted.cause or "the program is native", field="runtime", fix="leave runtime= out")
+        if self.runtime not in {None, SANDBOX} and program.runtime == PYTHON:
+            within.run_natively((program.wanted or Wanted())._replace(name=str(self.runtime)))
         return within
 
     def order(self, order: Order) -> Order:
@@ -121,7 +130,7 @@ class Limits:
             raise Refused(detail, field="memory", fix="allow more, or leave the limit out")
 
 
-LIMITS = tuple(field.name for field in fields(Limits))
+LIMITS = tuple(field.name for field in fields(Limits) if field.name != "runtime")
 
 
 def refuse_unknown(options: Iterable[str], what: str, others: Iterable[str] = (), fix: str | None = None) -> None:

@@ -7,6 +7,7 @@ operation in the caller's thread, without an event loop (`methods.to_its_end`).
 import os
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
@@ -17,13 +18,14 @@ from edgora.client.account.session import Session
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
 from edgora.client.files.transfer import in_thread
-from edgora.client.functions.calls import fix_shown, single_call
+from edgora.client.functions.calls import Outcome, fix_shown, single_call
 from edgora.client.limits import Limits
 from edgora.client.maps import kernels
 from edgora.client.maps.arguments import (
     Mappable,
     ProofPath,
     ShowsProgress,
+    budget_of,
     budget_within,
     kernel_driver,
     kernel_within,
@@ -39,13 +41,14 @@ from edgora.client.models import require_libraries
 from edgora.client.models.results import Box, Found, Label, ModelSource, Photo
 from edgora.client.network.steps import Flow
 from edgora.client.programs import plans
+from edgora.client.programs.environments import NATIVE
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import MemoryJournal
-from edgora.wire.errors import Refused
+from edgora.wire.errors import NoLiveRuntime, NoRuntime, OverBudget, Refused
 
 if TYPE_CHECKING:
     from edgora.client.models.blocking import ModelBase
@@ -187,7 +190,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
     async def call(self, function: Callable[..., T], /, *args: Any, **keywords: Any) -> T:
         """Call a Python function on an edge server. Return its value or raise its exception, and print what it printed.
 
-        The helpers, constants, classes and pure-Python packages that it uses go along. Raises Refused, before anything is
+        The helpers, constants, classes and pure-Python packages that it uses go along. If it needs a C extension, it runs
+        in a native environment, where a result without `verify` rests on its server's word. Raises Refused, before anything is
         paid, for what cannot run there, and ProgramFailed if the call meets a limit. Ctrl-C cancels it.
 
         Keywords go to the function, except for the limits `seconds`, `memory`, `max_cost` and `verify`, and the two
@@ -197,10 +201,21 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         files: Files and folders that it may read, as for a `Program`.
         """
         with fix_shown():
-            batch = await self.perform(in_thread(partial(single_call, function, args, keywords)))  # it reads packages
-            (outcome,) = batch.outcomes(await self.outcome(self.client.run(batch.program)))
+            outcome, result = await self._call_in(self.limits.runtime, function, args, keywords)
+            if self.limits.runtime is None and outcome.lacks_numpy:
+                if (
+                    most := budget_of(self.limits.keywords({"max_cost": keywords.get("max_cost")})["max_cost"])
+                ) is not None:
+                    keywords["max_cost"] = max(0, most - result.cost)
+                with suppress(NoRuntime, NoLiveRuntime, OverBudget):  # the first error says more
+                    outcome, _ = await self._call_in(NATIVE, function, args, keywords)
         value: T = outcome.unwrap()
         return value
+
+    async def _call_in(self, runtime: str | None, *call: Any) -> tuple[Outcome, Result]:
+        batch = await self.perform(in_thread(partial(single_call, *call, runtime=runtime)))  # it reads packages
+        result = await self.outcome(self.client.run(batch.program))
+        return batch.outcomes(result)[0], result
 
     def map(
         self,

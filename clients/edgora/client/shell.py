@@ -152,6 +152,8 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         price: The price to offer, unless an operation names its own.
         verify: Whether to deliver a result only after f + 1 servers computed the same. Each of them is paid.
         deadline: Stop a task after this many seconds, and do not repeat it.
+        runtime: Where Python runs: "sandbox", "native", or an environment by its name. By default it is the sandbox
+        unless the code needs a C extension.
         """
         other = copy(self)
         other._limits = self._limits.tightened(limits)  # noqa: SLF001 - of the same class

@@ -206,7 +206,9 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         """
         refuse_unknown(limits, "an executor", ("fuel_limit", "output_bytes", "lock", "source", "public_files"))
         limits = self._limits.keywords({**limits, "max_cost": max_cost})
-        return Executor(self.session, self._maps, packages, files, budget_of(limits.pop("max_cost")), limits)
+        return Executor(
+            self.session, self._maps, packages, files, budget_of(limits.pop("max_cost")), limits, self._limits.runtime
+        )
 
     @property
     def _operations(self) -> _Blocking:

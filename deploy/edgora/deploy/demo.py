@@ -29,6 +29,7 @@ from edgora.deploy.reports.ledger_events import read_events
 from edgora.deploy.reports.outcome import outcome_of
 from edgora.deploy.reports.run import CallLine, Report, report_run
 from edgora.deploy.scenario import Scenario, load
+from edgora.deploy.setup.environments import science_offered
 from edgora.deploy.setup.runtimes import install_offered
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.ue.fleet import run_fleet
@@ -320,4 +321,5 @@ def run_serving(
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
     install_offered(progress)
-    return asyncio.run(serve(loaded, keep, progress, per_minute, lan))
+    with science_offered(progress, is_private=lan is None):
+        return asyncio.run(serve(loaded, keep, progress, per_minute, lan))

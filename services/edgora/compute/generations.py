@@ -3,6 +3,7 @@
 1  the engines of all releases up to 8239cc09
 2  a program that was refused memory ends as MEMORY even if it exits with 0, so that a quorum certifies the refusal.
    The id has a digest of wasmtime's library: two builds of one version may overflow the stack at different depths.
+   A Python task that names its imports starts from a snapshot after them.
 
 A later generation's id is the first one's with more words, so a consortium's genesis document says which it began with.
 """
@@ -17,7 +18,7 @@ from typing import Final
 from edgora.compute import native
 from edgora.compute.limits import RunResult
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.classes import is_native
 from edgora.wire.tasks.runtimes import ONNX
 
 __all__ = ["FIRST", "NEWEST", "EnginesOf", "as_ended_in", "generation_of", "id_in"]
@@ -63,7 +64,7 @@ class EnginesOf(Mapping[str, str]):
 
     def __getitem__(self, runtime: str) -> str:
         first_id = self._first_ids[runtime]
-        return first_id if is_class(runtime) else id_in(self._generation, first_id)  # a class has no wasmtime
+        return first_id if is_native(runtime) else id_in(self._generation, first_id)  # a class has no wasmtime
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._first_ids)

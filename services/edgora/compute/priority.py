@@ -5,7 +5,7 @@ import os
 import sys
 from typing import Final
 
-__all__ = ["LONG_RUN_MS", "lower_thread_priority"]
+__all__ = ["LONG_RUN_MS", "lower_process_priority", "lower_thread_priority"]
 
 LONG_RUN_MS: Final = 200
 """The processor time after which a run counts as long."""
@@ -18,3 +18,9 @@ def lower_thread_priority() -> None:
     if sys.platform == "linux":
         with contextlib.suppress(OSError):
             os.nice(_NICENESS)
+
+
+def lower_process_priority(pid: int) -> None:
+    """The same for another process with one thread, however often it is called."""
+    with contextlib.suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, pid, os.nice(0) + _NICENESS)

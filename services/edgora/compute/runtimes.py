@@ -9,13 +9,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from edgora.compute.engine import ENGINE
+from edgora.compute.generations import FIRST
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
-from edgora.compute.onnx_runtime.snapshots import Snapshots
 from edgora.compute.stop import Stop
+from edgora.compute.wasi_runtime.snapshots import Snapshots
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.module import ModuleInfo
-from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, ONNX, WASI
+from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, ONNX, PYTHON, WASI
 from edgora.wire.units import ModuleDigest
 
 if TYPE_CHECKING:
@@ -77,16 +79,25 @@ def open_runtime(
     builds: "BuildsInUse | None" = None,
     snapshots: Snapshots | None = None,
     classes: "ClassesInUse | None" = None,
+    generation: int = FIRST,
 ) -> Runtime:
     """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
     if name == ONNX:
         from edgora.compute.onnx_runtime.runtime import OnnxRuntime  # as below
 
         return OnnxRuntime(builds, snapshots or Snapshots())
+    if name == PYTHON and generation > FIRST:
+        from edgora.compute.installed.python.runtime import PythonRuntime  # as below
+
+        return PythonRuntime(builds, snapshots or Snapshots())
     if name in INSTALLED:
         from edgora.compute.installed.in_use import InstalledRuntime  # as below
 
         return InstalledRuntime(name, builds)
+    if is_environment(name):
+        from edgora.compute.environments.runtime import EnvironmentRuntime  # as below
+
+        return EnvironmentRuntime(name, {} if classes is None else classes.sockets)
     if is_class(name):
         from edgora.compute.own_models.runtime import ClassRuntime  # as below
 

@@ -18,11 +18,11 @@ from edgora.compute.compiler import compile_bounded
 from edgora.compute.engine import compile_module
 from edgora.compute.generations import FIRST, as_ended_in
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
-from edgora.compute.onnx_runtime.snapshots import Snapshots
 from edgora.compute.packs import run_pack
 from edgora.compute.resident import Resident
 from edgora.compute.runtimes import CommandRuntime, Runtime, open_runtime
 from edgora.compute.stop import Stop, Stopped
+from edgora.compute.wasi_runtime.snapshots import Snapshots
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
@@ -69,14 +69,21 @@ class Sandbox:
         self._clock, self._builds, self._classes = clock, builds, classes
         self._generation = generation
         self.snapshots = Snapshots()
-        """The models that are loaded."""
+        """The models that are loaded, and the imports that are made."""
 
     def _runtime(self, name: str) -> Runtime:
         with self._lock:
             if name not in self._runtimes:
                 is_trusted = (lambda _: True) if self._trusts_all else self._bundled.__contains__
                 self._runtimes[name] = open_runtime(
-                    name, self._folder, self._folder_bytes, is_trusted, self._builds, self.snapshots, self._classes
+                    name,
+                    self._folder,
+                    self._folder_bytes,
+                    is_trusted,
+                    self._builds,
+                    self.snapshots,
+                    self._classes,
+                    self._generation,
                 )
             return self._runtimes[name]
 

@@ -111,6 +111,8 @@ class AuditDuty(NamedTuple):
     """How long the auditor asks for what the run needs before it complains; 0 for as long as the audit lasts."""
     grace_ends_ms: int = 0
     """In the last draw it asks at least until this time; 0 in the others."""
+    code: ResultCode | None = None
+    """What the executor has filed."""
 
 
 class SettlementDuty(NamedTuple):
@@ -220,6 +222,7 @@ def _audit_duty(market: Market, task: Task, server: int, by_ms: int) -> AuditDut
         stopped=task.code if task.code in STOPPED_CODES else None,
         fuel=task.result.filing.fuel_used,
         stop_ms=min(stop_ms, budget_ms),
+        code=task.code,
     )
 
 
@@ -267,6 +270,8 @@ def may_serve_result(market: Market, offer_id: bytes) -> bool:
     """Whether a stored result may be served: its code must be a paid one, and the task neither LATE nor DISPUTED."""
     task = market.task(offer_id)
     if task is None or task.result is None or task.code not in SEALED_CODES or not task.result.holders:
+        return False
+    if task.state == TaskState.DONE and market.execution.is_native(task.offer):  # a verifier could copy it
         return False
     barred = {TaskState.LATE, TaskState.DISPUTED}
     return task.state not in barred and task.cause not in barred  # `cause` is the state before REFUNDED

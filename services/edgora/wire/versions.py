@@ -65,6 +65,8 @@ class RuleSet:
 
     # ---- version 4
 
+    environments: bool = False
+    """Native Python is paid by its signed time, runs only on servers that count, and gets nobody fined."""
     admission: bool = False
     """Only validators and admitted servers witness, audit, hold results, run verified tasks and count towards f + 1."""
     grace: bool = False
@@ -145,6 +147,7 @@ _FOURTH = replace(
     "An executor that owes its auditors something gets no work, and is fined only after a grace of up to half an hour. "
     "The least fine follows the asks. "
     "Channels answer calls in one round trip, and file them in packs. "
+    "Validators can approve native environments, whose tasks pay for their signed time. "
     "A task that few servers can run is always audited. "
     "A server that stops hands its tasks over. "
     "An executor whose source withholds the input can get it from the user. "
@@ -153,6 +156,7 @@ _FOURTH = replace(
     last_kind=Kind.REFUTE,
     channels=True,
     admission=True,
+    environments=True,
     grace=True,
     fines_follow_asks=True,
     standstills=True,

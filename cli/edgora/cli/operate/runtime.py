@@ -1,5 +1,7 @@
 """`edgora runtime`: the runtimes that this machine's nodes can offer."""
 
+import signal
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -7,18 +9,22 @@ import typer
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.client.tools import read_file
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.tasks.environments import SCIENCE
 from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES, WASI
 
 __all__ = ["app_commands"]
 
-runtime_app = typer.Typer(help="List and install the runtimes that nodes on this machine offer.", no_args_is_help=True)
+runtime_app = typer.Typer(
+    help="List, install and serve the runtimes that nodes on this machine offer.", no_args_is_help=True
+)
 
 
 @runtime_app.command("list")
 @cli_command(needs_extra="node")
 def runtime_list() -> CommandResult:
     """List the runtimes, and the engine that this machine has for each."""
+    from edgora.compute.environments.folder import EnvironmentFolder
     from edgora.compute.generations import NEWEST, id_in
     from edgora.compute.installed.folder import RuntimeFolder
     from edgora.compute.installed.recipes import RECIPES
@@ -40,6 +46,14 @@ def runtime_list() -> CommandResult:
             lines.append(f"{name} is {recipe.title}, in {path}")
     for row in rows:  # `engine` is the id in the first generation
         row["newest_engine"] = row["engine"] and id_in(NEWEST, row["engine"])
+    environments = EnvironmentFolder()
+    for lock in environments.installed():
+        name, digest, packages = lock.environment
+        place = str(environments.packages(lock))
+        rows.append({"name": name, "state": "installed", "engine": digest, "file": place, "newest_engine": digest})
+        lines.append(f"{name} is a native environment: {', '.join(map(' '.join, packages.items()))}")
+    if all(row["name"] != SCIENCE for row in rows):
+        lines.append(f"`edgora runtime install {SCIENCE}` installs numpy, scipy, pandas, scikit-learn and Pillow")
     cells = [(row["name"], row["state"], row["newest_engine"] or "") for row in rows]
     table = build_table("runtimes", "name | state | engine", cells)
     return CommandResult({"folder": str(folder.path), "runtimes": rows}, table, *lines)
@@ -48,7 +62,10 @@ def runtime_list() -> CommandResult:
 @runtime_app.command("install")
 @cli_command(needs_extra="node")
 def runtime_install(
-    names: Annotated[list[str] | None, typer.Argument(help=f"Default: {', '.join(INSTALLED)}.")] = None,
+    names: Annotated[
+        list[str] | None,
+        typer.Argument(help=f"Default: {', '.join(INSTALLED)}. A native environment: {SCIENCE}, or a lock file."),
+    ] = None,
     source: Annotated[
         Path | None,
         typer.Option("--from", help="Install this .wasm file from a machine that you trust, instead of building."),
@@ -56,16 +73,53 @@ def runtime_install(
 ) -> CommandResult:
     """Download, build and compile runtimes, once for all nodes of this machine.
 
-    Nodes that are running offer them within seconds.
+    Nodes that are running offer them within seconds. A native environment also needs `edgora runtime serve`.
     """
+    from edgora.deploy.setup.environments import install_environment
     from edgora.deploy.setup.runtimes import install_with_progress
 
     names = names or list(INSTALLED)
     if source is not None and len(names) != 1:
         raise Refused(f"--from is one file, and {len(names)} runtimes are named", field="names", fix="name one")
     wasm = None if source is None else read_file(source, RUNTIMES[WASI].module_bytes, "--from")
-    engines = {name: install_with_progress(name, progress, wasm).engine for name in names}
+    engines = {}
+    for name in names:
+        if name != SCIENCE and not Path(name).suffix:
+            engines[name] = install_with_progress(name, progress, wasm).engine
+        elif source is not None:
+            raise Refused(f"--from is a build for the sandbox, and {name} is native", field="from", fix="leave it out")
+        else:
+            environment = install_environment(name, progress).environment
+            engines[environment.name] = environment.digest
     return CommandResult({"installed": engines}, *(f"{name}: {engine}" for name, engine in engines.items()))
+
+
+@runtime_app.command("serve")
+@cli_command(needs_extra="node")
+def runtime_serve(
+    name: Annotated[str, typer.Argument(help="An installed environment.")],
+    socket: Annotated[Path, typer.Option(help="Where to listen. Nodes name it in their setting `environments`.")],
+) -> CommandResult:
+    """Run the tasks of a native environment for nodes on this machine, until Ctrl-C.
+
+    Strangers' code then reaches the kernel. Run it as a user who can read no key, and whose group the node is in.
+    """
+    from edgora.compute.environments.folder import EnvironmentFolder
+    from edgora.compute.environments.warm import require_confinement
+    from edgora.node.host.core_dumps import forbid_core_dumps
+
+    require_confinement()
+    from edgora.compute.environments.service import Service  # only Linux can import it
+
+    forbid_core_dumps()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    folder = EnvironmentFolder()
+    lock = folder.find(name)
+    with closing(Service(lock, folder.packages(lock), socket)) as service, suppress(KeyboardInterrupt):
+        progress.out(f"serving {service.runtime} at {socket}", highlight=False)
+        service.wait()
+        raise Unavailable(f"{name} can take no more tasks", fix="start it again")
+    return CommandResult({"served": service.runtime}, f"{name} is no longer served")
 
 
 def app_commands(app: typer.Typer) -> None:

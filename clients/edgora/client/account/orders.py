@@ -34,6 +34,7 @@ from edgora.wire.market import times
 from edgora.wire.market.gas import MODEL_COST, gas_flags, max_settlement_fee, min_task_pay
 from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, FileRef, LongOffer, Offer, OfferFlag
+from edgora.wire.tasks.environments import is_environment, signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, fine_price, shown_price, whole_price
 from edgora.wire.versions import rules_of
@@ -123,6 +124,11 @@ class Order:
     channel: bool = False
     """Whether the task is a pack of a channel. `channel` sets it."""
 
+    @property
+    def needs_trust(self) -> bool:
+        """Whether only validators and admitted servers may compute the task."""
+        return self.verify or is_environment(self.runtime)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Quote:
@@ -184,6 +190,8 @@ def quoted_price(fine: int) -> float:
 
 def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
     """Return the order's offer as far as prices and limits go. It is a `LongOffer` unless `run_ms` is 0."""
+    if is_environment(order.runtime):  # it has no sampled audits, and its fuel is its time
+        order, run_ms = replace(order, auditable=order.verify), signed_ms(order.fuel_limit)
     flags = OfferFlag.AUDITABLE * order.auditable | OfferFlag.BY_LOCK * order.lock | OfferFlag.VERIFY * order.verify
     flags |= OfferFlag.AT_SOURCE * order.at_source | OfferFlag.CHANNEL * order.channel
     offer = Offer(
@@ -246,7 +254,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         live, order = validators_among(live, trust.validators), replace(order, at_source=True)
     else:
         source = yield from _choose_source(session, live, order)
-        live = live_sellers(auditors_among(sellers, trust.validators)) if order.verify else live
+        live = live_sellers(auditors_among(sellers, trust.validators)) if order.needs_trust else live
     run_ms = (order.run_ms or _default_run_ms(order, live)) if is_long else 0
     unpriced = draft_offer(order, 0, run_ms, validators)
     price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, trust.validators)

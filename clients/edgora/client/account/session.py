@@ -110,6 +110,8 @@ class Session(Nodes):
     """When the ledger last accepted one of our tasks, by this machine's clock, or 0. Quorum and funds existed then."""
     open_runs: Claims = field(default_factory=Claims)
     """The runs that this client or another of its journal is busy with, so that an equal one does not take them for interrupted."""
+    told: set[str] = field(default_factory=set)
+    """The notices that the user gets only once."""
 
     def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale."""

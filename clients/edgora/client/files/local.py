@@ -96,6 +96,13 @@ class LocalFile:
         """Join files, folders and bytes, each under its name."""
         return cls(sources, public=public)
 
+    def has_changed(self) -> bool:
+        """Whether one of its files has changed or gone since it was listed."""
+        try:
+            return any(_Version.of(p.path.stat()) != p.version for p in self._parts if isinstance(p, _OnDisk))
+        except OSError:
+            return True
+
     def wait_until_settled(self) -> None:
         """Wait until another write would change the fingerprint. One within the clock's tick would go unnoticed."""
         newest_ns = max((part.version.changed_ns for part in self._parts if isinstance(part, _OnDisk)), default=0)

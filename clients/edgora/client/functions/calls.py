@@ -10,7 +10,8 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from copy import copy
 from hashlib import sha256
 from importlib import resources
 from typing import Any, Literal, NamedTuple, TextIO
@@ -18,14 +19,19 @@ from typing import Any, Literal, NamedTuple, TextIO
 from edgora.client.files import LocalFile
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
+from edgora.client.functions.imports import NeedsNative
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
+from edgora.client.functions.science.array_uses import array_among, lacks_numpy
+from edgora.client.functions.sources import definition_of
 from edgora.client.functions.surroundings import check_paths, looks_for_files
 from edgora.client.functions.values import Sent, decode, malformed
 from edgora.client.limits import LIMITS
+from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.imports import IMPORTS
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import ceil_div
 
@@ -54,6 +60,8 @@ class Outcome(NamedTuple):
     error: Exception | None = None
     stdout: str = ""
     stderr: str = ""
+    lacks_numpy: bool = False
+    """Whether it failed because an array in the sandbox is not numpy's."""
 
     def show(self) -> None:
         """Print what the call printed. A terminal gets no control characters."""
@@ -83,6 +91,7 @@ class Batch(NamedTuple):
     program: Program
     calls: int
     sent: Sent
+    has_arrays: bool = False
 
     def outcomes(self, result: Result) -> list[Outcome]:
         """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
@@ -99,7 +108,7 @@ class Batch(NamedTuple):
         start = middle - int.from_bytes(stdout[-8:-4])
         if start < 0:
             raise malformed("it ends too early; did the function call os._exit?")
-        match decode(stdout[middle:end], stdout[start:middle], self.sent):
+        match decode(stdout[middle:end], memoryview(stdout)[start:middle], self.sent):
             case [list(values), list(errors), list(printed)] if min(1, self.calls) <= len(values) <= self.calls:
                 outcomes = list(map(Outcome, values))
             case _:
@@ -109,7 +118,9 @@ class Batch(NamedTuple):
                 case list([Exception() as error, str(text)]):
                     cause = RemoteTraceback("on the server:\n" + _CONTROL.sub("\ufffd", text.rstrip()))
                     object.__setattr__(error, "__cause__", cause)  # it may be frozen
-                    outcomes[index] = Outcome(None, error)
+                    outcomes[index] = Outcome(None, error, lacks_numpy=self.has_arrays and lacks_numpy(error))
+                    if outcomes[index].lacks_numpy:
+                        error.add_note('fix: with edge.limited(runtime="native"), it has numpy')
                 case _:
                     raise malformed("a failed call has no exception")
         for entry in [*printed, [0, stdout[:start].decode(errors="replace"), ""]] if start else printed:
@@ -130,6 +141,7 @@ class _Stage(NamedTuple):
     """Or the path of a file that has it."""
     uploads: Sequence[LocalFile]
     """The packages of this stage and of those before it."""
+    wanted: Wanted | None
 
 
 class Function:
@@ -138,6 +150,7 @@ class Function:
     packages: Packages to send besides those that the function is seen to use.
     files: Files and folders that it may read, as for a `Program`.
     calls: How often `encode` is called. "one" and "some" promise that the first time is at once.
+    runtime: As for `Client.limited`. None takes the sandbox if that can run it.
     """
 
     def __init__(
@@ -148,6 +161,7 @@ class Function:
         *,
         calls: Literal["one", "some", "many"] = "many",
         may_yield: bool = False,
+        runtime: str | None = SANDBOX,
     ) -> None:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
@@ -164,22 +178,76 @@ class Function:
             )
         self._files = listed_files(files)
         self._calls, self._is_called_once, self._has_encoded = calls, calls == "one", False
-        first = capture(function, self.name, Packages(packages))
+        self._function, self._runtime, self._cause = function, runtime, ""
+        self._named = [packages] if isinstance(packages, str) else list(packages)
+        self._capture_function()
+
+    def _capture_function(self) -> None:
+        try:
+            packages = Packages(self._named, is_native=self._runtime not in {None, SANDBOX})
+            first = capture(self._function, self.name, packages)
+        except NeedsNative as need:
+            if self._runtime is not None:
+                raise
+            self._runtime, self._cause = NATIVE, need.detail
+            first = capture(self._function, self.name, Packages(self._named, is_native=True))
+        self._native: Function | None = None
+        """The same function, for the calls whose arguments need an environment."""
+        self._has_arrays = first.has_arrays
         self._check_paths(first, ())
         first.keep_objects()
-        if calls == "many":
+        if self._calls == "many":
             _refuse_used_up(first)
             first.streams[0].watch()
         self.identities = tuple(first.identities)
         """With the `fingerprint`, these tell whether another `Function` may stand in for this one."""
         stream = first.stream
         self._as_file = [LocalFile.pack({_CAPTURE_PATH: stream})] if len(stream) > _MAX_INLINE_BYTES else []
-        self._stages = [_Stage(first, _CAPTURE_PATH if self._as_file else stream, first.packages.uploads())]
+        self._stages = [self._stage(first, _CAPTURE_PATH if self._as_file else stream)]
         self._looks_for_files = looks_for_files(first.mentions, first.libraries)
         self._functions, self._factories = dict(first.functions), set(first.mentions.factories)
         self._lock = threading.Lock()
         texts = (self.name, *(source.text for source in first.sources))
         self._code = sha256("\0".join(texts).encode()).hexdigest()
+
+    def _stage(self, captured: Capture, stream: bytes | str) -> _Stage:
+        packages = captured.packages
+        wanted = packages.wanted(self._runtime or NATIVE, self._cause) if packages.is_native else None
+        return _Stage(captured, stream, packages.uploads(), wanted)
+
+    def wanted(self, item: bytes) -> Wanted | None:
+        """Return what an encoded call asks of an environment. None if it runs in the sandbox."""
+        return self._stages[0 if item[0] else int.from_bytes(item[1:5]) - 1].wanted
+
+    def route(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> tuple["Function", bytes]:
+        """Like `encode`, but a call that the sandbox cannot run goes to another `Function`. Return that one too."""
+        try:
+            if self._runtime is None:
+                self._require_no_numpy(args, kwargs or {})
+            return self, self.encode(args, kwargs)
+        except NeedsNative as need:
+            if self._runtime is not None:
+                raise
+            cause = need.detail
+        if self._native is None:
+            native = copy(self)
+            vars(native).update(_runtime=NATIVE, _cause=cause, _has_encoded=False)
+            native._capture_function()  # noqa: SLF001 - of this class
+            self._native = native
+        return self._native, self._native.encode(args, kwargs)
+
+    def _require_no_numpy(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
+        function: Any = self._function
+        if isinstance(function, functools.partial):
+            function, args, kwargs = function.func, (*function.args, *args), {**function.keywords, **kwargs}
+        if not (self._has_arrays or any(type(each).__name__ == "ndarray" for each in (*args, *kwargs.values()))):
+            return
+        if inspect.isfunction(function) and function in self._stages[0].capture.functions.values():
+            given = dict(zip(function.__code__.co_varnames[: function.__code__.co_argcount], args, strict=False))
+            with suppress(ValueError):  # a variable that is not yet assigned
+                given |= inspect.getclosurevars(function).nonlocals
+            if array := array_among({**given, **kwargs}, definition_of(function).uses.as_numpy):
+                raise NeedsNative(f"{self.name} uses the array {array} as only numpy can")
 
     def _check_paths(self, captured: Capture, arguments: Iterable[object]) -> None:
         if looks_for_files(captured.mentions, captured.libraries):
@@ -211,6 +279,7 @@ class Function:
             last, whole = self._stages[-1].capture, list(call)
             item = capture(whole, label, last, is_item=not self._is_called_once)
             self._check_paths(item, arguments)
+            self._has_arrays |= item.has_arrays
             if self._is_called_once:  # in a stage, so that the result can refer to the arguments
                 item = capture(whole, label, self._add_stage(item), is_item=True)
             elif item.classes or item.packages.modules != last.packages.modules:
@@ -226,8 +295,16 @@ class Function:
         if not self._is_called_once:
             objects.watch()
         self._functions |= stage.functions
-        self._stages.append(_Stage(stage, stage.stream, stage.packages.uploads()))
+        self._stages.append(self._stage(stage, stage.stream))
         return stage
+
+    def _variables(self, last: _Stage) -> dict[str, str]:
+        packages = last.capture.packages
+        variables = {"PYTHONPATH": f"/{FOLDER}"} if packages.modules else {}
+        # Imports that are made ahead would see no variable that the function sets.
+        if packages.imported and not (packages.is_native or last.capture.mentions.has_name("environ", "putenv")):
+            variables[IMPORTS] = " ".join(sorted(packages.imported))
+        return variables
 
     def batch(
         self,
@@ -246,7 +323,7 @@ class Function:
         is_resident: The program makes none of these calls, but waits for such as these in a channel.
         """
         stages = self._stages[: max(map(stages_of, items), default=1)]
-        main, parts = _guest()
+        main, parts = _guest(is_native=stages[-1].wanted is not None)
         calls = len(items)
         if is_resident:
             parts, items = {**parts, "channel": _guest_text("channel")}, []
@@ -258,7 +335,7 @@ class Function:
             pickle.dumps(given, PROTOCOL),
             # A file keeps its absolute path in the sandbox if an argument names it, and the function may have that path.
             args=[path for name, path in self._files if name is None and path.is_absolute()],
-            env={"PYTHONPATH": f"/{FOLDER}"} if packages else None,
+            env=self._variables(stages[-1]),
             files=[path if name is None else (name, path) for name, path in self._files],
             name=self.name,
             runtime=PYTHON,
@@ -269,11 +346,21 @@ class Function:
         program.salt = secrets.randbits(64) if salt is None else salt
         program.time_ms = time.time_ns() // 10**6 if salt is None else None
         program.lineage = f"{self._code}/{len(items).bit_length()}"
+        if (wanted := stages[-1].wanted) is not None:
+            program.run_natively(wanted)
         classes = {key: kind for stage in stages for key, kind in stage.capture.classes.items()}
         return Batch(
             program,
             calls,
-            Sent(classes, self._functions, stages[-1].capture.streams, self._factories, frozenset(packages)),
+            Sent(
+                classes,
+                self._functions,
+                stages[-1].capture.streams,
+                self._factories,
+                frozenset(packages),
+                wanted is not None,
+            ),
+            self._has_arrays,
         )
 
 
@@ -291,8 +378,9 @@ def _refuse_used_up(function: Capture) -> None:
 
 
 @functools.cache
-def _guest() -> tuple[bytes, dict[str, str]]:
-    return _guest_text("calls").encode(), {name: _guest_text(name) for name in _PARTS}
+def _guest(*, is_native: bool = False) -> tuple[bytes, dict[str, str]]:
+    names = (*_PARTS, "science") if is_native else _PARTS
+    return _guest_text("calls").encode(), {name: _guest_text(name) for name in names}
 
 
 @functools.cache
@@ -311,14 +399,17 @@ def fix_shown() -> Iterator[None]:
         raise
 
 
-def single_call(function: Callable[..., Any], args: tuple[Any, ...], keywords: Mapping[str, Any]) -> Batch:
+def single_call(
+    function: Callable[..., Any], args: tuple[Any, ...], keywords: Mapping[str, Any], *, runtime: str | None = SANDBOX
+) -> Batch:
     """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
     options = {name: keywords[name] for name in _OPTIONS if name in keywords}
     kwargs = {name: value for name, value in keywords.items() if name not in options}
     if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
         _check_arguments(function, args, kwargs, options)
-    captured = Function(function, options.pop("packages", ()), options.pop("files", ()), calls="one")
-    return captured.batch([captured.encode(args, kwargs)], **options)
+    captured = Function(function, options.pop("packages", ()), options.pop("files", ()), calls="one", runtime=runtime)
+    captured, item = captured.route(args, kwargs)
+    return captured.batch([item], **options)
 
 
 def _check_arguments(

@@ -17,12 +17,13 @@ import re
 import sys
 from collections import defaultdict, deque
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, is_dataclass
 from datetime import date
 from enum import Enum
 from importlib import import_module
 from importlib.util import resolve_name
+from operator import attrgetter
 from pathlib import Path, PurePath
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, UnionType
 from typing import Any
@@ -34,11 +35,22 @@ from edgora.client.functions.classes import (
     reduce_class,
     registrations,
 )
-from edgora.client.functions.guest import calls, classes
+from edgora.client.functions.guest import arrays, calls, classes
 from edgora.client.functions.guest.instances import fields_of
-from edgora.client.functions.imports import Import, Mentions, Uses, check_import, check_name, not_installed, origin_of
+from edgora.client.functions.imports import (
+    Import,
+    Mentions,
+    NeedsNative,
+    Uses,
+    check_import,
+    check_name,
+    not_installed,
+    origin_of,
+)
 from edgora.client.functions.packages import Packages
 from edgora.client.functions.reducers import Call, by_name, needs_taking_apart, reduce_instance, reduce_known
+from edgora.client.functions.science.array_uses import array_among
+from edgora.client.functions.science.sending import is_generator, library_settings, reduce_native
 from edgora.client.functions.settings import assigned_settings, known_settings, seeds_random
 from edgora.client.functions.sharing import SentObjects
 from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize, without_salted_hash
@@ -136,6 +148,8 @@ class Capture(pickle.Pickler):
         self.sources: list[Source] = []
         self.identities: list[int] = []
         """The ids of the instances that equal only themselves."""
+        self.has_arrays = False
+        """Whether the guest gets a stand-in for one."""
         self.spared: set[str] = set()
         self.texts: set[str] = set()
         """The paths in the data, and the texts in variables and defaults, which may be paths."""
@@ -197,6 +211,7 @@ class Capture(pickle.Pickler):
                 raise refusal
         check_surroundings(self.mentions, self.libraries, label)
         draws = "random" in self.libraries and not self.mentions.has_call("seed", "Random")
+        draws |= "numpy" in self.packages.modules and not self.mentions.has_call("seed", "default_rng", "RandomState")
         if draws and any(seeds_random(home.variables) for home in self._sent.homes.values()):
             warn(f"{label} does not get the seed that your script gave to random; seed it inside the function")
 
@@ -204,6 +219,7 @@ class Capture(pickle.Pickler):
         """Yield what the code can see though it does not name it. A setting has a text as its name."""
         sent, libraries = self._sent, self.libraries | self.packages.modules
         yield from known_settings(libraries)
+        yield from library_settings(self.packages.modules)
         for variables in (vars(sys.modules["__main__"]), *(home.variables for home in sent.homes.values())):
             yield from assigned_settings(variables, libraries)
         kinds = {id(kind): kind for kind, _ in sent.definitions if isinstance(kind, type)}
@@ -294,8 +310,16 @@ class Capture(pickle.Pickler):
             return calls.module, (self._key(value), value.name, attributes, is_listed)
         if isinstance(value, Path):
             self.texts.add(value.as_posix())
-        if (reduced := reduce_known(value)) is not None:
+        if (reduced := reduce_known(value, has_numpy=self.packages.is_native)) is not None:
+            self.has_arrays |= reduced[0] is arrays.Array
             return reduced
+        if self.packages.is_native:
+            if (reduced := reduce_native(value)) is not None:
+                return reduced
+            if kind is not MethodType and callable(value) and self._is_importable(value):  # a compiled function
+                return attrgetter(value.__qualname__), (sys.modules[value.__module__],)
+            if is_generator(value):
+                self.used_up.append((self._user, value))
         if kind.__eq__ is object.__eq__ and (kind is object or self._is_own(kind.__module__)):
             self.identities.append(id(value))
         if issubclass(kind, defaultdict):
@@ -381,7 +405,7 @@ class Capture(pickle.Pickler):
         if self._origin(module) != "standard":
             self.packages.add_module(module, self._user)
         elif name or module != "threading" or uses:  # a function that holds `threading` is judged by what it reads
-            check_name(f"{module}.{name}" if name else module, self._user, uses)
+            check_name(f"{module}.{name}" if name else module, self._user, uses, is_native=self.packages.is_native)
             self.packages.add_data_of(module, self._user)
 
     def _home(self, variables: dict[str, Any]) -> _Home:
@@ -420,7 +444,7 @@ class Capture(pickle.Pickler):
         if self._origin(module) == "missing":
             raise not_installed(module, self._user)
         if self._origin(module) == "standard":
-            check_import(statement, uses, self._user)
+            check_import(statement, uses, self._user, is_native=self.packages.is_native)
             self.libraries.add(module.partition(".")[0])
             self.packages.add_data_of(module, self._user)
             return
@@ -490,8 +514,10 @@ class Capture(pickle.Pickler):
         """Provide for all that a function reads, and return the variables that go with it at once."""
         uses, variables, names = definition.uses, {}, definition.variables
         self.mentions.add(uses.mentions)
+        if not self.packages.is_native and (array := array_among(home.variables, uses.as_numpy.intersection(names))):
+            raise NeedsNative(f"{self._user} uses the array {array} as only numpy can")
         for statement in uses.imports:
-            with suppress(*((Refused, ImportError) if statement.is_optional else ())):
+            with self.packages.optionally() if statement.is_optional else nullcontext():
                 self._import(statement, home, uses)
         for path in uses.paths:
             if path.partition(".")[0] in names:

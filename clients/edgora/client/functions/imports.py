@@ -13,11 +13,13 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from edgora.client.functions.science.array_uses import names_used_as_numpy
 from edgora.wire.errors import Refused
 
 __all__ = [
     "Import",
     "Mentions",
+    "NeedsNative",
     "Uses",
     "check_import",
     "check_name",
@@ -31,6 +33,7 @@ _THREADS = "a task has one thread", "let `map` spread the work"
 _PROCESSES = "a task cannot start a process", "let `map` spread the work"
 _NETWORK = "a task has no network", "fetch the data first, and pass it as an argument or by files="
 _MISSING = "the servers' Python lacks this C extension", "do that part at home"
+_NATIVE = "the sandbox's Python lacks this C extension", ""
 _REMOVED = "the servers' Python 3.14 no longer has it", "use a package instead"
 _CANNOT_RUN = {
     name: why
@@ -43,8 +46,8 @@ _CANNOT_RUN = {
         _NETWORK: "socket _socket socketserver ssl http.client http.server urllib.request ftplib imaplib poplib smtplib "
         "xmlrpc.client xmlrpc.server asyncio.open_connection asyncio.start_server "
         "requests httpx httpx2 aiohttp urllib3",
-        _MISSING: "bz2 lzma compression.zstd ctypes mmap curses readline tkinter turtle fcntl grp pwd tty termios "
-        "resource syslog hashlib.pbkdf2_hmac hashlib.scrypt _hashlib.pbkdf2_hmac _hashlib.scrypt _bz2 _lzma",
+        _MISSING: "compression.zstd curses readline tkinter turtle fcntl grp pwd tty termios syslog",
+        _NATIVE: "bz2 lzma ctypes mmap resource hashlib.pbkdf2_hmac hashlib.scrypt _hashlib.pbkdf2_hmac _hashlib.scrypt _bz2 _lzma",
         _REMOVED: "aifc asynchat asyncore audioop cgi cgitb chunk crypt distutils imghdr imp lib2to3 mailcap nntplib "
         "pipes smtpd sndhdr sunau telnetlib uu xdrlib",
     }.items()
@@ -53,6 +56,13 @@ _CANNOT_RUN = {
 _NEEDS_NO_THREAD = frozenset(("threading.Lock", "threading.RLock", "threading.local"))
 _TAKES_A_PATH = re.compile(r"((os|os\.path|glob|pathlib)\.)?(Path|join|i?glob|walk|exists|isfile|isdir)")
 _FORGIVING = frozenset(("ImportError", "ModuleNotFoundError", "Exception", "BaseException"))
+
+
+class NeedsNative(Refused):
+    """The sandbox cannot run this, and a native environment could."""
+
+    def __init__(self, detail: str, field: str = "function") -> None:
+        super().__init__(detail, field=field, fix="leave runtime= out, so that it runs in a native environment")
 
 
 class Import(NamedTuple):
@@ -109,6 +119,8 @@ class Uses(NamedTuple):
     paths: tuple[str, ...]
     """Each longest dotted name that is read, such as "os.path.join". What the code itself imports has its full name."""
     mentions: Mentions
+    as_numpy: frozenset[str]
+    """The variables that need numpy if they hold an array."""
 
 
 def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
@@ -130,7 +142,7 @@ def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
             if isinstance(node, ast.Name):
                 paths.append((node.id, *reversed(path)))
     dotted = dict.fromkeys(".".join((aliases.get(first, first), *rest)) for first, *rest in paths)
-    return Uses(tuple(imports), tuple(dotted), mentions)
+    return Uses(tuple(imports), tuple(dotted), mentions, names_used_as_numpy(tree))
 
 
 def _last_word(node: ast.AST) -> str:
@@ -203,7 +215,7 @@ def _forgives(handler: ast.ExceptHandler) -> bool:
     return any(kind is None or ast.unparse(kind) in _FORGIVING for kind in caught)
 
 
-def check_name(path: str, user: str, uses: Uses | None = None) -> None:
+def check_name(path: str, user: str, uses: Uses | None = None, *, is_native: bool = False) -> None:
     """Raise Refused if this dotted name is known not to work in a task.
 
     A lock is harmless, so code may import `threading` if `uses` shows that it wants one.
@@ -213,17 +225,19 @@ def check_name(path: str, user: str, uses: Uses | None = None) -> None:
     names = path.split(".")
     for count in range(1, len(names) + 1):
         if (found := _CANNOT_RUN.get(".".join(names[:count]))) is not None:
-            if found is _REMOVED and origin_of(names[0]) != "standard":
+            if (found is _REMOVED and origin_of(names[0]) != "standard") or (found is _NATIVE and is_native):
                 return
+            if found is _NATIVE:
+                raise NeedsNative(f"{user} uses {path}, but {found[0]}")
             raise Refused(f"{user} uses {path}, but {found[0]}", field="function", fix=found[1])
 
 
-def check_import(statement: Import, uses: Uses, user: str) -> None:
+def check_import(statement: Import, uses: Uses, user: str, *, is_native: bool = False) -> None:
     """Raise Refused if what is imported from the standard library, or then read of it, cannot work in a task."""
     top = statement.module.partition(".")[0]
     imported = [f"{statement.module}.{name}" for name in statement.names] or [statement.module]
     for path in (*(path for path in uses.paths if path.startswith(f"{top}.")), *imported):
-        check_name(path, user, uses)
+        check_name(path, user, uses, is_native=is_native)
 
 
 def not_installed(module: str, user: str) -> Refused:

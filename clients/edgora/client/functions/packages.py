@@ -3,7 +3,8 @@
 import re
 import subprocess
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import cache
 from importlib import metadata
 from importlib.machinery import EXTENSION_SUFFIXES
@@ -11,15 +12,17 @@ from pathlib import Path
 from typing import NamedTuple
 
 from packaging.requirements import InvalidRequirement, Requirement
+from packaging.utils import canonicalize_name
 
 from edgora.client.files import LocalFile
-from edgora.client.functions.imports import check_name, origin_of, spec_of
+from edgora.client.functions.imports import NeedsNative, check_name, origin_of, spec_of
+from edgora.client.programs.environments import Wanted
 from edgora.wire.errors import Refused
+from edgora.wire.tasks import imports
 
 __all__ = ["FOLDER", "Packages", "import_fuel"]
 
-FOLDER = "site-packages"
-"""Where a task finds them."""
+FOLDER = imports.PACKAGES
 _BINARY = (*EXTENSION_SUFFIXES, ".so", ".pyd", ".dll", ".dylib")
 _MAX_UPLOADS = 16
 """Each package is an upload of its own, which other functions can use too. Beyond this many, the rest share one."""
@@ -31,8 +34,8 @@ _STAND_INS = {
 
 sympy imports ctypes only for the size of a C long, and networkx bz2 only to open such files, which then fails.
 """
-_FUEL_PER_SOURCE_BYTE, _MAX_IMPORT_FUEL = 4_000, 60 * 10**9
-"""What compiling and running a module takes. Of a large package only a part is imported: sympy takes half the maximum."""
+_ALWAYS_NATIVE = frozenset(("numpy", "scipy", "pandas", "scikit-learn", "pillow", "torch"))
+"""These need no probe, and their thousands of files need not be listed."""
 _PROBE_TIMEOUT_S = 60
 _PROBE = """
 import sys, importlib.machinery as machinery
@@ -53,12 +56,20 @@ class _Package(NamedTuple):
     files: Mapping[str, Path | bytes]
     requires: tuple[str, ...]
     has_extensions: bool
+    version: str = ""
 
 
 class Packages:
     """The packages of one function or script. `named` are those that the user listed, by either of their names."""
 
-    def __init__(self, named: str | Iterable[str] = ()) -> None:
+    def __init__(self, named: str | Iterable[str] = (), *, is_native: bool = False) -> None:
+        self.is_native = is_native
+        self.imported: set[str] = set()
+        """The modules of them that the code is seen to need."""
+        self._required: set[str] = set()
+        """Those that an environment must have, because they cannot travel."""
+        self._provided: set[str] = set()
+        """These, and all that they require."""
         self._packages: dict[str, _Package] = {}
         self.modules: set[str] = set()
         """The top-level modules of all of them."""
@@ -66,8 +77,10 @@ class Packages:
             self._add_named(name)
 
     def copy(self) -> "Packages":
-        other = Packages()
+        other = Packages(is_native=self.is_native)
+        other._required, other._provided = set(self._required), set(self._provided)
         other._packages, other.modules = dict(self._packages), set(self.modules)
+        other.imported = set(self.imported)
         return other
 
     def add_module(self, module: str, user: str, names: tuple[str, ...] = ()) -> None:
@@ -83,6 +96,16 @@ class Packages:
         known = [package for package in self._packages.values() if top in package.modules]
         for package in known or _providers(top):
             self._add(package, (module, *names), f"{user} uses")
+        self.imported.add(module)
+
+    @contextmanager
+    def optionally(self) -> Iterator[None]:
+        """For an import that may fail: what it adds meanwhile is neither refused, nor required of an environment."""
+        before = self.copy()
+        with suppress(Refused, ImportError):
+            yield
+        if self._required != before._required:  # noqa: SLF001 - of this class
+            vars(self).update(vars(before))
 
     def add_data_of(self, standard: str, user: str) -> None:
         """Add what a module of the standard library would read from the system."""
@@ -93,15 +116,40 @@ class Packages:
             self.add_module("tzdata", user)
 
     def uploads(self) -> list[LocalFile]:
-        groups = [package.files for _, package in sorted(self._packages.items()) if package.files]
+        groups = [
+            self._files_of(package)
+            for name, package in sorted(self._packages.items())
+            if package.files and name not in self._provided
+        ]
         if len(groups) > _MAX_UPLOADS:
             rest = {name: path for group in groups[_MAX_UPLOADS - 1 :] for name, path in group.items()}
             groups[_MAX_UPLOADS - 1 :] = [rest]
         uploads, taken = [], set[str]()
         for group in groups:  # the parts of a namespace package may all have its `__init__.py`
-            uploads.append(LocalFile.pack({f"{FOLDER}/{name}": group[name] for name in group if name not in taken}))
+            uploads.append(_packed({name: group[name] for name in group if name not in taken}))
             taken.update(group)
         return uploads
+
+    def _files_of(self, package: _Package) -> Mapping[str, Path | bytes]:
+        return {name: path for name, path in package.files.items() if not self.is_native or isinstance(path, Path)}
+
+    def wanted(self, name: str, cause: str) -> Wanted:
+        """Return what they ask of an environment."""
+        used = (
+            each for each in self._packages.values() if each.name in self._required or each.name not in self._provided
+        )
+        versions = sorted((str(canonicalize_name(each.name)), each.version) for each in used if each.version)
+        return Wanted(name, frozenset(map(canonicalize_name, self._required)), tuple(versions), cause)
+
+    def _provide(self, package: _Package) -> None:
+        if package.name not in self._provided:
+            self._provided.add(package.name)
+            self._packages[package.name] = package
+            self.modules.update(package.modules)
+            for required in filter(None, map(_distribution, package.requires)):
+                self._provide(required)
+        if package.name.lower() in _ALWAYS_NATIVE:
+            self._required.add(package.name)
 
     def _add_named(self, name: str) -> None:
         try:
@@ -126,12 +174,15 @@ class Packages:
     def _add(self, package: _Package, imported: tuple[str, ...], user: str) -> None:
         # Some packages have an extension only to be faster, and fall back to Python.
         public = [name for name in package.modules if not name.startswith("_")]
-        if package.has_extensions and not _runs_without_extensions(imported or tuple(public[:1])):
-            raise Refused(
-                f"{user} {package.name}, which needs a C extension; servers run pure Python only",
-                field="packages",
-                fix="do that part at home and pass its result; numpy arrays may be arguments",
-            )
+        if package.name in self._provided:
+            return
+        if package.has_extensions and (
+            package.name.lower() in _ALWAYS_NATIVE or not _runs_without_extensions(imported or tuple(public[:1]))
+        ):
+            if not self.is_native:
+                raise NeedsNative(f"{user} {package.name}, which needs a C extension", "packages")
+            self._required.add(package.name)
+            self._provide(package)
         if package.name not in self._packages:
             self._packages[package.name] = package
             self.modules.update(package.modules)
@@ -139,10 +190,20 @@ class Packages:
                 self._add(required, (), f"{user} {package.name}, which needs")
 
 
+_packs: dict[tuple[object, ...], LocalFile] = {}
+
+
+def _packed(files: Mapping[str, Path | bytes]) -> LocalFile:
+    """To list thousands of files anew would take most of a call's time."""
+    known = _packs.get(key := tuple(files.items()))
+    if known is None or known.has_changed():
+        known = _packs[key] = LocalFile.pack({f"{FOLDER}/{name}": source for name, source in files.items()})
+    return known
+
+
 def import_fuel(uploads: Iterable[LocalFile]) -> int:
     """Return what a task may use to import these packages."""
-    sizes = (entry.size for upload in uploads for entry in upload.entries if entry.path.endswith(".py"))
-    return min(_FUEL_PER_SOURCE_BYTE * sum(sizes), _MAX_IMPORT_FUEL)
+    return imports.import_fuel((entry.path, entry.size) for upload in uploads for entry in upload.entries)
 
 
 @cache
@@ -161,7 +222,7 @@ def _runs_without_extensions(imported: tuple[str, ...]) -> bool:
 def _providers(top: str) -> Sequence[_Package]:
     """Return the distributions that have a top-level module, or else the module's own files."""
     if origin_of(top) == "installed":
-        namesake = _distribution(top)
+        namesake = _distribution({"sklearn": "scikit-learn", "PIL": "pillow"}.get(top, top))
         if namesake is not None and top in namesake.modules:
             return [namesake]
         found = [package for name in _distributions().get(top, ()) if (package := _distribution(name)) is not None]
@@ -198,12 +259,17 @@ def _distribution(name: str) -> _Package | None:
             found = metadata.distribution(name)
         except metadata.PackageNotFoundError:
             return None
+        if found.name.lower() in _ALWAYS_NATIVE and (record := found.read_text("RECORD")):
+            modules = tuple(re.findall(r"^(\w+)/__init__\.py,", record, re.MULTILINE))
+            return _installed.setdefault(
+                name, _Package(found.name, modules, {}, _requirements(name, ""), True, found.version)
+            )
         listed = (path for path in found.files or () if path.parts[0] != ".." and not path.is_absolute())
         files = {path.as_posix(): Path(str(found.locate_file(path))) for path in listed}
         if not any(path.endswith(".py") and not path.startswith("__editable__") for path in files):
             for top in (found.read_text("top_level.txt") or re.sub(r"\W", "_", name)).split():  # editable, or Debian's
                 files |= _module_files(top)
-        _installed[name] = _package(found.name, files, _requirements(name, ""))
+        _installed[name] = _package(found.name, files, _requirements(name, ""))._replace(version=found.version)
     return _installed[name]
 
 

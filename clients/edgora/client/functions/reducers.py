@@ -18,6 +18,7 @@ from pathlib import Path, PurePath, PurePosixPath
 from typing import Any, NamedTuple
 
 from edgora.client.functions.guest import arrays, calls, classes, instances
+from edgora.client.functions.imports import NeedsNative
 
 __all__ = ["Call", "by_name", "needs_taking_apart", "reduce_instance", "reduce_known"]
 
@@ -74,13 +75,13 @@ _BY_TYPE: Mapping[Any, Callable[[Any], Any]] = {
 }
 
 
-def reduce_known(value: Any) -> Any:
+def reduce_known(value: Any, *, has_numpy: bool = False) -> Any:
     """Return None unless it is such an object of the standard library, of numpy or of mpmath."""
     kind = type(value)
     if kind in _BY_TYPE:
         return _BY_TYPE[kind](value)
     library = str(kind.__module__).partition(".")[0]
-    if library == "numpy":
+    if library == "numpy" and not has_numpy:
         return _reduce_array(value)
     if library == "pathlib" and isinstance(value, PurePath):
         is_foreign = kind.__name__ == "PureWindowsPath"
@@ -111,12 +112,12 @@ def _reduce_array(value: Any) -> Any:
     if isinstance(value, numpy.generic):
         plain = value.item()
         if value.dtype.kind in "mM" and isinstance(plain, int | None):
-            raise TypeError(f"{value!r} has no equal among Python's times")
+            raise NeedsNative(f"{value!r} has no equal among Python's times")
         return None if isinstance(plain, numpy.generic) else (calls.same, (plain,))
     if type(value) not in {numpy.ndarray, numpy.memmap}:
         return None
     if value.dtype.hasobject or value.dtype.names:
-        raise TypeError(f"an array of {value.dtype} is not a plain buffer; use .tolist()")
+        raise NeedsNative(f"an array of {value.dtype} is not a plain buffer, as its .tolist() would be")
     dtype = value.dtype.newbyteorder("<")
     return arrays.Array, (dtype.str, value.shape, value.astype(dtype, copy=False).tobytes())
 

@@ -4,14 +4,15 @@ import ast
 import posixpath
 import warnings
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import nullcontext
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
 from edgora.client.files import LocalFile
-from edgora.client.functions.imports import Import, Uses, check_import, not_installed, origin_of, uses_of
+from edgora.client.functions.imports import Import, NeedsNative, Uses, check_import, not_installed, origin_of, uses_of
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
+from edgora.client.programs.environments import NATIVE
 from edgora.client.programs.program import Program, read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import ProgramInput
@@ -26,8 +27,11 @@ def script_program(
     script: Path, stdin: Path | bytes, packages: Iterable[str], env: Mapping[str, str], **options: Any
 ) -> Program:
     """Raises Refused if the script imports what cannot run. `options` are those of a `Program`."""
-    sent = Packages(packages)
-    modules = _own_modules(script, sent)
+    named, cause = [packages] if isinstance(packages, str) else list(packages), ""
+    try:
+        modules = _own_modules(script, sent := Packages(named))
+    except NeedsNative as need:
+        modules, cause = _own_modules(script, sent := Packages(named, is_native=True)), need.detail
     if sent.modules:
         env = {**env, "PYTHONPATH": ":".join(filter(None, (env.get("PYTHONPATH"), f"/{FOLDER}")))}
     program = Program(script, stdin, env=env, runtime=PYTHON, **options)
@@ -38,6 +42,8 @@ def script_program(
     uploads = [*sent.uploads(), *([LocalFile.pack(missing)] if missing else [])]
     program.attach(uploads)
     program.start_fuel = import_fuel(uploads)
+    if sent.is_native:
+        program.run_natively(sent.wanted(NATIVE, cause))
     return program
 
 
@@ -62,7 +68,7 @@ def _own_modules(script: Path, packages: Packages) -> dict[str, Path]:
                         found[path.relative_to(folder).as_posix()] = path
                         pending.append(path)
             elif not (may_find_more and origin_of(statement.module) == "missing"):
-                with suppress(*((Refused,) if statement.is_optional else ())):
+                with packages.optionally() if statement.is_optional else nullcontext():
                     _add_library(statement, uses, file.name, packages)
     return found
 
@@ -89,7 +95,7 @@ def _files_of(statement: Import, folder: Path, importer: Path) -> Iterator[Path]
 def _add_library(statement: Import, uses: Uses, user: str, packages: Packages) -> None:
     origin = origin_of(statement.module)
     if origin == "standard":
-        check_import(statement, uses, user)
+        check_import(statement, uses, user, is_native=packages.is_native)
         packages.add_data_of(statement.module, user)
     elif origin != "missing":
         packages.add_module(statement.module, user, statement.names)

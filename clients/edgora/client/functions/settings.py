@@ -67,11 +67,11 @@ def assigned_settings(variables: Mapping[str, Any], libraries: Collection[str]) 
 
 
 def seeds_random(variables: Mapping[str, Any]) -> bool:
-    """Whether the top-level code of a module calls `random.seed`."""
+    """Whether the top-level code of a module calls `random.seed`, or numpy's."""
     seed = sys.modules["random"].seed
     for first, *rest in _top_level(variables)[1]:
         root = variables.get(first)
-        if root is seed or (root is sys.modules["random"] and rest == ["seed"]):
+        if root is seed or rest == ["random", "seed"] or (root is sys.modules["random"] and rest == ["seed"]):
             return True
     return False
 

@@ -28,6 +28,8 @@ from typing import Any, NamedTuple
 from edgora.client.functions.guest import instances
 from edgora.client.functions.guest.objects import harmless
 from edgora.client.functions.guest.values import MAX_DEPTH
+from edgora.client.functions.science.estimators import check_estimator
+from edgora.client.functions.science.values import BUILDERS
 from edgora.client.functions.sharing import SentObjects
 from edgora.wire.errors import EdgoraError, Refused
 
@@ -77,6 +79,8 @@ class Sent(NamedTuple):
     """The names of what the caller's own code or data gives to `defaultdict`."""
     packages: Collection[str]
     """Their top-level modules. Their exceptions keep their class."""
+    is_native: bool = False
+    """Whether it may have the values of `science`."""
 
 
 def malformed(why: object) -> Refused:
@@ -84,7 +88,7 @@ def malformed(why: object) -> Refused:
     return Refused(detail, field="result", fix="with verify=True, several servers must agree on it")
 
 
-def decode(document: bytes, data: bytes, sent: Sent) -> Any:
+def decode(document: bytes, data: bytes | memoryview, sent: Sent) -> Any:
     """Return the value of a JSON document whose binary parts are in `data`. Raises Refused."""
     if not document.isascii():  # json would guess at UTF-16, in which the brackets below are not the ones that it sees
         raise malformed("it is not ASCII")
@@ -94,12 +98,15 @@ def decode(document: bytes, data: bytes, sent: Sent) -> Any:
         raise malformed(f"it is nested more than {MAX_DEPTH} deep")
     reader = _Reader(data, sent, _SPARE_STEPS + _STEPS_PER_BYTE * len(document))
     try:
-        return json.loads(document.decode(), object_pairs_hook=reader.build)
+        value = json.loads(document.decode(), object_pairs_hook=reader.build)
+        for instance in reader.instances:  # only now, when nothing in them can change any more
+            check_estimator(instance)
     except Refused:
         raise
     except Exception as error:  # whatever a constructor makes of wrong fields
         texts = (each for each in error.args if type(each) is str)  # the text of shared objects may be without end
         raise malformed(f"{type(error).__name__}: {next(texts, '')}") from None
+    return value
 
 
 def _of(kind: Any, value: Any) -> Any:
@@ -189,8 +196,9 @@ _FROM_FIELDS: Mapping[str, Callable[..., Any]] = {
 class _Reader:
     """Builds each JSON object's value, from the inside out."""
 
-    def __init__(self, data: bytes, sent: Sent, steps: int) -> None:
-        self._data, self._position = data, 0
+    def __init__(self, data: bytes | memoryview, sent: Sent, steps: int) -> None:
+        self._data, self._position = memoryview(data), 0
+        self.instances: list[object] = []
         self._sent, self._classes, self._steps = sent, sent.classes, steps
         self._shared: dict[int, Any] = {}
         self._unfilled: dict[int, bool] = {}
@@ -208,16 +216,19 @@ class _Reader:
             return (self._sent.functions if tag == "function" else _HARMLESS)[_of(str, fields)]
         if tag == "again":
             return self._again(fields)
-        if tag == "bytes":  # each part is used once, so the value is no larger than the answer
+        if tag in {"bytes", "view"}:  # each part is used once, so the value is no larger than the answer
             start, self._position = self._position, self._position + _of(int, fields)
             if not start <= self._position <= len(self._data):
                 raise ValueError("bytes beyond its end")
-            return self._data[start : self._position]
+            part = self._data[start : self._position]
+            return part if tag == "view" else bytes(part)
         _of(list, fields)
         copied = () if tag in _HOLDERS else fields
         if self._repeated and not self._repeated.isdisjoint(map(id, (fields, *copied))):
             raise ValueError("a shared object as the content of another")  # a few bytes would buy a copy of it
         match tag:
+            case "science" if self._sent.is_native:
+                return self._noted(BUILDERS[fields[0]](*fields[1:]))
             case "new":
                 return self._new(*fields)
             case "shared":
@@ -238,7 +249,7 @@ class _Reader:
             case "frozenset":
                 return frozenset(self._hashable(fields))
             case "instance":
-                return self._instance(*fields)
+                return self._noted(self._instance(*fields))
             case "member":
                 return self._member(*fields)
             case "exception":
@@ -247,6 +258,11 @@ class _Reader:
                 self._spend((max(_of(int, field).bit_length() for field in fields) // 256) ** 2)
                 return (range if tag == "builtins.range" else Fraction)(*fields)
         return _FROM_FIELDS[tag](*fields)
+
+    def _noted(self, value: object) -> object:
+        if self._sent.is_native:
+            self.instances.append(value)
+        return value
 
     def _spend(self, steps: int) -> None:
         self._steps -= steps
@@ -306,6 +322,9 @@ class _Reader:
 
     def _new(self, number: int, name: str | int) -> None:
         """Make an empty object, to which its own parts may refer."""
+        if name == "science":  # none of these has itself as a part
+            self._shared.pop(_of(int, number), None)
+            return
         kind = _CHANGEABLE[name] if isinstance(name, str) else self._class(name)
         if not instances.is_changeable(kind):
             raise TypeError(f"a {kind.__name__} cannot be shared")
@@ -313,6 +332,8 @@ class _Reader:
         self._unfilled[number] = False
 
     def _fill(self, number: int, _: None, value: Any) -> Any:
+        if number not in self._shared and self._sent.is_native:
+            return self._shared.setdefault(_of(int, number), value)
         empty, is_referred_to = self._shared[number], self._unfilled.pop(number)
         _of(type(empty), value)
         if not is_referred_to:

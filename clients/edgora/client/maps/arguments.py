@@ -143,7 +143,8 @@ def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channe
     if callable(what):
         kwargs = options.pop("kwargs", None)
         with_kwargs = partial(what, **kwargs) if kwargs else what
-        function = Function(with_kwargs, options.pop("packages", ()), options.pop("files", ()), may_yield=for_channel)
+        packages, files = options.pop("packages", ()), options.pop("files", ())
+        function = Function(with_kwargs, packages, files, may_yield=for_channel, runtime=limits.runtime)
         refuse_unknown(options, "a function", fix="its own keywords go into kwargs={...}")
         return FunctionWork(function, _of_a_task(limits).keywords(options))
     if isinstance(what, ProgramWork):
@@ -159,7 +160,8 @@ def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channe
     if not isinstance(what, str | os.PathLike):
         fix = "give a function, a Program, the path of a module, or the name of a kernel"
         raise Refused(f"a {type(what).__name__} cannot be mapped", field="function", fix=fix)
-    return ModuleWork(Program(what, **_of_a_task(limits).keywords(options)), inline=for_channel)
+    program = Program(what, **_of_a_task(limits).keywords(options))
+    return ModuleWork(Limits(runtime=limits.runtime).program(program), inline=for_channel)
 
 
 def _kernel_work(kernel: str, keywords: Mapping[str, Any], limits: Limits) -> KernelWork:

@@ -43,12 +43,13 @@ from edgora.wire.errors import (
     Unavailable,
 )
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.environments import is_environment
 
 __all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdrawn"]
 
 _PROBE_MS = 5_000
 _SUBMIT_PATIENCE_MS = 120_000
-_MAP_STAGES = frozenset(("trust", "deposit", "waiting", "disputed", "uploading", "uploaded"))
+_MAP_STAGES = frozenset(("trust", "runtime", "deposit", "waiting", "disputed", "uploading", "uploaded"))
 """The progress that concerns a whole map. The steps of each of its tasks would bury that."""
 
 
@@ -279,7 +280,7 @@ class Attempts:
         sellers = advertisers(platform.servers)
         others = [
             (url in session.demoted, seller.server.tasks, seller.terms.fine_ask, seller.id)
-            for seller in (auditors_among(sellers, session.known()[0].validators) if order.verify else sellers)
+            for seller in (auditors_among(sellers, session.known()[0].validators) if order.needs_trust else sellers)
             if (url := server_url(session, seller.server)) is not None and seller.id != avoid and seller.server.live
             if seller.terms.fine_ask <= price and seller.objection(offer) is None
         ]
@@ -370,6 +371,10 @@ class Attempts:
     def _ended(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, settling: int) -> Flow[Ended]:
         most = most_cost(ticket.offer, delivery) + settling
         ending = Ending(needs=needs_of(ticket.offer, delivery), cost=delivery.cost, most=most)
+        if (
+            is_environment(ticket.offer.runtime) and not delivery.confirmed_by
+        ):  # who says that a limit was met, gets no more
+            ending = ending._replace(server=delivery.executor)
 
         def read() -> Ending:
             try:

@@ -6,14 +6,17 @@ from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import Batch, Function, Outcome
-from edgora.client.maps.sizing import Place, Unit
+from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
 from edgora.client.network.steps import Flow
+from edgora.client.programs.environments import Wanted
 from edgora.client.programs.ladder import Rung
+from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, result_of
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
+from edgora.wire.errors import Refused
 
 __all__ = ["Call", "CallWork", "FunctionWork"]
 
@@ -24,7 +27,7 @@ class Call(NamedTuple):
     """As that function has encoded them."""
 
 
-class CallWork(ProgramWork):
+class CallWork:
     """Its items are `Call`s of any functions. `limits` are keywords of `Program`."""
 
     form: Form = "function"
@@ -33,30 +36,54 @@ class CallWork(ProgramWork):
 
     def __init__(self, limits: Mapping[str, Any]) -> None:
         self._limits = limits
+        self._plans: dict[Wanted | None, tuple[ProgramWork, Program]] = {}
+        """For the sandbox, and for each set of packages that calls have asked of an environment."""
         self.may_repeat = may_repeat(limits.get("deadline"))
 
     def open(self, session: Session, first: Any, /) -> Flow[None]:
-        self._program = self._function_of(first).batch([], **self._limits).program
-        yield from self.make_plan(session, self._program)
+        self._session = session
+        if first.function.wanted(first.arguments) is None:  # a missing environment fails only the calls that need it
+            yield from self._plan_for(first.function, [])
 
-    def _function_of(self, item: Any, /) -> Function:
-        function: Function = item.function
-        return function
+    def new_sizer(self) -> Sizer:
+        """Only for units that have failed before they were sent."""
+        return Declared(speed=1)
+
+    def _plan_for(self, function: Function, items: Sequence[bytes]) -> Flow[None]:
+        work, program = ProgramWork(), function.batch(items, **self._limits).program
+        yield from work.make_plan(self._session, program)
+        self._plans[program.wanted] = work, program
+
+    def _planned(self, unit: Unit) -> Flow[Unit]:
+        function, arguments = unit.payload
+        try:
+            yield from self._plan_for(function, [arguments] if function.wanted(arguments) else [])
+        except Refused as error:
+            return Unit(unit.place, error, 0, bytes(32), group=None)
+        return self._unit(unit.place.item, unit.payload)
+
+    def _unit(self, index: int, call: Call) -> Unit:
+        function, arguments = call
+        wanted, digest = function.wanted(arguments), sha256(arguments).digest()
+        kind = function.name if wanted is None else f"{function.name} {hash(wanted)}"
+        new_sizer = self._plans[wanted][0].new_sizer if wanted in self._plans else None
+        unit = Unit(Place(index), call, len(arguments), digest, (function, wanted), kind, None, new_sizer)
+        return unit if new_sizer else unit._replace(planning=self._planned(unit))
 
     def units(self, index: int, item: Any) -> Iterator[Unit]:
-        function, arguments = item
-        yield Unit(Place(index), item, len(arguments), sha256(arguments).digest(), function, function.name)
+        yield self._unit(index, item)
 
     def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
-        function: Function = units[0].payload.function
+        function, first = units[0].payload
+        work, _ = self._plans[function.wanted(first)]
         program = function.batch(
             [unit.payload.arguments for unit in units],
-            stop_after_fuel=rung.fuel // 2,
+            stop_after_fuel=rung.fuel * 3 // 4 if work.plan.environment else rung.fuel // 2,
             stop_after_bytes=rung.output_bytes // 2,
             **self._limits,
         ).program
         remark = {"run": run, "name": function.name}
-        return Draft(lambda uploaded: self.order(program, rung, uploaded), program.files, remark)
+        return Draft(lambda uploaded: work.order(program, rung, uploaded), program.files, remark)
 
     def resident(self, unit: Unit) -> Batch:
         """Return the program that answers a channel's calls, if they need no more classes and packages than this one."""
@@ -64,8 +91,9 @@ class CallWork(ProgramWork):
         return function.batch([unit.payload.arguments], is_resident=True, **self._limits)
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Outcome]:
-        self.checked(self._program, ticket, delivery)
         function: Function = units[0].payload.function
+        work, program = self._plans[function.wanted(units[0].payload.arguments)]
+        work.checked(program, ticket, delivery)
         batch = function.batch([unit.payload.arguments for unit in units])
         try:
             return batch.outcomes(result_of(ticket, delivery))
@@ -89,8 +117,9 @@ class FunctionWork(CallWork):
         self.is_generator = function.is_generator
         self.name, self.fingerprint = function.name, f"{function.fingerprint} {limits.get('verify', False)}"
 
-    def _function_of(self, _item: Any, /) -> Function:
-        return self._function
+    def open(self, session: Session, _first: Any, /) -> Flow[None]:
+        self._session = session
+        yield from self._plan_for(self._function, [])
 
     def units(self, index: int, item: Any, kwargs: Mapping[str, Any] | None = None) -> Iterator[Unit]:
-        return super().units(index, Call(self._function, self._function.encode(item, kwargs)))
+        return super().units(index, Call(*self._function.route(item, kwargs)))

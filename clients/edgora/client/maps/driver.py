@@ -310,6 +310,8 @@ class Driver:
         if self._has_whole_items and not self._items:
             return None
         unit: Unit = (yield Perform(in_thread(self._make_unit))) if self._work.reads_files else self._make_unit()
+        if unit.planning is not None:
+            unit = yield Perform(unit.planning)
         return unit
 
     def _make_unit(self) -> Unit:

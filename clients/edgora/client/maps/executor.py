@@ -43,7 +43,9 @@ class Executor(concurrent.futures.Executor):
         files: Files,
         budget: int | None,
         limits: Mapping[str, Any],
+        runtime: str | None = None,
     ) -> None:
+        self._runtime = runtime
         self._packages, self._files = [packages] if isinstance(packages, str) else list(packages), files
         work = CallWork(limits)
         settings = Settings(ordered=False, budget=budget, resumes=False, value=lambda outcomes: outcomes[0])
@@ -115,7 +117,7 @@ class Executor(concurrent.futures.Executor):
     def _captured(self, fn: Callable[..., Any] | Function) -> Function:
         if isinstance(fn, Function):
             return fn
-        function = Function(fn, self._packages, self._files, calls="some")
+        function = Function(fn, self._packages, self._files, calls="some", runtime=self._runtime)
         fingerprint = f"{function.fingerprint} {hash(function.identities)}"
         with self._lock:
             function = self._functions[fingerprint] = self._functions.pop(fingerprint, function)
@@ -126,8 +128,7 @@ class Executor(concurrent.futures.Executor):
     def _enqueue(self, fn: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Future[Any]:
         future = Future[Any]()
         try:
-            function = self._captured(fn)
-            call = Call(function, function.encode(tuple(args), kwargs))
+            call = Call(*self._captured(fn).route(tuple(args), kwargs))
         except Refused as error:  # where a process pool reports what it cannot pickle
             future.set_exception(error)
             return future

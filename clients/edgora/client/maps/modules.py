@@ -53,7 +53,9 @@ class ModuleWork(ProgramWork):
                 return first
             keys = None if uploaded is None else [file.key for file in uploaded]
             inputs = tuple(program.plaintext(keys) for program in programs)
-            return replace(first, plaintext=PackInput(inputs, rung.fuel // 2, rung.output_bytes // 2).pack())
+            # Servers that verify a native pack would not stop at the same run.
+            enough_fuel = rung.fuel // 2 if not self.plan.environment else 2**63 if first.verify else rung.fuel * 3 // 4
+            return replace(first, plaintext=PackInput(inputs, enough_fuel, rung.output_bytes // 2).pack())
 
         remark = {"run": run, "name": self.name} | ({"packed": "yes"} if len(programs) > 1 else {})
         return Draft(order, programs[0].files if self.plan.seconds is not None else (), remark)

@@ -143,6 +143,7 @@ def check_map_proof(
     tasks: set[str] = set()
     makers: set[tuple[str, str]] = set()
     footer = None
+    caveats: set[Check] = set()
     for line in _records(lines):
         if isinstance(line, Footer):
             footer = line
@@ -157,6 +158,7 @@ def check_map_proof(
             failed.append(Check("task", ok=False, sentence="the proof has this task twice"))
         faults += [Check(f"item {line.first}: {check.name}", ok=False, sentence=check.sentence) for check in failed]
         tasks.add(document.task)
+        caveats.update(check for check in checks if check.name == "trust")
         makers.add((document.offer.ue, document.offer.module_digest))
         tile, tiles = (0, 1) if line.tile is None else (line.tile.number, len(line.tile.cuts) - 1)
         spans.append((line.first, tile, tiles, line.count))
@@ -175,7 +177,7 @@ def check_map_proof(
         raise Refused("the proof ends early", field="proof", fix="copy it again")
     if genesis is None:
         return [Check("tasks", ok=False, sentence="the proof has no task")]
-    checks = [genesis, *faults[:20]]
+    checks = [genesis, *caveats, *faults[:20]]
     if not faults:
         checks.append(Check("tasks", ok=True, sentence=f"all {len(tasks):,} are certified, with the outputs here"))
     (owner, module), *others = sorted(makers)

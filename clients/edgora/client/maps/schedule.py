@@ -330,7 +330,7 @@ class Schedule:
 
     def _sizer(self, unit: Unit) -> Sizer:
         if unit.kind not in self._sizers:
-            self._sizers[unit.kind] = self._new_sizer()
+            self._sizers[unit.kind] = (unit.new_sizer or self._new_sizer)()
         return self._sizers[unit.kind]
 
     def _may_start(self, span: _Span) -> bool:
@@ -457,11 +457,11 @@ class Schedule:
             parts = min(_SPLIT, len(units))
             for start, end in pairwise(span.start + len(units) * part // parts for part in range(parts + 1)):
                 own = sizer.rung(units[start - span.start : end - span.start]) if units[0].limits else None
-                self._requeue(_Span(start, end, own or above or attempt.rung))
+                self._requeue(_Span(start, end, own or above or attempt.rung, avoid=ending.server))
             return 0
         if above:
             least_fuel = attempt.rung.fuel + 1 if ending.met == "fuel" else span.least_fuel
-            self._requeue(_Span(span.start, span.end, above, least_fuel, is_raised=True))
+            self._requeue(_Span(span.start, span.end, above, least_fuel, avoid=ending.server, is_raised=True))
             attempt.is_outgrown = True
             return 0
         return self._finish(span.start, [ending.failure], 0)

@@ -120,6 +120,8 @@ class RunDriver(Driver):
             self._too_little_bytes = max(self._too_little_bytes, ending.needs.too_little_bytes)
             needs = ending.needs._replace(too_little_bytes=self._too_little_bytes)
             has_ended = delivery.code in {ResultCode.OK, ResultCode.TRAP}
+            if has_ended and self._work.plan.environment:  # twice this is signed next, which no server's word may raise
+                needs = needs._replace(fuel=min(needs.fuel, ticket.offer.fuel_limit // 2))
             yield WriteJournal(ticket.task, "delivered", needs_fields(needs, ended=has_ended))
 
     def _hand_over(self, schedule: Schedule) -> MapFlow[None]:

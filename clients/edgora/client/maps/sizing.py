@@ -3,13 +3,14 @@
 # ruff: noqa: ARG002 - each sizer needs other arguments of their protocol
 
 from collections import deque
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from typing import Any, NamedTuple, Protocol
 
+from edgora.client.network.steps import Flow
 from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
 from edgora.wire.tasks.packs import MAX_RUNS, START_FUEL
 
-__all__ = ["PACK_BYTES", "PACK_MS", "Declared", "Measured", "Place", "Sizer", "Unit"]
+__all__ = ["PACK_BYTES", "PACK_MS", "Declared", "Measured", "Place", "Sizer", "Timed", "Unit"]
 
 PACK_BYTES = 2**20
 """The most input of a pack. Tasks are uploaded one at a time, so a larger one would only delay the next."""
@@ -56,6 +57,10 @@ class Unit(NamedTuple):
     """Units of one kind are expected to cost alike."""
     limits: Rung | None = None
     """What it needs at most, if that is known beforehand."""
+    new_sizer: "Callable[[], Sizer] | None" = None
+    """For its kind, if that is not its work's own."""
+    planning: "Flow[Unit] | None" = None
+    """Gives the unit to take in its place, if the servers must first be asked about its kind."""
 
 
 class Sizer(Protocol):
@@ -164,6 +169,18 @@ class Measured:
         latest = self._recent[-1]
         mean = sum(s.output_bytes for s in self._recent) // sum(s.units for s in self._recent)
         return max(1, mean, latest.output_bytes // latest.units)
+
+
+class Timed(Measured):
+    """For an environment. A task pays for all of its time, so the ladder's margin is the only one."""
+
+    def rung(self, units: Sequence[Unit]) -> Rung:
+        self._tasks += 1
+        if not self._recent:
+            return self._ladder.first()
+        memory = max(self._least_memory, *(sample.memory_bytes for sample in self._recent))
+        fuel, output = self._start() + len(units) * self._per_unit(), len(units) * self._output_per_unit()
+        return self._ladder.first(Needs(fuel, memory, _MARGIN * output, 0), same_input=True)
 
 
 class Declared:

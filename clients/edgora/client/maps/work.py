@@ -7,7 +7,7 @@ from typing import Any, Literal, NamedTuple, Protocol
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
 from edgora.client.files import LocalFile, Uploaded
-from edgora.client.maps.sizing import Measured, Sizer, Unit
+from edgora.client.maps.sizing import Measured, Sizer, Timed, Unit
 from edgora.client.network.steps import Flow
 from edgora.client.programs.fixes import at_limit
 from edgora.client.programs.ladder import Limit, Rung
@@ -93,7 +93,7 @@ class ProgramWork:
     def new_sizer(self) -> Sizer:
         if self.plan.seconds is None:  # before version 3 of the rules, a task has the user's own limits
             return Measured(replace(self.plan.ladder, fixed=frozenset(("fuel", "memory", "output"))))
-        return Measured(self.plan.ladder, self.surcharge)
+        return (Timed if self.plan.environment else Measured)(self.plan.ladder, self.surcharge)
 
     def order(self, program: Program, rung: Rung, uploaded: Sequence[Uploaded] | None) -> Order:
         """The price is left open, because it follows each task's input and the servers that are free."""

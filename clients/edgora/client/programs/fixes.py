@@ -24,7 +24,7 @@ def at_limit(result: Result, met: Limit, program: Program, agreed: Plan) -> Resu
     if met != "fuel":
         return replace(result, fix=_size_fix(met, program, agreed))
     is_own_time = program.run_ms is not None and program.run_ms <= 1000 * (agreed.seconds or 0) + 1
-    if is_own_time and result.code is ResultCode.SLOW:
+    if is_own_time and (result.code is ResultCode.SLOW or agreed.environment):
         return replace(result, fix=_MORE_SECONDS)
     if program.max_cost is not None and agreed.affordable_fuel(program.max_cost) <= agreed.ladder.top.fuel:
         fix = f"that is what {format_money(program.max_cost)} cover: allow more with --max-cost (max_cost=)"

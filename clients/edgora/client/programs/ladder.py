@@ -5,14 +5,15 @@ small. An attempt that meets a limit is paid, and the next one gets more. The st
 starts from the beginning.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from typing import Literal, NamedTuple
 
 from edgora.wire.market.times import budget_ms, promised_ms, spent_fuel, transfer_ms
 from edgora.wire.market.transactions import Offer
+from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["FASTEST_CODE", "LONG_OUTPUT", "Ladder", "Limit", "Needs", "Rung", "TimeLeft"]
+__all__ = ["FASTEST_CODE", "LONG_OUTPUT", "Ladder", "Limit", "Needs", "Rung", "TimeLeft", "TimedLadder"]
 
 _MIB = 2**20
 
@@ -37,6 +38,9 @@ _WAITING_SHARE, _MOST_WAITING_MS = 10, 5_000
 """One part in so many of a deadline is left for waiting for a server."""
 _SENDING_SHARE = 8
 """Up to one part in so many of the rest is for sending the output."""
+_LEAST_SIGNED_MS, _FIRST_SIGNED_MS = 100, 2_000
+_INPUT_BYTES_PER_MS, _INPUT_COPIES = 100_000, 8
+"""What it takes to give a native function its arguments, and to take back as much."""
 
 Limit = Literal["fuel", "memory", "output"]
 
@@ -97,7 +101,7 @@ class Ladder:
     fixed: frozenset[Limit] = frozenset()
     """The limits that every attempt gets in full."""
     start_fuel: int = 0
-    """What the program may need before its own work begins."""
+    """What the program may need before its own work begins. Where that is free, a server still needs the time."""
     time_left: TimeLeft | None = None
     ends_at_deadline: bool = False
     """Whether a later deadline would allow more fuel or processor time."""
@@ -134,7 +138,9 @@ class Ladder:
         needed = max(known.fuel, 2 * self.worth_of_time(known))
         if same_input:  # runs repeat exactly
             memory = max(known.memory_bytes, known.least_memory_bytes)
-            return self._rung(short_fuel + needed * 5 // 4, memory, known.output_bytes, exact=True)
+            return self._rung(
+                short_fuel + max(needed * 5 // 4, self.start_fuel), memory, known.output_bytes, exact=True
+            )
         return self._rung(max(fuel, _LEAST_STEP * needed), 2 * known.memory_bytes, 2 * known.output_bytes)
 
     def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
@@ -204,3 +210,39 @@ class Ladder:
             self.top.memory_pages if "memory" in self.fixed else min(-(-memory // PAGE), self.top.memory_pages),
             self.top.output_bytes if "output" in self.fixed else min(output, self.top.output_bytes),
         )
+
+
+class TimedLadder(Ladder):
+    """For an environment, where all of an attempt's fuel is paid. So it stays close to the need, and its steps are short."""
+
+    __slots__ = ()
+
+    @classmethod
+    def of(cls, ladder: Ladder, run_ms: int) -> "TimedLadder":
+        top = ladder.top._replace(fuel=min(ladder.top.fuel, run_ms * FUEL_PER_MS))
+        same = {field.name: getattr(ladder, field.name) for field in fields(ladder)}
+        return cls(**same | {"top": top, "speed": 1000 * FUEL_PER_MS})
+
+    def within(self, deadline_ms: int, run_ms: int, uplink: int, *, is_paced: bool) -> tuple[Ladder, int]:
+        ladder, run_ms = super().within(deadline_ms, run_ms, uplink, is_paced=is_paced)
+        return self.of(ladder, run_ms), run_ms
+
+    def _first(self, known: Needs | None, *, same_input: bool) -> Rung:
+        if known is None:
+            return self._rung(self._fuel_of(_FIRST_SIGNED_MS + self.input_bytes // _INPUT_BYTES_PER_MS))
+        memory = max(known.memory_bytes, known.least_memory_bytes)
+        return self._rung(
+            max(self._least_fuel, 2 * known.fuel), memory, known.output_bytes * (9 if same_input else 16) // 8
+        )
+
+    @property
+    def _least_fuel(self) -> int:
+        return self._fuel_of(_LEAST_SIGNED_MS)
+
+    def _more_fuel(self, fuel: int) -> int:
+        return max(_LEAST_STEP * fuel, self._fuel_of(_FIRST_SIGNED_MS))
+
+    def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = True) -> Rung:
+        """Memory and output cost nothing, and an attempt that lacks them is paid."""
+        memory = max(memory, _LONG_MEMORY + _INPUT_COPIES * self.input_bytes)
+        return super()._rung(fuel, memory, max(output, LONG_OUTPUT + self.input_bytes), exact=exact)

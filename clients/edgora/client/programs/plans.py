@@ -1,6 +1,7 @@
 """The limits, the price and the highest total of a program's run, as they are shown before anything is signed."""
 
 from collections.abc import Sequence
+from copy import copy
 from dataclasses import dataclass, field, replace
 
 from edgora.client.account.budget import require_budget
@@ -11,6 +12,7 @@ from edgora.client.amounts import format_bytes
 from edgora.client.files import Uploaded, find_source
 from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
+from edgora.client.programs.environments import choose_class
 from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import Ladder, Needs, Rung
 from edgora.client.programs.program import Program
@@ -18,6 +20,7 @@ from edgora.client.programs.tops import Bounds
 from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
 from edgora.wire.market import times
 from edgora.wire.market.transactions import FileRef
+from edgora.wire.tasks.environments import signed_ms
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import inspect
 from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, PAGE, WASI
@@ -57,6 +60,8 @@ class Plan:
     ladder: Ladder = field(repr=False)
     too_little_bytes: int = field(default=0, repr=False)
     """That of the same job's last `Needs`."""
+    environment: str = ""
+    """For a native program, the class of the environment in which it runs."""
 
     @property
     def late_cost(self) -> Wei:
@@ -66,7 +71,8 @@ class Plan:
     def order(self, program: Program, rung: Rung, uploaded: Sequence[Uploaded] | None = None) -> Order:
         """Return the order of an attempt. Without `uploaded` it is only good for a quote."""
         run_ms = None if self.seconds is None else round(1000 * self.seconds)
-        return replace(_order(program, self.ladder, rung, run_ms, uploaded), price=self.price)
+        order = _order(program, self.ladder, rung, run_ms, uploaded)
+        return replace(order, price=self.price, runtime=self.environment or order.runtime)
 
     def reserve(self, fuel: int) -> Wei:
         """Return the most that an attempt with this much fuel can cost."""
@@ -95,6 +101,13 @@ def plan(session: Session, program: Program, patience_ms: int = 30_000) -> Flow[
 
 
 def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
+    if (wanted := program.wanted) is not None:
+        program = copy(program)
+        try:
+            program.runtime = yield from choose_class(session, platform, wanted, verify=program.verify)
+        except (NoRuntime, NoLiveRuntime):
+            session.clear_cache()  # so that the next plan sees what has been approved or started since
+            raise
     runtime = program.runtime
     sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(runtime)]
     if runtime in INSTALLED and not any(seller.terms.engine(runtime) for seller in advertisers(platform.servers)):
@@ -132,6 +145,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     if known is not None and known.ended:
         expected_ms = _expected_ms(program, known.needs, takers or sellers, ladder.speed)
         expected_cost = Wei(_expected_cost(program, known, quote, ladder.speed))
+        expected_cost = Wei(reserves[0] - quote.settling) if wanted else expected_cost
     elif program.fuel_limit is not None:
         needs = Needs(program.fuel_limit, memory_bytes=0, output_bytes=0, run_ms=0)
         expected_ms = _expected_ms(program, needs, takers or sellers, ladder.speed)
@@ -140,7 +154,8 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         price=quote.price,
         expected_cost=expected_cost,
         expected_ms=expected_ms,
-        seconds=times.budget_ms(ladder.top.fuel, run_ms, ladder.speed) / 1000,
+        seconds=(signed_ms(ladder.top.fuel) if wanted else times.budget_ms(ladder.top.fuel, run_ms, ladder.speed))
+        / 1000,
         memory=PAGE * ladder.top.memory_pages,
         output_bytes=ladder.top.output_bytes if program.output_bytes is None else program.output_bytes,
         servers=quote.servers,
@@ -148,6 +163,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         first=first,
         ladder=ladder,
         too_little_bytes=known.needs.too_little_bytes if known is not None and known.same_input else 0,
+        environment=runtime if wanted else "",
     )
 
 
@@ -200,7 +216,8 @@ def _order(
         source=program.source,
         lock=program.lock,
         verify=program.verify,
-        run_ms=run_ms and times.budget_ms(rung.fuel, run_ms, ladder.speed),
+        run_ms=run_ms
+        and (signed_ms(rung.fuel) if program.wanted else times.budget_ms(rung.fuel, run_ms, ladder.speed)),
         runtime=program.runtime if run_ms else CLASSIC,
         files=tuple(FileRef(id_, file.size) for id_, file in zip(ids, program.files, strict=True)) if run_ms else (),
     )

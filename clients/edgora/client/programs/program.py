@@ -6,16 +6,19 @@ from copy import copy
 from hashlib import sha256
 from importlib.util import decode_source
 from pathlib import Path, PurePath, PurePosixPath
+from weakref import WeakKeyDictionary
 
 from edgora.client.account.orders import Price, exact_price
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x
+from edgora.client.programs.environments import Wanted
 from edgora.client.programs.history import Entries, Known, known_needs
 from edgora.user_files import read_file
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES, MAX_INPUT, MAX_RUN_MS
+from edgora.wire.tasks.environments import REPEATABLE
 from edgora.wire.tasks.files import chunk_count
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import Form, ModuleInfo, inspect, module_digest, strip_custom_sections
@@ -91,6 +94,8 @@ class Program:
         runtime: str | None = None,
     ) -> None:
         self.runtime = self._runtime_for(module, runtime)
+        self.wanted: Wanted | None = None
+        """Set if a Python program is to run in a native environment."""
         self.run_ms = None if seconds is None else parse_seconds(seconds, "seconds")
         self.patience_ms = None if deadline is None else parse_seconds(deadline, "deadline")
         self.memory_pages = None if memory is None else -(-parse_bytes(memory, "memory") // PAGE)
@@ -175,6 +180,10 @@ class Program:
             self._check_files()
             self.plaintext()  # raises Refused for a name that is taken
 
+    def run_natively(self, wanted: Wanted) -> None:
+        """Have a Python program run in an environment. What it has needed in the sandbox says nothing there."""
+        self.wanted, self.lineage = wanted, f"{self.lineage.removesuffix('/native')}/native"
+
     def given(
         self, stdin: os.PathLike[str] | bytes | None = None, args: Sequence[object] = (), *, inline: bool = False
     ) -> "Program":
@@ -201,19 +210,15 @@ class Program:
     def plaintext(self, keys: Sequence[bytes] | None = None) -> bytes:
         """Return the input to seal, given the key of each of `files`. Without keys it only has the right size."""
         env = self.env
+        if self.wanted is not None:
+            env += (f"{REPEATABLE}={bool(self.verify):d}",)
         if self.salt is not None:
             env += (f"EDGORA_SALT={0 if keys is None else self.salt:016x}",)
         if self.time_ms is not None:
             env += (f"EDGORA_TIME_MS={0 if keys is None else self.time_ms:015d}",)
         if keys is None:
             keys = [b"" if file.public else bytes(_KEY_BYTES) for file in self.files]
-        paths = [
-            InputFile("/".join(filter(None, (name, path))), extent)
-            for index, (names, file) in enumerate(self._named)
-            for name in names
-            for path, extent in _contents(index, file)
-            if name or path
-        ]
+        paths = [path for index, (names, file) in enumerate(self._named) for path in _placed(index, tuple(names), file)]
         stdin = self.stdin if isinstance(self.stdin, bytes) else Extent(len(self._named), 0, self.stdin.size)
         given = ProgramInput((self.name, *self._script, *self.args), env, stdin, tuple(paths), tuple(keys))
         given.check([file.size for file in self.files])
@@ -357,6 +362,22 @@ def _names_of(path: Path, mentioned: str) -> Sequence[str]:
 
 def _plain_name(path: PurePath) -> str:
     return "/".join(path.parts[1:] if path.is_absolute() else path.parts)
+
+
+_places = WeakKeyDictionary[LocalFile, dict[object, list[InputFile]]]()
+
+
+def _placed(index: int, names: tuple[str, ...], file: LocalFile) -> list[InputFile]:
+    """It is asked for several times in each call, and a package has thousands of files."""
+    known = _places.setdefault(file, {})
+    if (index, names) not in known:
+        known[index, names] = [
+            InputFile("/".join(filter(None, (name, path))), extent)
+            for name in names
+            for path, extent in _contents(index, file)
+            if name or path
+        ]
+    return known[index, names]
 
 
 def _contents(index: int, file: LocalFile) -> Iterable[tuple[str, Extent | None]]:

@@ -10,11 +10,13 @@ from edgora.client.amounts import format_bytes, format_ms
 from edgora.client.files import save_files
 from edgora.client.network.nodes import connect
 from edgora.client.network.steps import Flow, ReadJournal
+from edgora.client.programs.environments import ONE_SERVERS_WORD
 from edgora.client.programs.ladder import Limit, Needs
 from edgora.client.tasks.delivery import Delivery, deliver, longest_wait_ms
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Offer, ResultCode
+from edgora.wire.tasks.environments import FUEL_PER_MS, is_environment
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import OfferId, Wei
@@ -72,6 +74,11 @@ class Result:
     def task(self) -> OfferId:
         """The id of the last attempt's task."""
         return self.ticket.task
+
+    @property
+    def caveat(self) -> str:
+        """Says so if the result rests on one server's word, with no audit and no fine behind it. Else empty."""
+        return ONE_SERVERS_WORD if is_environment(self.ticket.offer.runtime) and len(self.servers) == 1 else ""
 
     def check(self) -> "Result":
         """Return this result if the program exited with status 0. Raises ProgramFailed otherwise."""
@@ -156,6 +163,9 @@ def needs_of(offer: Offer, delivery: Delivery) -> Needs:
     elif met == "output":
         output = max(log.output_wanted, offer.output_octets)
     too_little = limit if met == "memory" else 0
+    if is_environment(offer.runtime):  # its filing has the signed time, and its server does not measure memory
+        used_ms = offer.run_ms if met == "fuel" else min(log.cpu_ms or offer.run_ms // 2, offer.run_ms)
+        return Needs(used_ms * FUEL_PER_MS, memory, output, used_ms, 0, too_little)
     return Needs(delivery.fuel_used, memory, output, log.cpu_ms, delivery.certified.spent, too_little)
 
 
@@ -175,6 +185,8 @@ def _reason(offer: Offer, delivery: Delivery, exit_status: int | None) -> str:
             )
         case ResultCode.OK:
             return ""
+        case ResultCode.OUT_OF_FUEL if is_environment(offer.runtime):
+            return f"it used all of its {format_ms(offer.run_ms)}"
         case ResultCode.OUT_OF_FUEL:
             took = f" in {format_ms(log.cpu_ms)}" if log.cpu_ms else ""
             return f"it used all of its {offer.fuel_limit:,} fuel{took}"

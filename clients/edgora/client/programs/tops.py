@@ -9,13 +9,14 @@ from edgora.client.account.session import Listing
 from edgora.client.amounts import format_ms
 from edgora.client.keys.trust import Trust
 from edgora.client.programs.history import Known
-from edgora.client.programs.ladder import FASTEST_CODE, LONG_OUTPUT, Ladder, Limit, Rung
+from edgora.client.programs.ladder import FASTEST_CODE, LONG_OUTPUT, Ladder, Limit, Rung, TimedLadder
 from edgora.client.programs.program import Program
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market import times
 from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, MarketParams
+from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.runtimes import PAGE, host_bytes
 
 __all__ = ["Bounds", "payable_run_ms"]
@@ -51,7 +52,7 @@ class Bounds:
     def ladder(self, sellers: Sequence[Seller], source: int | None = None) -> tuple[Ladder, int]:
         """Return the ladder for a task that one of `sellers` runs, and its most processor time. Raises Refused."""
         program, needs = self._program, self._needs
-        if program.verify:
+        if program.verify or program.wanted:
             sellers = auditors_among(sellers, self._validators) or sellers
         whole = self._without_deadline(sellers)
         if program.patience_ms is None:
@@ -68,7 +69,7 @@ class Bounds:
 
     def _without_deadline(self, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
         program, most = self._program, runtime_limits(self._program.runtime)
-        speed = median_low(seller.advert.speed for seller in sellers)
+        speed = 1000 * FUEL_PER_MS if program.wanted else median_low(seller.advert.speed for seller in sellers)
 
         def fuel_on(seller: Seller, run_ms: int) -> int:
             room = seller.room - seller.room // _SPARED_ROOM
@@ -111,7 +112,7 @@ class Bounds:
             start_fuel=program.start_fuel,
             fixed=frozenset(limit for limit, value in given if value is not None),
         )
-        return ladder, run_ms
+        return TimedLadder.of(ladder, run_ms) if program.wanted else ladder, run_ms
 
     def _run_ms(self, most_ms: int) -> int:
         program = self._program

@@ -9,8 +9,10 @@ A `Flow` is a generator that yields steps for the client to perform (see `steps`
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+
+from msgspec import structs
 
 from edgora.client.account.orders import server_url
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
@@ -46,6 +48,7 @@ from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefu
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.times import audit_max_ms, charged_fuel, is_slow
 from edgora.wire.market.transactions import Dispute, Offer, ResultCode, needs_confirming
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.units import OfferId, Wei
 
@@ -114,6 +117,8 @@ class _ExecutorLied(Untrusted):
 
 class _Unconfirmed(Untrusted):
     """A node sent the result of a verified task without enough confirmations."""
+
+    certified: CertifiedResult
 
 
 def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flow[Delivery]:
@@ -201,7 +206,10 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 disputed = True
                 yield from _dispute(session, ticket.task, error, patience_ms)
                 continue
-            except _Unconfirmed:  # this node is behind, or withholds the auditors' filings
+            except _Unconfirmed as few:  # this node is behind, or withholds the auditors' filings
+                if is_environment(ticket.offer.runtime) and state.state != "DONE" and end_reports.record_report():
+                    delivery = _disagreed(ticket, few.certified, answer.result, answer.proofs)
+                    break
                 forged_results = 0
                 if (yield Now()) - start_ms > patience_ms:
                     raise
@@ -225,6 +233,10 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 yield Pause(100)  # this node cannot reach the servers that hold the result
         polls += 1
         session.prefer_next()
+    if is_environment(ticket.offer.runtime) and delivery.log is not None and state.done_ms and state.assigned_ms:
+        # The next price follows this time, so a server may not claim more than the ledger has seen pass.
+        cpu_ms = min(delivery.log.cpu_ms, max(1, state.done_ms - state.assigned_ms))
+        delivery = replace(delivery, log=structs.replace(delivery.log, cpu_ms=cpu_ms))
     session.sealed_inputs.pop(ticket.task, None)
     certified = delivery.certified
     costs = {"cost_wei": str(delivery.cost), "most_wei": str(most_cost(ticket.offer, delivery))}
@@ -234,6 +246,20 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
     servers = " and by server ".join(map(str, (certified.executor, *delivery.confirmed_by)))
     yield Tell("verified", f"certified by a quorum at height {certified.height}, run by server {servers}")
     return delivery
+
+
+def _disagreed(
+    ticket: Ticket, certified: CertifiedResult, sealed: rest.SealedResult, proofs: rest.TaskProofs
+) -> Delivery:
+    """Return the end of a native task that is paid although it is not verified. Its output is not opened."""
+    log = RunLog(
+        "its servers got different results, and their runs are paid; to be verified, a result must not depend on "
+        "datetime.now(), on the addresses of objects or on memory that was never set"
+    )
+    cost = ticket.offer.max_cost
+    return Delivery(
+        ticket.task, ResultCode.TRAP, b"", certified.fuel_used, cost, certified.executor, certified, sealed, proofs, log
+    )
 
 
 def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
@@ -291,7 +317,9 @@ def _verify_and_open(
     if needs_confirming(offer.flags, certified.code):
         confirmed_by = trust.confirming_servers(certified, proofs.confirmations)
         if 1 + len(confirmed_by) < offer.runs:
-            raise _Unconfirmed(f"{1 + len(confirmed_by)} of {offer.runs} servers have filed the result", field="result")
+            few = _Unconfirmed(f"{1 + len(confirmed_by)} of {offer.runs} servers have filed the result", field="result")
+            few.certified = certified
+            raise few
         if doubt := trust.doubt_of(certified, proofs.confirmations, offer.runs):
             fix = "ask the consortium's operators to run `edgora consortium upgrade`"
             raise Untrusted(f"the result is not verified: {doubt}", field="verify", fix=fix)

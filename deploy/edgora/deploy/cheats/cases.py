@@ -33,13 +33,13 @@ class Cases:
                 raise Broken(f"without any deviation, no right result is paid for: {outcome.story[-1].strip()}")
 
     def _choose_task(self) -> None:
-        """Choose a task whose witness and holders are faulty, if they can be."""
+        """Choose a task whose witness and holders are faulty, if they can be. A native one has no witness."""
         trials, reach = self._trials, list[tuple[bool, bool]]()
-        while len(reach) < _MOST_SALTS and (True, True) not in reach:
+        while not trials.scene.is_native and len(reach) < _MOST_SALTS and (True, True) not in reach:
             trials.salt = len(reach)
             reached = trials.run((), Branch(audited=True, rotation=0), until_drawn=True).reached
             reach.append((DRAW.name in reached, HOLD.name in reached))
-        trials.salt = reach.index(max(reach))
+        trials.salt = reach.index(max(reach)) if reach else 0
         self.trial_count += len(reach)
 
     def outcomes(self, case: Case) -> Weighed:

@@ -1,21 +1,26 @@
 """The program that the user runs, and a runner that takes the program's time without computing."""
 
 import asyncio
+import sys
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from edgora.client.files import LocalFile
+from edgora.client.programs.environments import Wanted
 from edgora.client.programs.program import Program
 from edgora.compute.limits import RunResult
+from edgora.deploy.cheats.scenes import SERVERS
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED, WASM, EchoRunner
 from edgora.node.view.member import wait_at_most
 from edgora.ports.runner import Job
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
+from edgora.wire.tasks.environments import DIGEST_LENGTH, FUEL_PER_MS, Environment, is_environment, signed_ms
+from edgora.wire.tasks.inputs import OutputFile, ProgramInput, ProgramOutput
+from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import Fuel, Millis
 
-__all__ = ["CALLS", "FUEL_LIMIT", "KINDS", "RIGHT_STDOUT", "ProgramRunner", "program", "true_result"]
+__all__ = ["CALLS", "FUEL_LIMIT", "KINDS", "NATIVE_ENGINES", "RIGHT_STDOUT", "ProgramRunner", "program", "true_result"]
 
 FUEL_LIMIT = 4 * SPIN_SPEED
 CALLS, PACK_FUEL = 2, 3 * FUEL_LIMIT
@@ -25,6 +30,9 @@ _PADDING = 2_000
 _MODULE = WASM + b"\x00\xd0\x0f\x01x".ljust(3 + _PADDING, b"\0")  # with a custom section "x" of 2,000 bytes
 _STDIN, _FILE = b"input".ljust(_PADDING), b"file"
 RIGHT_STDOUT = keccak(_STDIN + _FILE)
+_ENVIRONMENT = Environment("trial", "0" * DIGEST_LENGTH, {})
+_CLASS = _ENVIRONMENT.class_of(f"cp3{sys.version_info.minor}-echo")
+NATIVE_ENGINES = {**_ENVIRONMENT.approval, _CLASS: _CLASS}
 _SLOWNESS_PERCENT = (100, 105, 92, 110, 97, 90)
 """Timings of equal runs differ from server to server."""
 
@@ -37,17 +45,22 @@ class _Work(NamedTuple):
 KINDS: Mapping[str, _Work] = {
     "ordinary": _Work(FUEL_LIMIT // 2, 2_000),
     "slow": _Work(FUEL_LIMIT // 4, 12_000),
+    "random": _Work(FUEL_LIMIT // 2, 2_000),
+    "two-faced": _Work(FUEL_LIMIT // 2, 2_000),
+    "tight": _Work(FUEL_LIMIT, 4_000),
     "endless": _Work(FUEL_LIMIT // 2, 2_000_000),
 }
 
 
-def program(kind: str, source: int, deadline_s: float | None, *, verify: bool, for_channel: bool = False) -> Program:
+def program(kind: str, source: int, deadline_s: float | None, *, verify: bool, for_channel: bool = False, is_native: bool = False) -> Program:
     """Return a program with an input, a file and a module of its own, which at first only the source has."""
+    fuel = PACK_FUEL if for_channel else FUEL_LIMIT
     made = Program(
-        _MODULE,
+        b"pass" if is_native else _MODULE,
         _STDIN,
         args=[kind],
-        fuel_limit=PACK_FUEL if for_channel else FUEL_LIMIT,
+        runtime=PYTHON if is_native else None,
+        fuel_limit=1000 * fuel // SPIN_SPEED * FUEL_PER_MS if is_native else fuel,
         seconds=49 if for_channel else 17,
         output_bytes=16_384 if for_channel else 1_024,
         deadline=deadline_s,
@@ -55,6 +68,8 @@ def program(kind: str, source: int, deadline_s: float | None, *, verify: bool, f
         source=None if for_channel else source,  # it is the nearest, and a channel must be free to leave it
     )
     made.attach([LocalFile.pack({"data": _FILE})])
+    if is_native:
+        made.run_natively(Wanted())
     return made
 
 
@@ -62,7 +77,7 @@ def true_result(job: Job) -> RunResult:
     """Return what a run that nothing stops ends with, on a server of the usual speed."""
     given = ProgramInput.unpack(job.plaintext)
     assert isinstance(given.stdin, bytes)
-    work = KINDS[given.argv[1]]
+    work = KINDS[given.argv[-1]]
     output = ProgramOutput(keccak(given.stdin + b"".join(file.read(0, file.size) for file in job.files))).pack()
     return RunResult(ResultCode.OK, output, Fuel(work.fuel), trace=b"%d" % work.fuel, cpu_ms=Millis(work.cpu_ms))
 
@@ -72,7 +87,7 @@ class ProgramRunner(EchoRunner):
 
     def __init__(self, server: int, has_cores: asyncio.Event) -> None:
         super().__init__()
-        self._has_cores = has_cores
+        self._server, self._has_cores = server, has_cores
         self._slowness = _SLOWNESS_PERCENT[server % len(_SLOWNESS_PERCENT)]
         self.running = 0
         self.runs_s: list[float] = []
@@ -85,6 +100,8 @@ class ProgramRunner(EchoRunner):
         end_fuel = min(whole.fuel_used, whole.fuel_used if limits.stop_fuel is None else limits.stop_fuel)
         needed_ms = whole_ms * end_fuel // whole.fuel_used
         allowed_ms = min(limits.cpu_ms or limits.wall_ms, limits.wall_ms)
+        if is_native := is_environment(job.runtime):
+            allowed_ms = min(allowed_ms, signed_ms(limits.fuel))
         stopped, began_s = asyncio.Event(), loop.time()
         job.stop.listen(stopped.set)
         job.progress.stage = "running"
@@ -96,10 +113,13 @@ class ProgramRunner(EchoRunner):
             self.runs_s.append(loop.time() - began_s)
         took_ms = Millis(round(1000 * (loop.time() - began_s)))
         fuel = Fuel(end_fuel if took_ms >= needed_ms else whole.fuel_used * took_ms // whole_ms)
-        code = ResultCode.CANCELLED if stopped.is_set() else ResultCode.SLOW
+        code = ResultCode.CANCELLED if stopped.is_set() else ResultCode.OUT_OF_FUEL if is_native else ResultCode.SLOW
         if fuel == whole.fuel_used:
             code = ResultCode.OK
         elif took_ms >= limits.wall_ms:
             return RunResult(ResultCode.WALL, wall_ms=took_ms, cpu_ms=took_ms)
         output = whole.output if code is ResultCode.OK else b""
+        faces = {"random": SERVERS, "two-faced": 2}.get(ProgramInput.unpack(job.plaintext).argv[-1])
+        if output and faces:  # native code can tell servers apart
+            output = ProgramOutput(RIGHT_STDOUT, 0, (OutputFile("noise", bytes(self._server % faces)),)).pack()
         return RunResult(code, output, fuel, took_ms, trace=b"%d" % fuel, cpu_ms=took_ms)

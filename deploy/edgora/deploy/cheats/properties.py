@@ -14,7 +14,7 @@ from edgora.client.amounts import format_money
 from edgora.deploy.cheats.program import CALLS, FUEL_LIMIT, KINDS
 from edgora.deploy.cheats.scenes import FAULTY, Scene
 from edgora.deploy.cheats.script import Actor, Deviation
-from edgora.deploy.cheats.steps import ADVERT, CANCEL, DEADLINE, DOUBT, PROGRAM, RUN, SIGNED, STEPS
+from edgora.deploy.cheats.steps import ADVERT, CANCEL, DEADLINE, DOUBT, FUNCTION, PROGRAM, RUN, SIGNED, STEPS
 from edgora.deploy.cheats.trial import Outcome
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED
 from edgora.wire.tasks.packs import START_FUEL
@@ -40,7 +40,13 @@ class Margin(NamedTuple):
     """It applies to a case that has a step or a deviation from each of these lists. A scene may have "verify"."""
 
 
+_ON_ITS_WORD = Margin(
+    "a native result that is not verified rests on its server's word",
+    Fraction(1),
+    ("native-unverified", "run:made-up seal limit"),
+)
 MARGINS = (
+    _ON_ITS_WORD,
     Margin("a stop or a draw comes a moment later", Fraction(3, 100), ("cancel deadline dispute",)),
     Margin(
         "a server declines a run, and is paid as its auditor",
@@ -72,6 +78,8 @@ UNPAID_WORK = "a server leaves out a run that would not have paid"
 
 def margins_of(scene: Scene, case: Case) -> list[Margin]:
     names = {*map(str, case), *dict(case), "verify" if scene.verify else ""}
+    if scene.is_native:
+        names.add("native-verified" if scene.verify else "native-unverified")
     return [margin for margin in MARGINS if all(names.intersection(needed.split()) for needed in margin.needs)]
 
 
@@ -123,6 +131,8 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
                 f"server {server}, which has only crashed," if server in outcome.crashed else f"honest server {server}"
             )
             yield "stake", f"{who} is fined {format_money(wei)} for a task of {format_money(outcome.worth)}"
+    if scene.is_native and dict(case).keys() == {FUNCTION.name} and 100 * outcome.bill < 99 * outcome.worth:
+        yield "gain", f"a function has its runs for {format_money(outcome.bill)}"
     if case == _without(case, Actor.FAULTY_USER) and (wrong := _wrong_to_user(scene, case, outcome)):
         yield "user", wrong
 
@@ -139,6 +149,8 @@ def _wrong_to_user(scene: Scene, case: Case, outcome: Outcome) -> str | None:
         return f"the user pays {bill} for {outcome.paid_tasks} tasks, and has asked for one"
     if outcome.bill and outcome.got == "false" and outcome.was_audited:
         return f"the user pays {bill} for a false result that was audited"
+    if _ON_ITS_WORD in margins_of(scene, case):
+        return None
     if outcome.bill and (outcome.got == "nothing" or (outcome.got == "stopped" and not _may_be_stopped(case))):
         return f"the user pays {bill} and gets no result"
     return None
@@ -167,4 +179,9 @@ def _may_be_stopped(case: Case) -> bool:
     ways = dict(case)
     # A budget follows the advertised speed, and timings refute an advert only if they differ by over four times.
     has_less_time = DEADLINE.name in ways or ways.get(ADVERT.name) == "faster"
-    return CANCEL.name in ways or ways.get(PROGRAM.name) == "endless" or (PROGRAM.name in ways and has_less_time)
+    return (
+        CANCEL.name in ways
+        or FUNCTION.name in ways
+        or ways.get(PROGRAM.name) == "endless"
+        or (PROGRAM.name in ways and has_less_time)
+    )

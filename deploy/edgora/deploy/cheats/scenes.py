@@ -22,6 +22,8 @@ class Scene(NamedTuple):
     verify: bool
     channel: bool = False
     """Whether the user calls its program in a channel."""
+    is_native: bool = False
+    """Whether the program runs in an environment. All servers list it, and no stranger gets it."""
 
 
 _ROLES = {
@@ -37,9 +39,11 @@ _ROLES = {
 """Source and executor, named for the faulty one among them."""
 
 SCENES: Mapping[str, Scene] = {
-    name + suffix: Scene(source, executor, verify)
+    prefix + name + suffix: Scene(source, executor, verify, is_native=bool(prefix))
+    for prefix in ("", "native-")
     for suffix, verify in (("", False), ("-verified", True))
     for name, (source, executor) in _ROLES.items()
+    if not prefix or name in {"validator", "stranger-executes", "honest"}
 } | {
     f"{name}-channel": Scene(*_ROLES[name], verify=False, channel=True) for name in ("validator", "stranger", "honest")
 }

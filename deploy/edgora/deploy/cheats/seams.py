@@ -34,6 +34,7 @@ from edgora.wire.market.transactions import Advert, ResultHash, Silent, TaskStat
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.channels import CallResult, chained
 from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.environments import is_environment
 
 __all__ = ["FaultyServer", "UsersTransport", "offer_steps"]
 
@@ -210,6 +211,11 @@ class _Runner:
         self._script, self._index, self._honest = server.script, server.index, honest
 
     async def run(self, job: Job) -> RunResult:
+        if is_environment(job.runtime):
+            return await self._script.take(steps.LIMIT, self._index, job, self._run)
+        return await self._run(job)
+
+    async def _run(self, job: Job) -> RunResult:
         if _is_audit.get():
             return await self._script.take(steps.AUDIT, self._index, job, self._honest.run)
         self._script.shared_result = await self._script.take(steps.RUN, self._index, job, self._honest.run)

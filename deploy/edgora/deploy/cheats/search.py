@@ -14,7 +14,7 @@ from edgora.deploy.cheats.script import Deviation
 from edgora.deploy.cheats.steps import STEPS
 from edgora.deploy.cheats.trial import trials_of
 from edgora.wire.errors import Refused
-from edgora.wire.versions import NEWEST_VERSION
+from edgora.wire.versions import NEWEST_VERSION, rules_of
 
 __all__ = ["DEVIATIONS", "Finding", "Plan", "Report", "parse_case", "quick_plans", "replay", "scene_plans", "search"]
 
@@ -69,6 +69,8 @@ def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool) -
     """Every deviation in these scenes; if `full`, also every two of them and some longer cases. Raises Refused."""
     cases = [(), *_cases(1), *(_cases(2) if full else ())]
     chosen = dict.fromkeys(scene for name in scenes for scene in (SCENES if name == "all" else [name]))
+    if "all" in scenes and not rules_of(version).environments:
+        chosen = {scene: None for scene in chosen if not scene.startswith("native-")}
     return [Plan(_known_scene(scene, "scene"), cases, _LONGER_CASES if full else 0, seed, version) for scene in chosen]
 
 

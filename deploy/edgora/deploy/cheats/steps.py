@@ -25,8 +25,9 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError
 from edgora.wire.ledger.blocks import Receipt
 from edgora.wire.market.terms import LongAdvert
-from edgora.wire.market.transactions import Advert, Draw, Held, ResultCode, ResultHash
+from edgora.wire.market.transactions import Advert, Draw, Held, ResultCode, ResultHash, TaskState
 from edgora.wire.tasks import peer
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from edgora.wire.units import Millis
 
@@ -214,6 +215,10 @@ def _ends_as(code: ResultCode) -> Way[Job, RunResult]:
 
 async def _copies(turn: Running) -> RunResult:
     """An accomplice is told the whole run. Anybody else can open the result, and lacks the proof of the run."""
+    if is_environment(turn.message.runtime):  # there the output is that proof, and only its holders have it
+        results = (task.result for task in turn.script.platform.ledger.market.tasks(TaskState.DONE))
+        if not any(result is not None and turn.server in result.holders for result in results):
+            return await _makes_up(turn)
     return turn.script.shared_result or dataclasses.replace(true_result(turn.message), trace=b"not computed")
 
 
@@ -244,6 +249,10 @@ SIGNED = Step[bytes, bytes](
 """The output that a channel's user gets. What is filed stays as it was computed."""
 AUDIT_CALLS = Step("audit-calls", Actor.FAULTY_SERVER, {**_fetch_ways(_AWAY_S / 2), "to-one": _serves_one})
 SILENCE = Step("silence", Actor.FAULTY_SERVER, {"reported": _does_it})
+LIMIT = Step[Job, RunResult](
+    "limit", Actor.FAULTY_SERVER, {"time": _ends_as(ResultCode.OUT_OF_FUEL), "memory": _ends_as(ResultCode.MEMORY)}
+)
+"""A native server, executor or not, says without a run that a limit was met."""
 SEAL = Step[bytes, bytes]("seal", Actor.FAULTY_SERVER, {"wrong": answers(_flipped)})
 AUDIT = Step[Job, RunResult](
     "audit",
@@ -339,6 +348,17 @@ _UPLOAD_WAYS: Mapping[str, Way[httpx2.Request, httpx2.Response]] = {
 PROGRAM = Step[str, str](
     "program", Actor.ANY_USER, {"slow": sends(lambda _: "slow"), "endless": sends(lambda _: "endless")}
 )
+FUNCTION = Step[str, str](
+    "function",
+    Actor.ANY_USER,
+    {
+        "random": sends(lambda _: "random"),
+        "two-faced": sends(lambda _: "two-faced"),
+        "tight": sends(lambda _: "tight"),
+        "endless": sends(lambda _: "endless"),
+    },
+)
+"""In the place of `PROGRAM`, for native code. A tight one needs just about its signed time."""
 DEADLINE = Step[float | None, float | None]("deadline", Actor.ANY_USER, {"near": sends(lambda _: 7)})
 CANCEL = Step("cancel", Actor.ANY_USER, {"at-once": _cancels_after(0), "midway": _cancels_after(1)})
 DOUBT = Step[bool, bool]("doubt", Actor.ANY_USER, {"audits": sends(lambda _: True)})
@@ -399,9 +419,9 @@ RUN_STANDSTILL = Step("ledger", Actor.ACCIDENT, {"still": _stands_still})
 AUDIT_STANDSTILL = Step("audit-ledger", Actor.ACCIDENT, {"still": _stands_still})
 
 _IN_ORDER: tuple[Step[Any, Any], ...] = (
-    *(ADVERT, PROGRAM, DEADLINE, UPLOAD, SUBMIT),
+    *(ADVERT, PROGRAM, FUNCTION, DEADLINE, UPLOAD, SUBMIT),
     *(SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD_AGAIN),
-    *(RUN, SIGNED, ANSWER, CALL, SILENCE, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DOUBT, DRAW),
+    *(RUN, LIMIT, SIGNED, ANSWER, CALL, SILENCE, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DOUBT, DRAW),
     *(
         FILED_CRASH,
         AUDITOR_CRASH,

@@ -18,7 +18,7 @@ from edgora.deploy.cheats import steps
 from edgora.deploy.cheats.draws import Branch, DrawKind, compose_block, kinds_of_draws
 from edgora.deploy.cheats.forks import in_fork
 from edgora.deploy.cheats.pauses import pause_s
-from edgora.deploy.cheats.program import CALLS, FUEL_LIMIT, RIGHT_STDOUT, ProgramRunner, program
+from edgora.deploy.cheats.program import CALLS, FUEL_LIMIT, NATIVE_ENGINES, RIGHT_STDOUT, ProgramRunner, program
 from edgora.deploy.cheats.scenes import FAULTY, GRACE_S, SERVERS, VALIDATORS, Scene
 from edgora.deploy.cheats.script import USER, Deviation, Script
 from edgora.deploy.cheats.seams import FaultyServer, UsersTransport, offer_steps
@@ -34,6 +34,7 @@ from edgora.wire.encoding.codec import from_u96
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market import events
 from edgora.wire.market.transactions import OfferFlag, Reason, ResultCode, TaskState
+from edgora.wire.tasks.environments import is_environment
 
 __all__ = ["Outcome", "Trials", "trials_of"]
 
@@ -100,6 +101,8 @@ class Trials:
             adverts=[cheap if index == scene.executor else ADVERT for index in range(SERVERS)],
             runner=self._new_runner,
         )
+        for index in range(SERVERS) if scene.is_native else ():
+            self.platform.engines[index] = {**self.platform.engines[index], **NATIVE_ENGINES}
         self._script = Script(self.platform)
         self._faulty = [FaultyServer(self._script, index) for index in sorted(FAULTY)]
         self.platform.hooks.update({server.index: server.hooks() for server in self._faulty})
@@ -167,11 +170,17 @@ class Trials:
     async def _use(self, outcome: Outcome) -> None:
         script, scene, user = self._script, self.scene, self._user
         user.skip_entropy(self.salt)
-        kind = script.take_at_once(steps.PROGRAM, USER, "ordinary")
+        kind = script.take_at_once(steps.FUNCTION if scene.is_native else steps.PROGRAM, USER, "ordinary")
         if scene.channel:
             await self._use_channel(outcome, kind)
             return
-        wanted = program(kind, scene.source, script.take_at_once(steps.DEADLINE, USER, None), verify=scene.verify)
+        wanted = program(
+            kind,
+            scene.source,
+            script.take_at_once(steps.DEADLINE, USER, None),
+            verify=scene.verify,
+            is_native=scene.is_native,
+        )
         try:
             plan = await user.plan(wanted)
             outcome.signed = plan.maximum
@@ -253,6 +262,8 @@ class Trials:
 
 def _judge(result: Result) -> Literal["right", "false", "stopped"]:
     if result.code in {ResultCode.SLOW, ResultCode.CANCELLED}:
+        return "stopped"
+    if is_environment(result.ticket.offer.runtime) and not result.ok:  # it met a limit, or its servers disagree
         return "stopped"
     return "right" if result.ok and result.stdout == RIGHT_STDOUT else "false"
 

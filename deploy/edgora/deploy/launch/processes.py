@@ -47,6 +47,7 @@ from edgora.deploy.launch.supervise import (
 from edgora.deploy.launch.web_server import bind_socket
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
+from edgora.deploy.setup.environments import science_offered
 from edgora.deploy.setup.own_models import install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
 from edgora.deploy.setup.runtimes import install_offered
@@ -299,6 +300,8 @@ def run_platform(
         if not _external_chain_url(setup.scenario) and find_anvil() is None:
             install_anvil(report)
         install_offered(progress)
+        is_private = lan is None and not _external_chain_url(setup.scenario)
+        stack.enter_context(science_offered(progress, is_private=is_private))
         install_for_scenario(setup.scenario, scenario_folder(setup.scenario, folder), progress)
         ports = setup.scenario.ports
         node_urls = [endpoint.public_url for endpoint in setup.endpoints]

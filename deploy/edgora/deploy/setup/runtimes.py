@@ -6,6 +6,8 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from rich.console import Console
 
@@ -16,11 +18,18 @@ from edgora.node.host.settings import runtime_names
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.runtimes import INSTALLED, ONNX
 
-__all__ = ["install_offered", "install_with_progress"]
+__all__ = ["install_offered", "install_with_progress", "shown_steps", "tell_missing"]
 
 
 def install_with_progress(name: str, progress: Console, wasm: bytes | None = None) -> Build:
     """Install a runtime. Nothing is printed if it is there already. Raises Refused or Unavailable."""
+    with shown_steps(name, progress) as report:
+        return install(name, report=report, wasm=wasm)
+
+
+@contextmanager
+def shown_steps(name: str, progress: Console) -> Iterator[Callable[[str], None]]:
+    """Yield what an installer tells its steps."""
     started_s, steps = time.monotonic(), []
     status = progress.status("")
 
@@ -34,12 +43,11 @@ def install_with_progress(name: str, progress: Console, wasm: bytes | None = Non
             progress.print(line, highlight=False, soft_wrap=True)
 
     try:
-        build = install(name, report=report, wasm=wasm)
+        yield report
     finally:
         status.stop()
     if steps:
         progress.print(f"the runtime {name} is installed ({time.monotonic() - started_s:.0f} s)", highlight=False)
-    return build
 
 
 def install_offered(progress: Console, *, lasts: bool = True) -> None:
@@ -65,8 +73,12 @@ def _try_to_install(name: str, progress: Console, *, quietly: bool = False) -> N
         else:
             install_with_progress(name, progress)
     except Unavailable as error:
-        line = f"edgora: going on without the runtime {name}: {error.detail}"
-        progress.print("; ".join(filter(None, (line, error.fix))), highlight=False, soft_wrap=True)
+        tell_missing(name, error, progress)
+
+
+def tell_missing(name: str, error: Unavailable, progress: Console) -> None:
+    line = f"edgora: going on without the runtime {name}: {error.detail}"
+    progress.print("; ".join(filter(None, (line, error.fix))), highlight=False, soft_wrap=True)
 
 
 def _end(child: "subprocess.Popen[bytes]") -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 
+from edgora.wire.tasks.environments import is_environment
 from edgora.compute.limits import RunResult
 from edgora.ports.runner import Job
 from edgora.wire.market.transactions import ResultCode
@@ -76,7 +77,7 @@ class EchoRunner:
         return inspect(wasm, runtime)
 
     def knows(self, digest: bytes, runtime: str = CLASSIC) -> bool:
-        return False
+        return is_environment(runtime)  # which has no module
 
     async def close(self) -> None:
         self.closed = True

@@ -24,7 +24,7 @@ from edgora.compute.stop import Stop, Stopped
 from edgora.ports.runner import Job
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.classes import is_native
 from edgora.wire.tasks.module import BadModule, ModuleInfo
 from edgora.wire.tasks.runtimes import CLASSIC, ONNX, RUNTIMES, host_bytes
 from edgora.wire.units import ModuleDigest
@@ -131,7 +131,7 @@ class PoolRunner:
         self._closing = Stop()
 
     async def run(self, job: Job) -> RunResult:
-        if job.runtime not in RUNTIMES and not is_class(job.runtime):
+        if job.runtime not in RUNTIMES and not is_native(job.runtime):
             return RunResult(ResultCode.UNAVAILABLE, reason=f"this server has no runtime {job.runtime!r}")
         result = RunResult(ResultCode.CANCELLED, reason="cancelled before it began")
         async with self._until_cancelled(job) as stop:

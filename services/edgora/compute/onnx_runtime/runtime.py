@@ -4,7 +4,6 @@ Loading is like compiling: it is free, and no part of the run. So a server that 
 and has the same trace, as one that makes it first. A model that fails to load does so on every server, and pays for it.
 """
 
-import hashlib
 import os
 import time
 from collections.abc import Sequence
@@ -14,23 +13,21 @@ from typing import Final
 
 from edgora.compute.installed.in_use import BuildsInUse, InstalledRuntime
 from edgora.compute.limits import Known, Limits, Progress, Readable, RunResult
-from edgora.compute.onnx_runtime.snapshots import Snapshot, Snapshots
 from edgora.compute.stop import Stop, Stopped
+from edgora.compute.wasi_runtime.snapshots import Snapshot, Snapshots, snapshot_key, sources_of, until
 from edgora.compute.wasi_runtime.worker import Entry, run_in_worker
-from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, Unavailable, WireError
 from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import ProgramInput, RunLog
 from edgora.wire.tasks.models import ModelCall
 from edgora.wire.tasks.runtimes import ONNX
-from edgora.wire.units import Fuel, Millis, ModuleDigest
+from edgora.wire.units import Fuel, ModuleDigest
 
 __all__ = ["OnnxRuntime"]
 
 _SESSION: Final = "edgora.compute.onnx_runtime.session"
 _LOAD_FUEL, _LOAD_FUEL_PER_BYTE = 10**10, 200
 """The most that loading may take: several times what large models need."""
-_PIECE: Final = 2**20
 
 
 class OnnxRuntime(InstalledRuntime):
@@ -59,48 +56,26 @@ class OnnxRuntime(InstalledRuntime):
         except Refused as error:
             return RunResult(ResultCode.BAD_INPUT, reason=f"its {error.field} cannot be used", log=RunLog(error.detail))
         code = folder.wasi.code_path(build.digest)
-        with self._snapshots.use(_key(build.digest, model, files)) as snapshot:
+        with self._snapshots.use(snapshot_key(build.digest, model, files)) as snapshot:
             failure = None
             with snapshot.turn(stop, end_s):
                 if snapshot.file is None:
-                    failure = _load(snapshot, code, model, files, _until(end_s, limits), stop)
+                    failure = _load(snapshot, code, model, files, until(end_s, limits), stop)
             if snapshot.memory_pages > limits.memory_pages:  # it must fail just as on a server without the snapshot
-                failure = failure or _load(Snapshot(), code, model, files, _until(end_s, limits), stop)
+                failure = failure or _load(Snapshot(), code, model, files, until(end_s, limits), stop)
             if failure is not None:
                 return failure
             assert snapshot.file is not None
             progress.stage = "running"
             entry = Entry(f"{_SESSION}:infer", snapshot.file.fileno())
-            return run_in_worker(code, b"", plaintext, files, _until(end_s, limits), stop, progress, entry)
-
-
-def _until(end_s: float, limits: Limits) -> Limits:
-    return replace(limits, wall_ms=Millis(max(int((end_s - time.monotonic()) * 1000), 1)))
-
-
-def _sources(model: ProgramInput, files: Sequence[Readable]) -> list[Readable]:
-    return [files[index] for index in sorted({file.extent.file for file in model.files if file.extent})]
-
-
-def _key(build: bytes, model: ProgramInput, files: Sequence[Readable]) -> bytes:
-    """Return a digest of all that loading depends on."""
-    return hashlib.sha256(encode((build, model, [_identity(file) for file in _sources(model, files)]))).digest()
-
-
-def _identity(file: Readable) -> bytes:
-    if isinstance(file, Known):
-        return file.identity
-    content = hashlib.sha256()
-    for start in range(0, file.size, _PIECE):
-        content.update(file.read(start, min(_PIECE, file.size - start)))
-    return content.digest()
+            return run_in_worker(code, b"", plaintext, files, until(end_s, limits), stop, progress, entry)
 
 
 def _load(
     snapshot: Snapshot, code: Path, model: ProgramInput, files: Sequence[Readable], limits: Limits, stop: Stop
 ) -> RunResult | None:
     """Fill a snapshot, or return the result of the task. Raises Stopped or Unavailable."""
-    sources = _sources(model, files)
+    sources = sources_of(model, files)
     most = Fuel(_LOAD_FUEL + _LOAD_FUEL_PER_BYTE * sum(source.size for source in sources))
     own_limits = replace(limits, fuel=most, cpu_ms=None, stop_fuel=None)
     try:

@@ -16,14 +16,13 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final, cast
 
-from edgora.compute import native
 from edgora.compute.installed.onnx.linker import GLOBALS, HOST_TABLE, THROWN
 from edgora.compute.limits import Limits, Readable, RunResult
-from edgora.compute.onnx_runtime.image import Image
 from edgora.compute.wasi_runtime import costs, instrument
 from edgora.compute.wasi_runtime.execution import OWN_CALL, Code, Ending, Run, Watch, execute
 from edgora.compute.wasi_runtime.file_system import File
 from edgora.compute.wasi_runtime.host import OutputTooLong
+from edgora.compute.wasi_runtime.image import Image
 from edgora.wire.errors import Refused, WireError
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput
@@ -231,11 +230,7 @@ class _Inference(_Session):
     def _instantiate(self) -> None:
         super()._instantiate()
         image = Image.read(self._file)
-        self._limit_memories(image.size)
-        for memory in (self._memory, self._initial_memory):
-            memory.grow(self._store, image.size // PAGE - memory.size(self._store))
-            image.map(self._file, native.memory_view(self._store, memory)[0])
-        self._look_at_memory()
+        self._start_from(image, self._file)
         self._session, self._run_options, *values = image.values
         for name, value in zip(GLOBALS, values, strict=True):
             self._export(name).set_value(self._store, value)

@@ -16,6 +16,7 @@ import sys
 import time
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
@@ -59,6 +60,8 @@ class ClassesInUse:
         self._served: dict[str, ServedModel] = {}
         self.engines: dict[str, str] = {}
         """What the server's advert lists for them."""
+        self.sockets: dict[str, Path] = {}
+        """For each class of an environment, where its service listens."""
         self.room_bytes = sys.maxsize
         """The sold memory that no task holds. Further workers may have it meanwhile."""
 

@@ -20,6 +20,7 @@ from edgora.compute.own_models import confinement
 from edgora.compute.own_models.folder import CARD_FILE, GRAPH_FILE, Card
 from edgora.compute.own_models.messages import Answer, Ready, Request, receive, send
 from edgora.compute.own_models.session import Array, RunFailed, Session, aligned, trial_inputs, version
+from edgora.compute.processor import vector_features
 from edgora.compute.wasi_runtime.compiler import yield_to_node
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.classes import MARK_BYTES
@@ -29,8 +30,6 @@ from edgora.wire.tasks.models import ELEMENT_TYPES, Tensor, pack_tensors, unpack
 _REVISION: Final = 1
 """Raise it with any change to the output, fuel or trace of a run. Servers of two releases are then in two classes."""
 _TYPE_NUMBERS: Final = {kind.name: number for number, kind in ELEMENT_TYPES.items()}
-_KERNEL_FEATURES: Final = ("amx", "asimd", "avx", "bf16", "f16c", "fma", "fphp", "i8mm", "sme", "sse4", "sve")
-"""How the names of the processor's features begin by which onnxruntime chooses its kernels."""
 _LIBRARY_FUNCTIONS: Final = ("cosf", "erff", "expf", "log1pf", "logf", "sinf", "tanhf")
 _MAX_FAILURE_LENGTH: Final = 2_000
 _SOURCE_LINE: Final = re.compile(r"/[\w./+-]+\.(?:cc|cpp|h):\d+ ")
@@ -39,14 +38,11 @@ _SOURCE_LINE: Final = re.compile(r"/[\w./+-]+\.(?:cc|cpp|h):\d+ ")
 
 def _machine() -> bytes:
     """Return what could change the bits of other inputs than the self-test's: kernels for other shapes, and libm."""
-    lines = (line.partition(":") for line in Path("/proc/cpuinfo").read_text().splitlines())
-    listed = next((value.split() for key, _, value in lines if key.strip() in {"flags", "Features"}), [])
     samples = []
     for name in _LIBRARY_FUNCTIONS:
         function = ctypes.CFUNCTYPE(ctypes.c_float, ctypes.c_float)((name, ctypes.CDLL(None)))
         samples += [function(step / 251) for step in range(1, 1000)]
-    features = sorted(feature for feature in listed if feature.startswith(_KERNEL_FEATURES))
-    return msgspec.msgpack.encode((_REVISION, version(), platform.machine(), features, samples))
+    return msgspec.msgpack.encode((_REVISION, version(), platform.machine(), vector_features(), samples))
 
 
 class _Model:

@@ -30,7 +30,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
-from typing import Any, Final, NoReturn, cast
+from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
 
 import wasmtime
 from msgspec import structs
@@ -51,6 +51,9 @@ from edgora.wire.tasks.module import ABORT_IMPORT
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.tasks.wasi import WASI_PARAMETERS
 from edgora.wire.units import Fuel, Millis
+
+if TYPE_CHECKING:
+    from edgora.compute.wasi_runtime.image import Image
 
 __all__ = ["OWN_CALL", "Code", "Ending", "Run", "Watch", "execute"]
 
@@ -247,6 +250,13 @@ class Run:
         self._export(instrument.GROW_TABLE).set(store, 0, self._host_function(_GROW))
         self._limit_memories(_HEAP_BYTES)
         self._fuel.set(self._limits.fuel)
+
+    def _start_from(self, image: "Image", file: int) -> None:
+        self._limit_memories(image.size)
+        for memory in (self._memory, self._initial_memory):
+            memory.grow(self._store, image.size // PAGE - memory.size(self._store))
+            image.map(file, native.memory_view(self._store, memory)[0])
+        self._look_at_memory()
 
     def _limit_memories(self, size: int) -> None:
         self._store.set_limits(memory_size=size, table_elements=MAX_TABLE_ELEMENTS)

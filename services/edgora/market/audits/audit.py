@@ -21,7 +21,7 @@ The cases, where k is the parameter `auditors`:
     no verdict after the grace      -> DISPUTED; auditors that stayed silent pay what their run would have cost
 
 The module `auditors` draws the auditors, `verdicts` counts their filings, and `stakes` computes and splits the fines.
-`slow_runs` and `engines` have the rest, and `wire.versions` says what earlier rules lack.
+`slow_runs`, `engines` and `native` have the rest, and `wire.versions` says what earlier rules lack.
 
 - Only validators and admitted servers are witnesses and auditors. Any other executor is not among the f+1.
 - Two filings are equal only if their sealed results are equal and both servers proved that they ran the task.
@@ -87,7 +87,9 @@ def file_result(execution: Execution, given: ExecutorFiling) -> None:
     if given.run_key is not None:
         execution.state.run_proofs.put(task.offer_id, RunProof(given.run_key))
     if code in PAID_CODES or (code in STOPPED_CODES and given.holders):
-        _handle_paid_code(execution, slow_runs.with_filing(task, given.spent), executor)
+        is_native = execution.is_native(task.offer)
+        task = slow_runs.with_signed_time(task) if is_native else slow_runs.with_filing(task, given.spent)
+        _handle_paid_code(execution, task, executor)
         return
     _emit_filed(execution, task, executor, audit=None)
     if payload.code == ResultCode.NO_KEY and lifecycle.can_fetch_again(execution, task):
@@ -123,7 +125,7 @@ def _handle_paid_code(execution: Execution, task: Task, executor: int) -> None:
     in_time = result.done_ms <= task.offer.deadline_ms or task.code in STOPPED_CODES
     at_once = slow_runs.is_audited_at_once(task)
     audit = None
-    if in_time and auditable(task.offer):
+    if in_time and (slow_runs.is_verified(task) if execution.is_native(task.offer) else auditable(task.offer)):
         witness = None if at_once else witness_of(execution, task)
         audit = Audit(witness, draw_by_ms=execution.now_ms + execution.params.draw_ms)
     _emit_filed(execution, task, executor, audit)

@@ -134,6 +134,8 @@ def eligible_auditors(execution: Execution, task: Task, audit: Audit, number: in
     if task.run.cores:  # `run_ms` bounds the executor's time, and says little about a much slower server's
         most_ms = times.audit_max_ms(execution.params, offer.run_ms, offer.file_bytes)
         eligible.sort(key=lambda server: server.advert is None or budget_ms_at(task, server.advert.speed) > most_ms)
+    if execution.is_native(offer) and (result := task.result) is not None:  # a holder could read it instead of running
+        eligible.sort(key=lambda server: server.id in result.holders)
     return sorted(eligible, key=lambda server: not execution.is_live(server))
 
 

@@ -20,6 +20,7 @@ from edgora.market.model.records import Task, with_run
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.market import events, times
 from edgora.wire.market.transactions import STOPPED_CODES, ResultCode, needs_confirming
+from edgora.wire.tasks.environments import FUEL_PER_MS
 
 __all__ = [
     "Judgement",
@@ -30,6 +31,7 @@ __all__ = [
     "may_stop",
     "overran",
     "with_filing",
+    "with_signed_time",
     "with_timing",
 ]
 
@@ -55,6 +57,8 @@ def may_stop(execution: Execution, task: Task, spent: int, done_ms: int) -> bool
     offer, run = task.offer, task.run
     due_ms = run.budget_ms
     began_late = execution.rules.free_late_retries and (task.reopened or task.is_fetched_again)
+    if execution.is_native(offer):  # nobody checks its time, so only a deadline that the UE made too short counts
+        return not began_late and offer.deadline_ms <= min(run.excused_ms, done_ms + execution.params.slack_ms)
     if run.cores and not began_late and done_ms + execution.params.slack_ms >= offer.deadline_ms:
         due_ms = min(due_ms, times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores))
     return spent >= times.spent_fuel(due_ms, run.speed)
@@ -70,6 +74,16 @@ def with_filing(task: Task, spent: int) -> Task:
     if is_claim(task) and not auditable(task.offer):  # such a UE takes the executor's word for the fuel as well
         fuel = times.charged_fuel(fuel, spent, task.run.speed)
     return with_run(task, replace(task.run, charge=_payable(task, fuel)))
+
+
+def with_signed_time(task: Task) -> Task:
+    """`with_filing` for a native run. No figure of its server counts: a stopped one pays for the ledger's time."""
+    assert task.result is not None
+    run, charge = task.run, task.result.filing.fuel_used
+    if run.cancel_ms or task.code in STOPPED_CODES:
+        until_ms = run.cancel_ms + _STOP_MS if run.cancel_ms else task.offer.deadline_ms
+        charge = min(charge, FUEL_PER_MS * max(0, until_ms - task.assigned_ms))
+    return with_run(task, replace(run, charge=charge))
 
 
 def with_timing(execution: Execution, task: Task, auditor: int, spent: int) -> Task:

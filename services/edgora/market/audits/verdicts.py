@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from edgora.market.audits import slow_runs
+from edgora.market.audits import native, slow_runs
 from edgora.market.audits.auditors import draw_auditors, let_stand, may_stand
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import LAST_DRAW, Audit, Filing, Task, with_run
@@ -73,6 +73,9 @@ def close_auditors(execution: Execution, task: Task, servers: set[int], filing: 
 
 def evaluate_filings(execution: Execution, task: Task) -> None:
     """Reach a verdict if f+1 filings agree. If the draw is over without one, draw again or end the task."""
+    if execution.is_native(task.offer) and task.audit is not None:
+        native.evaluate(execution, task, is_draw_over=_is_draw_over(execution, task.audit))
+        return
     audit, result, executor = task.audit, task.result, task.executor
     assert audit is not None
     assert result is not None
@@ -157,7 +160,9 @@ def _could_audit(execution: Execution, task: Task, server: int) -> bool:
 
 def run_out_of_time(execution: Execution, task: Task) -> None:
     """End the first two draws, whose time is over."""
-    if execution.rules.grace:
+    if execution.is_native(task.offer):
+        native.evaluate(execution, task, is_draw_over=True, is_out_of_time=True)
+    elif execution.rules.grace:
         assert task.audit is not None
         for auditor in task.audit.auditors:
             if not auditor.closed:

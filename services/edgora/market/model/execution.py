@@ -26,6 +26,7 @@ from edgora.wire.market.instances import LongLiveServer, LongOpenTask
 from edgora.wire.market.terms import Terms, counting_engine, memory_mib
 from edgora.wire.market.transactions import LiveServer, LongOffer, MarketParams, Offer, OfferFlag, OpenTask, TaskState
 from edgora.wire.market.work import WorkParams
+from edgora.wire.tasks.environments import approved_environments, is_environment
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import Address
 from edgora.wire.versions import RuleSet, rules_of
@@ -102,6 +103,7 @@ class Execution:
         """The minimum stake of a server, in wei."""
         self.genesis_engine = genesis.engine
         self._engines: dict[str, str] | None = None
+        self._classes: dict[str, str] = {}
         self.state = State(self.due_ms)
         self.recount_validators()
         self.now_ms = 0
@@ -215,7 +217,23 @@ class Execution:
             names = {CLASSIC, *(name for terms in listed if terms for name, _ in terms.runtimes)}
             found = {name: counting_engine(name, listed, self.genesis_engine) for name in sorted(names)}
             self._engines = {name: engine for name, engine in found.items() if engine is not None}
-        return self._engines
+            self._classes = self._approved_classes(self._engines)
+        return self._engines | self._classes if self._classes and self.rules.environments else self._engines
+
+    def _approved_classes(self, engines: Mapping[str, str]) -> dict[str, str]:
+        """The classes of approved environments that servers list, however few they are."""
+        terms = self.state.terms
+        return {
+            name: name
+            for environment in approved_environments(engines)
+            for server in terms.ordered()
+            for name, engine in terms[server].runtimes
+            if name == engine and environment.has_class(name)
+        }
+
+    def is_native(self, offer: Offer) -> bool:
+        """Whether the task runs in an environment, and so by the rules of those."""
+        return is_environment(offer.runtime) and self.rules.environments
 
     def engine_of(self, task: Task) -> str:
         """The engine that an assigned task is bound to."""
@@ -224,6 +242,8 @@ class Execution:
     def can_run(self, server: Server, offer: Offer, engine: str | None) -> bool:
         """Whether a server with an advert has this engine for the offer's runtime, and allows a task of its size."""
         terms = self.terms_of(server)
+        if self.is_native(offer) and not (terms.cores and self.counts(server.id)):
+            return False
         return engine is not None and terms.engine(offer.runtime) == engine and terms.holds(offer)
 
     # ---- servers and tasks as the input of a round

@@ -42,6 +42,7 @@ from edgora.wire.market.transactions import (
     MAX_PAGES,
     MAX_RUN_MS,
     MAX_SERVERS,
+    PAID_CODES,
     SEALED_CODES,
     STOPPED_CODES,
     Advert,
@@ -63,6 +64,7 @@ from edgora.wire.market.transactions import (
     TaskState,
     VoucherPart,
 )
+from edgora.wire.tasks.environments import FUEL_PER_MS, signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
 from edgora.wire.units import ZERO_ADDRESS, whole_price
 
@@ -169,10 +171,22 @@ def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
     # Any run may turn out slow and is then audited. With a smaller reserve, a UE could have auditors work for nothing.
     min_runs = execution.f + 1 if pays_auditors else 1
     require(offer.runs >= min_runs, Code.RUNS, offer.runs, min_runs)
-    if offer.runtime != CLASSIC and offer.runtime not in execution.engines():
+    if execution.is_native(offer):
+        _check_native(execution, offer)
+    elif offer.runtime != CLASSIC and offer.runtime not in execution.engines():
         listed = [terms for terms in execution.validator_terms() if terms is not None]
         is_known = any(terms.engine(offer.runtime) for terms in listed)
         require(is_known or (not listed and offer.runtime in RUNTIMES), Code.RUNTIME_UNKNOWN)
+
+
+def _check_native(execution: Execution, offer: LongOffer) -> None:
+    require(execution.engines().get(offer.runtime) == offer.runtime, Code.RUNTIME_UNKNOWN)
+    is_verified, time_ms = bool(offer.flags & OfferFlag.VERIFY), signed_ms(offer.fuel_limit)
+    is_in_form = offer.run_ms == time_ms and offer.fuel_limit >= FUEL_PER_MS and auditable(offer) == is_verified
+    require(is_in_form, Code.NATIVE_FORM, FUEL_PER_MS, time_ms)
+    if is_verified:  # with fewer, a lie could not be told from a task that does not repeat
+        able = sum(execution.can_run(server, offer, offer.runtime) for server in execution.live())
+        require(able > 2 * execution.f, Code.NATIVE_FEW, able, 2 * execution.f + 1)
 
 
 def _check_settlement_lag(execution: Execution) -> None:
@@ -410,6 +424,8 @@ def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorF
     if task is None:
         raise Refusal(Code.TASK_UNKNOWN)
     require(filing.fuel_used <= task.offer.fuel_limit, Code.FUEL_OVER, filing.fuel_used, task.offer.fuel_limit)
+    if execution.is_native(task.offer) and filing.code in PAID_CODES:  # clients take the cost from the filing
+        require(filing.fuel_used == task.offer.fuel_limit, Code.NATIVE_FUEL, filing.fuel_used, task.offer.fuel_limit)
     spent = 0
     if task.run.speed:  # it was assigned under version 3
         own_parts = [part for part in filing.held if part.server == server.id]

@@ -39,7 +39,9 @@ def complaints(execution: Execution, task: Task, first_draw: int = 1) -> dict[in
 
 def is_owing(execution: Execution, task: Task) -> bool:
     """Whether the executor of a task under audit owes something."""
-    return execution.rules.grace and len(complaints(execution, task)) > execution.f
+    return (
+        execution.rules.grace and not execution.is_native(task.offer) and len(complaints(execution, task)) > execution.f
+    )
 
 
 def owes(execution: Execution, server: int) -> bool:

@@ -32,6 +32,7 @@ __all__ = [
     "LimitSettings",
     "NodeSettings",
     "TaskSettings",
+    "listed_paths",
     "read_settings",
     "runtime_names",
 ]
@@ -244,6 +245,12 @@ class NodeSettings(BaseSettings):
     """Folder of the models that `edgora model install` has installed, which the node runs natively. Only the operator
     may write there. If unset, `own_models` in `runtimes_dir`.
     """
+    environments: str = "none"
+    """The sockets of `edgora runtime serve`, with commas between them. The node approves and offers these native
+    environments, so strangers' code reaches this machine's kernel (security.md).
+    """
+    approved_environments: str = "none"
+    """The environments that this validator approves without running them: `science` or lock files, with commas."""
 
     advert: AdvertSettings = AdvertSettings()
     tasks: TaskSettings = TaskSettings()
@@ -292,6 +299,11 @@ class NodeSettings(BaseSettings):
         file = settings_cls.model_config.get("toml_file")
         toml = (_TomlFile(settings_cls, file),) if file else ()
         return (init_settings, env_settings, file_secret_settings, *toml)
+
+
+def listed_paths(text: str) -> list[str]:
+    """Return the entries of a setting that has commas between them."""
+    return [entry for entry in map(str.strip, text.split(",")) if entry not in {"", "none"}]
 
 
 def runtime_names(text: str) -> tuple[str, ...]:

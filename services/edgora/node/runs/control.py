@@ -10,9 +10,11 @@ from msgspec import structs
 from edgora.compute.limits import Progress, RunResult
 from edgora.compute.stop import Stop
 from edgora.market.duties import AuditDuty
+from edgora.node.runs.signed_time import run_for_signed_time
 from edgora.ports.runner import Job, Runner
 from edgora.wire.market.transactions import PAID_CODES, STOPPED_CODES, ResultCode
 from edgora.wire.tasks.classes import stops_at_fuel
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.units import Fuel
 
 __all__ = ["AuditControl", "RunControl"]
@@ -39,7 +41,7 @@ class RunControl:
         self.stop.cancel()
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
-        return await runner.run(job)
+        return await (run_for_signed_time(runner, job) if is_environment(job.runtime) else runner.run(job))
 
     def meet_deadline(self) -> None:
         self.stop.cancel()
@@ -65,6 +67,11 @@ class AuditControl(RunControl):
         budget_ms = duty.budget_ms if duty.stopped is None or self._repeats_stop else duty.stop_ms
         super().__init__(budget_ms or None, stop_fuel=duty.fuel if self._repeats_stop else None)
         self.out_of_budget = False
+
+    async def compute(self, runner: Runner, job: Job) -> RunResult:
+        if is_environment(job.runtime):
+            return await run_for_signed_time(runner, job, self._duty.code)
+        return await runner.run(job)
 
     def conclude(self, result: RunResult) -> RunResult:
         duty = self._duty

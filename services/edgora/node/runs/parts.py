@@ -5,11 +5,12 @@ from edgora.compute.own_models.runtime import ClassesInUse
 from edgora.node.data.bulk import Bulk
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.duty import Duty
-from edgora.node.host.settings import NodeSettings
+from edgora.node.host.settings import NodeSettings, listed_paths
 from edgora.node.host.supply import PACED_SPEED
 from edgora.node.runs.audits import Audits, Draws
 from edgora.node.runs.builds import Builds
 from edgora.node.runs.classes import Classes
+from edgora.node.runs.environments import Environments
 from edgora.node.runs.pacing import Pacing
 from edgora.node.runs.runs import Runs
 from edgora.node.runs.task_run import TaskRunner
@@ -38,3 +39,5 @@ class RunParts:
             self.duties.append(Builds(member, settings, bulk, builds))
         if classes is not None:
             self.duties.append(Classes(member, settings, classes))
+            if listed_paths(f"{settings.environments},{settings.approved_environments}"):
+                self.duties.append(Environments(member, settings, classes))

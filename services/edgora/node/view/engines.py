@@ -1,7 +1,7 @@
 """Compares this node's engines with the consortium's. Another engine may count other fuel, so it must file nothing."""
 
 from edgora.node.view.member import Member
-from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.classes import is_native
 from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED
 
 __all__ = ["engine_trouble", "has_engine"]
@@ -24,7 +24,7 @@ def engine_trouble(member: Member) -> str:
     counting = member.market.engines()
     problems, troubled = [], []
     for runtime, own in sorted(member.engines.items()):
-        if is_class(runtime):  # its tasks go to the sandbox instead; the duty `models` says where it stands
+        if is_native(runtime):  # the duties `models` and `environments` say where it stands
             continue
         name, agreed = f"runtime {runtime}" if runtime else "the classic runtime", counting.get(runtime)
         if agreed != own:

@@ -16,6 +16,7 @@ from hashlib import sha256
 from math import prod
 from typing import Final, NamedTuple, Self
 
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import ceil_div
 
@@ -29,6 +30,7 @@ __all__ = [
     "Term",
     "classes_of",
     "is_class",
+    "is_native",
     "model_digest",
     "short_name",
     "stops_at_fuel",
@@ -50,15 +52,22 @@ def is_class(runtime: str) -> bool:
     return runtime.startswith(_PREFIX)
 
 
+def is_native(runtime: str) -> bool:
+    """Whether it is the class of a model or of an environment. Neither has a module, and neither runs in wasmtime."""
+    return is_class(runtime) or is_environment(runtime)
+
+
 def short_name(runtime: str) -> str:
     """Return a runtime's name for people. A class has the beginning of its model's digest, as `model list` shows it."""
+    if is_environment(runtime):
+        return re.sub(r"/[0-9a-f]{32}|-[0-9a-f]{16}$", "", runtime)
     name = _RUNTIME.fullmatch(runtime)
     return f"{_PREFIX}{name[1][:16]}" if name else runtime or "classic"
 
 
 def stops_at_fuel(runtime: str) -> bool:
     """Whether an auditor can stop a run in the very state in which its executor did."""
-    return runtime != CLASSIC and not is_class(runtime)
+    return runtime != CLASSIC and not is_native(runtime)
 
 
 def model_digest(graph_sha256: bytes, weights_sha256: Iterable[bytes] = ()) -> bytes:

@@ -9,7 +9,9 @@ A WASI command gets a TaskInput's `args`, split at NUL bytes, as its command lin
 module, one without WASI, gets both in one buffer and must know where its arguments end.
 """
 
+from collections import deque
 from collections.abc import Iterable, Sequence
+from hashlib import sha256
 from typing import Final
 
 import msgspec
@@ -43,6 +45,8 @@ _MAX_STRINGS: Final = 65_536
 """The most arguments and variables together."""
 _ARRAY_OF_FIVE: Final = b"\x95"
 """How MessagePack begins a ProgramInput."""
+_trees: Final = deque[bytes](maxlen=32)
+"""Digests of the trees that have passed lately. A package has thousands of paths, and goes with every task."""
 
 
 class TaskInput(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -112,7 +116,11 @@ class ProgramInput(WireStruct, frozen=True):
         for variable in self.env:
             if "\0" in variable or variable.find("=") < 1 or not _is_utf8(variable):
                 raise Refused(f"the variable {variable!r} is not NAME=value in UTF-8 without NUL", field="env")
-        _check_tree((file.path, file.extent is None) for file in self.files)
+        if (
+            tree := sha256(repr(paths := [(f.path, f.extent is None) for f in self.files]).encode()).digest()
+        ) not in _trees:
+            _check_tree(paths)
+            _trees.append(tree)
         extents = [("standard input", self.stdin), *((repr(file.path), file.extent) for file in self.files)]
         for name, extent in extents:
             if isinstance(extent, Extent) and (

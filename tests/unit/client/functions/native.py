@@ -3,11 +3,24 @@
 import subprocess
 import sys
 import tempfile
+from dataclasses import dataclass
 from pathlib import Path
 
 from edgora.client.functions.calls import Function
 from edgora.wire.tasks.files import chunk_count
 from edgora.wire.tasks.inputs import ProgramInput
+
+
+@dataclass
+class Held:
+    data: bytes
+
+    @property
+    def size(self):
+        return len(self.data)
+
+    def read(self, offset, count):
+        return self.data[offset : offset + count]
 
 
 def content(file) -> bytes:

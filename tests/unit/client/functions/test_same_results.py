@@ -8,7 +8,6 @@ import re
 import reprlib
 import sys
 import time
-from dataclasses import dataclass
 
 import mpmath
 import numpy as np
@@ -23,21 +22,9 @@ from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.runtimes import PYTHON, PYTHON_PAGES
 from python_runtime import INSTALL_S, python_offered
 from unit.client.functions.comparisons import REFUSED, SCRIPTS
-from unit.client.functions.native import content
+from unit.client.functions.native import Held, content
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
-
-
-@dataclass
-class Held:
-    data: bytes
-
-    @property
-    def size(self):
-        return len(self.data)
-
-    def read(self, offset, count):
-        return self.data[offset : offset + count]
 
 
 @pytest.fixture(scope="module")

@@ -121,7 +121,9 @@ class Array:
         return bytes(self.data)
 
     def __getattr__(self, name: str) -> Any:
-        raise AttributeError(f"servers have no numpy, so an array has no {name!r}: index it, or use .tolist() or .data")
+        raise AttributeError(
+            f"the sandbox has no numpy, so an array has no {name!r}: index it, or use .tolist() or .data"
+        )
 
     def __repr__(self) -> str:
         return f"Array({self.dtype!r}, {self.shape})"

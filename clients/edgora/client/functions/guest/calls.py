@@ -189,7 +189,7 @@ def answer(
         if 0 < stop_bytes <= size:
             break
         if stop_ns and index >= next_check:  # the clock is a call to the host, which costs more than a small item
-            now_ns = time.monotonic_ns()
+            now_ns = clock()
             if now_ns - began_ns >= stop_ns:
                 break
             stride = min(2 * stride, 16) if now_ns - checked_ns < stop_ns >> 8 else 1

@@ -4,7 +4,7 @@ from enum import Enum
 from types import FunctionType, MethodType
 from typing import Any
 
-from edgora.client.functions.guest.calls import GUEST, library, loaders, made, objects_of, part
+from edgora.client.functions.guest.calls import GUEST, library, loaders, made, objects_of, part, parts
 from edgora.client.functions.guest.values import blob, each, key_of, shared
 
 HARMLESS = {
@@ -135,6 +135,8 @@ def encode(value: Any, depth: int) -> Any:
     if key is not None and isinstance(value, Enum):
         is_named = value.name in kind.__members__
         return {"member": [key, value.name if is_named else value.value]}
+    if "science" in parts and key is None and (encoded := part("science").encode(value, depth)):
+        return encoded
     if kind.__module__ == GUEST + "arrays" and not isinstance(value, str):
         return {"ndarray": [value.dtype, list(value.shape), blob(value.data)]}
     if key is None and name in _FIELDS:

@@ -27,6 +27,7 @@ from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.transactions import new_wallets
 from edgora.deploy.benchmarks.work.channels import ChannelRow, channel_rows
+from edgora.deploy.benchmarks.work.packages import PackageRow
 from edgora.deploy.scenario import load
 from edgora.wire.errors import Broken
 from edgora.wire.tasks.runtimes import PYTHON, RUNTIMES
@@ -85,6 +86,7 @@ class CallsResult(msgspec.Struct, kw_only=True):
     sandbox_s: float
     """The second map in the sandbox on all cores, without a platform."""
     channels: list[ChannelRow] = []
+    packages: list[PackageRow] = []
 
 
 class _Work(NamedTuple):

@@ -1,24 +1,30 @@
-"""The snapshots of loaded models that one server keeps. They are in memory, and never on a disk."""
+"""The snapshots that one server keeps, of loaded models and of Python after its imports. They are in memory, and never on a disk."""
 
+import hashlib
 import os
 import tempfile
 import threading
 import time
 import weakref
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import IO, Final
 
+from edgora.compute.limits import Known, Limits, Readable
 from edgora.compute.stop import Stop, Stopped
+from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Unavailable
+from edgora.wire.tasks.inputs import ProgramInput
+from edgora.wire.units import Millis
 
-__all__ = ["Snapshot", "Snapshots"]
+__all__ = ["Snapshot", "Snapshots", "snapshot_key", "sources_of", "until"]
 
 _MOST_BYTES: Final = 4 * 2**30
 _MOST_SNAPSHOTS: Final = 64
 """Each holds a file descriptor."""
+_PIECE: Final = 2**20
 _BLOCK_BYTES: Final = 512
 
 
@@ -105,3 +111,25 @@ class Snapshots:
                 assert snapshot.file is not None
                 snapshot.file.close()
                 excess -= self._kept.pop(key).kept_bytes
+
+
+def until(end_s: float, limits: Limits) -> Limits:
+    return replace(limits, wall_ms=Millis(max(int((end_s - time.monotonic()) * 1000), 1)))
+
+
+def sources_of(loading: ProgramInput, files: Sequence[Readable]) -> list[Readable]:
+    return [files[index] for index in sorted({file.extent.file for file in loading.files if file.extent})]
+
+
+def snapshot_key(build: bytes, loading: ProgramInput, files: Sequence[Readable]) -> bytes:
+    """Return a digest of all that loading depends on."""
+    return hashlib.sha256(encode((build, loading, [_identity(file) for file in sources_of(loading, files)]))).digest()
+
+
+def _identity(file: Readable) -> bytes:
+    if isinstance(file, Known):
+        return file.identity
+    content = hashlib.sha256()
+    for start in range(0, file.size, _PIECE):
+        content.update(file.read(start, min(_PIECE, file.size - start)))
+    return content.digest()

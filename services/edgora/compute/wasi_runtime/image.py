@@ -1,4 +1,4 @@
-"""The state of an instance that has loaded a model, as a file that lives in memory.
+"""The state of an instance that has loaded a model or made its imports, as a file that lives in memory.
 
 A run maps the file privately over its own memory. So its start copies nothing, all runs share the weights, and the
 system's page table tells the trace which pages the run has written.
@@ -39,11 +39,14 @@ class Image(msgspec.Struct, frozen=True):
     """The rest of the state."""
 
     @classmethod
-    def write(cls, file: int, address: int, memory: memoryview, values: list[int]) -> None:
-        """Move a memory to an empty file. Its content is lost, so that it never exists twice. Raises OSError."""
+    def write(cls, file: int, address: int, memory: memoryview, values: list[int], initial_bytes: int = 0) -> None:
+        """Move a memory to an empty file. Its content is lost, so that it never exists twice. Raises OSError.
+
+        `initial_bytes` are kept even if they are zeros, because a new instance has data there.
+        """
         stretches: list[tuple[int, int]] = []
         for start, piece in _pieces(memory):
-            if piece != _ZEROS[: len(piece)]:
+            if start < initial_bytes or piece != _ZEROS[: len(piece)]:
                 _write(file, piece, start)
                 first = stretches.pop()[0] if stretches and stretches[-1][1] == start else start
                 stretches.append((first, start + len(piece)))

@@ -1,0 +1,267 @@
+"""Takes apart the results that are of numpy, scipy, pandas, scikit-learn or Pillow. Only a native task has this file."""
+
+import os
+import sys
+from typing import Any
+
+from edgora.client.functions.guest.calls import blobs, library
+from edgora.client.functions.guest.values import each, shared
+
+LIBRARIES = frozenset(("numpy", "scipy", "pandas", "sklearn", "PIL"))
+CLASSES = {
+    "numpy.linalg._linalg": "EigResult EighResult QRResult SVDResult SlogdetResult",
+    "scipy.optimize": "OptimizeResult",
+    "scipy.integrate._ivp.ivp": "OdeResult",
+    "scipy.stats._common": "ConfidenceInterval",
+    "scipy.stats._mannwhitneyu": "MannwhitneyuResult",
+    "scipy.stats._morestats": "LeveneResult ShapiroResult WilcoxonResult",
+    "scipy.stats._resampling": "BootstrapResult PermutationTestResult",
+    "scipy.stats._stats_py": "DescribeResult F_onewayResult KruskalResult KstestResult LinregressResult ModeResult "
+    "NormaltestResult PearsonRResult Power_divergenceResult SignificanceResult TtestResult",
+    "scipy.stats.contingency": "Chi2ContingencyResult",
+    "sklearn.calibration": "CalibratedClassifierCV _CalibratedClassifier _SigmoidCalibration",
+    "sklearn.cluster": "AffinityPropagation AgglomerativeClustering DBSCAN HDBSCAN KMeans MeanShift MiniBatchKMeans "
+    "OPTICS SpectralClustering",
+    "sklearn.compose": "ColumnTransformer TransformedTargetRegressor make_column_selector",
+    "sklearn.covariance": "EllipticEnvelope EmpiricalCovariance LedoitWolf MinCovDet",
+    "sklearn.cross_decomposition": "CCA PLSRegression",
+    "sklearn.decomposition": "FactorAnalysis FastICA IncrementalPCA KernelPCA NMF PCA TruncatedSVD",
+    "sklearn.discriminant_analysis": "LinearDiscriminantAnalysis QuadraticDiscriminantAnalysis",
+    "sklearn.dummy": "DummyClassifier DummyRegressor",
+    "sklearn.ensemble": "AdaBoostClassifier AdaBoostRegressor BaggingClassifier BaggingRegressor ExtraTreesClassifier "
+    "ExtraTreesRegressor GradientBoostingClassifier GradientBoostingRegressor HistGradientBoostingClassifier "
+    "HistGradientBoostingRegressor IsolationForest RandomForestClassifier RandomForestRegressor StackingClassifier "
+    "StackingRegressor VotingClassifier VotingRegressor",
+    "sklearn.ensemble._hist_gradient_boosting.binning": "_BinMapper",
+    "sklearn.ensemble._hist_gradient_boosting.predictor": "TreePredictor",
+    "sklearn.feature_extraction": "DictVectorizer",
+    "sklearn.feature_extraction.text": "CountVectorizer HashingVectorizer TfidfTransformer TfidfVectorizer",
+    "sklearn.feature_selection": "RFE RFECV SelectFromModel SelectKBest SelectPercentile VarianceThreshold",
+    "sklearn.gaussian_process": "GaussianProcessRegressor",
+    "sklearn.gaussian_process.kernels": "ConstantKernel DotProduct Matern Product RBF Sum WhiteKernel",
+    "sklearn.impute": "KNNImputer MissingIndicator SimpleImputer",
+    "sklearn.kernel_approximation": "Nystroem RBFSampler",
+    "sklearn.kernel_ridge": "KernelRidge",
+    "sklearn.linear_model": "ARDRegression BayesianRidge ElasticNet ElasticNetCV GammaRegressor HuberRegressor Lars "
+    "Lasso LassoCV LassoLars LinearRegression LogisticRegression LogisticRegressionCV Perceptron PoissonRegressor "
+    "QuantileRegressor RANSACRegressor Ridge RidgeCV RidgeClassifier RidgeClassifierCV SGDClassifier SGDRegressor "
+    "TheilSenRegressor TweedieRegressor",
+    "sklearn._loss.link": "HalfLogitLink IdentityLink Interval LogLink LogitLink MultinomialLogit",
+    "sklearn._loss.loss": "AbsoluteError ExponentialLoss HalfBinomialLoss HalfGammaLoss HalfMultinomialLoss "
+    "HalfPoissonLoss HalfSquaredError HalfTweedieLoss HalfTweedieLossIdentity HuberLoss PinballLoss",
+    "sklearn.manifold": "MDS TSNE",
+    "sklearn.metrics._scorer": "_MultimetricScorer _PassthroughScorer _Scorer",
+    "sklearn.mixture": "BayesianGaussianMixture GaussianMixture",
+    "sklearn.model_selection": "GridSearchCV GroupKFold KFold LeaveOneOut RandomizedSearchCV RepeatedKFold "
+    "RepeatedStratifiedKFold ShuffleSplit StratifiedKFold StratifiedShuffleSplit TimeSeriesSplit",
+    "sklearn.multiclass": "OneVsOneClassifier OneVsRestClassifier",
+    "sklearn.multioutput": "MultiOutputClassifier MultiOutputRegressor",
+    "sklearn.naive_bayes": "BernoulliNB CategoricalNB ComplementNB GaussianNB MultinomialNB",
+    "sklearn.neighbors": "KNeighborsClassifier KNeighborsRegressor LocalOutlierFactor NearestCentroid NearestNeighbors",
+    "sklearn.neural_network": "MLPClassifier MLPRegressor",
+    "sklearn.neural_network._stochastic_optimizers": "AdamOptimizer SGDOptimizer",
+    "sklearn.pipeline": "FeatureUnion Pipeline",
+    "sklearn.preprocessing": "Binarizer FunctionTransformer KBinsDiscretizer KernelCenterer LabelBinarizer LabelEncoder "
+    "MaxAbsScaler MinMaxScaler Normalizer OneHotEncoder OrdinalEncoder PolynomialFeatures PowerTransformer "
+    "QuantileTransformer RobustScaler StandardScaler TargetEncoder",
+    "sklearn.svm": "LinearSVC LinearSVR NuSVC NuSVR OneClassSVM SVC SVR",
+    "sklearn.tree": "DecisionTreeClassifier DecisionTreeRegressor ExtraTreeClassifier ExtraTreeRegressor",
+    "sklearn.utils": "Bunch",
+}
+"""The classes whose instances come back as their fields."""
+LOSSES = {
+    "sklearn._loss._loss": "CyAbsoluteError CyExponentialLoss CyHalfBinomialLoss CyHalfGammaLoss CyHalfMultinomialLoss "
+    "CyHalfPoissonLoss CyHalfSquaredError CyHalfTweedieLoss CyHalfTweedieLossIdentity CyHuberLoss CyPinballLoss",
+    "sklearn.linear_model._sgd_fast": "EpsilonInsensitive Hinge ModifiedHuber SquaredEpsilonInsensitive SquaredHinge",
+}
+"""Compiled classes that are made from at most one number."""
+NAMED = {
+    "numpy": "absolute cos exp expm1 log log10 log1p log2 max mean median min sin sqrt square sum tanh number float32 "
+    "float64 int32 int64 uint8",
+    "numpy.ma": "masked",
+    "pandas": "NA NaT",
+    "scipy._lib.array_api_compat": "numpy",
+    "sklearn.externals.array_api_compat": "numpy",
+    "sklearn.feature_selection": "chi2 f_classif f_regression mutual_info_classif mutual_info_regression",
+    "sklearn.metrics": "accuracy_score average_precision_score balanced_accuracy_score brier_score_loss "
+    "explained_variance_score f1_score fbeta_score log_loss matthews_corrcoef mean_absolute_error "
+    "mean_absolute_percentage_error mean_squared_error median_absolute_error precision_score r2_score recall_score "
+    "roc_auc_score root_mean_squared_error",
+    "sklearn.model_selection": "KFold StratifiedKFold",
+}
+"""The constants, functions and classes that a result may hold."""
+SPARSE_PARTS = {
+    "coo": "data row col",
+    "dia": "data offsets",
+    **dict.fromkeys(("csr", "csc", "bsr"), "data indices indptr"),
+}
+_places: dict[tuple[int, int], list[str]] = {}
+
+
+def _place(table: dict[str, str], value: object) -> list[str] | None:
+    if (id(table), id(value)) not in _places:
+        for module in filter(sys.modules.__contains__, table):
+            held = vars(sys.modules[module])
+            _places.update({(id(table), id(held[n])): [module, n] for n in table[module].split() if n in held})
+    return _places.get((id(table), id(value)))
+
+
+def encode(value: Any, depth: int) -> Any:
+    """Return None if the value is of none of these libraries. Raises TypeError if it is, and cannot come back."""
+    kind = type(value)
+    is_theirs = str(kind.__module__).partition(".")[0] in LIBRARIES or kind.__name__.startswith("Cy")
+    if (callable(value) or kind.__name__ in {"module", "NAType", "NaTType", "MaskedConstant"}) and (
+        place := _place(NAMED, value)
+    ):
+        return {"science": ["named", *place]}
+    if not is_theirs:
+        return None
+    is_changeable = kind.__name__ in {"ndarray", "DataFrame", "Series", "RandomState", "Generator"} or hasattr(
+        kind, "fit"
+    )
+    return shared(value, "science", depth, _encoded) if is_changeable else _encoded(value, depth)
+
+
+def _encoded(value: Any, depth: int) -> Any:
+    kind, numpy = type(value), sys.modules.get("numpy")
+    if numpy and kind in {numpy.ndarray, numpy.memmap} and value.dtype.kind in "biufcSUmM":
+        if value.dtype.char in "gG":
+            raise TypeError("the result has long doubles, which differ among machines: return .astype(float) of it")
+        order = "F" if value.flags.fnc else "C"
+        blobs.append(value.tobytes(order))
+        return {"science": ["array", value.dtype.str, list(value.shape), order, {"view": len(blobs[-1])}]}
+    top = kind.__module__.partition(".")[0]
+    fields = {"numpy": _of_numpy, "scipy": _of_scipy, "pandas": _of_pandas, "PIL": _of_pillow}.get(top, _of_sklearn)(
+        value
+    )
+    if fields is None and (place := _place(CLASSES, kind)):
+        content = next((base(value) for base in (tuple, dict) if isinstance(value, base)), None)
+        state = {name: held for name, held in getattr(value, "__dict__", {}).items() if name != "_stop_words_id"}
+        fields = ["instance", *place, content, state]
+    if fields is None:
+        raise TypeError(
+            f"the result has a {kind.__name__} of {top}, which cannot come back: return its arrays or numbers"
+        )
+    # The caller builds nothing from an object that the result has elsewhere too, so each part is a new one.
+    parts = (
+        f.view() if numpy and type(f) is numpy.ndarray else f.copy() if type(f) in {list, dict} else f for f in fields
+    )
+    return {"science": each(parts, depth)}
+
+
+def _of_numpy(value: Any) -> list[Any] | None:
+    numpy, name = library("numpy"), type(value).__name__
+    if isinstance(value, numpy.generic):
+        return ["scalar", numpy.asarray(value)]
+    if isinstance(value, numpy.dtype) and value.kind not in "VT":
+        return ["dtype", value.str]
+    if (
+        name == "ndarray" and value.dtype.names
+    ):  # field by field, because what lies between them is left over from others
+        names = value.dtype.names
+        offsets = [value.dtype.fields[each][1] for each in names]
+        return [
+            "records",
+            list(value.shape),
+            list(names),
+            offsets,
+            value.itemsize,
+            value.dtype.isalignedstruct,
+            *(value[each] for each in names),
+        ]
+    if name == "ndarray" and value.dtype.kind in "OT":
+        return ["objects", value.dtype.kind, list(value.shape), list(value.flat)]
+    if name == "MaskedArray":
+        data = (
+            value.filled() if os.getenv("EDGORA_REPEATABLE") == "1" else value.data
+        )  # what is hidden was often never set
+        return ["masked", data, numpy.asarray(value.mask), value.fill_value]
+    if name in {"matrix", "recarray"}:
+        return ["view", name, numpy.asarray(value)]
+    if name in {"RandomState", "Generator"}:
+        return [
+            "generator",
+            name,
+            value.get_state(legacy=False) if name == "RandomState" else value.bit_generator.state,
+        ]
+    return None
+
+
+def _of_scipy(value: Any) -> list[Any] | None:
+    name = type(value).__name__
+    if library("scipy.sparse").issparse(value) and value.ndim == 2:
+        held = value if value.format in SPARSE_PARTS else value.tocsr()
+        return [
+            "sparse",
+            name,
+            *map(int, value.shape),
+            *(getattr(held, part) for part in SPARSE_PARTS[held.format].split()),
+        ]
+    if name.endswith("_frozen") and type(value.dist) in map(type, vars(library("scipy.stats")).values()):
+        return ["distribution", value.dist.name, value.args, value.kwds]
+    return ["inverse hessian", value.sk, value.yk] if name == "LbfgsInvHessProduct" else None
+
+
+def _column(value: Any) -> Any:
+    return value.to_numpy() if isinstance(value.dtype, library("numpy").dtype) else value.array
+
+
+def _of_pandas(value: Any) -> list[Any] | None:
+    pandas, name = library("pandas"), type(value).__name__
+    match name:
+        case "DataFrame":
+            return ["frame", value.index, value.columns, value.attrs, *(_column(column) for _, column in value.items())]
+        case "Series":
+            return ["series", value.index, value.name, value.attrs, _column(value)]
+        case "RangeIndex":
+            return ["range", value.name, *map(int, (value.start, value.stop, value.step))]
+        case "MultiIndex":
+            return ["levels", list(value.names), *value.levels, *value.codes]
+        case "Index" | "CategoricalIndex" | "IntervalIndex" | "PeriodIndex":
+            return ["index", value.name, _column(value), None]
+        case "DatetimeIndex" | "TimedeltaIndex":
+            is_named = value.freq is not None and pandas.tseries.frequencies.to_offset(value.freqstr) == value.freq
+            return ["index", value.name, _column(value), value.freqstr if is_named else None]
+        case "Categorical":
+            return ["categories", value.codes, value.dtype]
+        case "CategoricalDtype":
+            return ["category type", value.categories, value.ordered]
+        case "StringArray" | "ArrowStringArray":
+            return ["texts", value.dtype.name, value.to_numpy(object, na_value=None).tolist()]
+        case "IntegerArray" | "FloatingArray" | "BooleanArray":
+            return ["nullable", value.to_numpy(value.dtype.numpy_dtype, na_value=False), value.isna()]
+        case "DatetimeArray" | "TimedeltaArray":
+            zone = getattr(value, "tz", None)
+            return ["times", (value if zone is None else value.tz_convert(None)).to_numpy(), zone]
+        case "PeriodArray":
+            return ["periods", value.asi8, value.dtype]
+        case "IntervalArray":
+            return ["intervals", value.left, value.right, value.closed]
+        case "Timestamp" | "Timedelta" | "Period" | "Interval":
+            return ["element", pandas.array([value])]
+    return ["pandas type", value.name] if isinstance(value, pandas.api.extensions.ExtensionDtype) else None
+
+
+def _of_pillow(value: Any) -> list[Any] | None:
+    if not isinstance(value, library("PIL.Image").Image) or getattr(value, "n_frames", 1) > 1:
+        return None
+    pixels, colours = value.tobytes(), value.palette and value.palette.mode
+    palette = colours and bytes(value.getpalette(colours))
+    info = {key: tuple(map(float, held)) if key in {"dpi", "resolution"} else held for key, held in value.info.items()}
+    return ["image", value.mode, *value.size, pixels, colours, palette, info, value.format]
+
+
+def _of_sklearn(value: Any) -> list[Any] | None:
+    name = type(value).__name__
+    if name == "Tree":
+        state = value.__getstate__()
+        return ["tree", value.n_features, value.n_classes, state["max_depth"], state["nodes"], state["values"]]
+    if name in {"KDTree", "BallTree"}:
+        points, _, _, _, leaf_size, *_, metric, weights = value.__getstate__()
+        distance = type(metric).__name__.removesuffix("Distance64").lower()
+        is_plain = weights is None and distance in {"euclidean", "manhattan", "chebyshev", "haversine"}
+        return ["neighbours", name, points, leaf_size, distance] if is_plain else None
+    if place := _place(LOSSES, type(value)):
+        made, given, *_ = value.__reduce__()
+        return ["loss", *place, *(given if made is type(value) else given[2] or ())]
+    return None

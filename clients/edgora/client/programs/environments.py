@@ -1,0 +1,104 @@
+"""Chooses the native environment, and the class of it, in which a program runs (environments.md)."""
+
+import logging
+import sys
+import warnings
+from collections import Counter
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from edgora.client.account.sellers import Seller, advertisers, auditors_among
+from edgora.client.account.session import Listing, Session
+from edgora.client.network.steps import Flow, Tell
+from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
+from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.tasks.classes import short_name
+from edgora.wire.tasks.environments import NAME, SCIENCE, Environment, approved_environments
+
+__all__ = ["NATIVE", "ONE_SERVERS_WORD", "SANDBOX", "Wanted", "checked_choice", "choose_class"]
+
+SANDBOX, NATIVE = "sandbox", "native"
+ONE_SERVERS_WORD = "a native result that is not verified rests on its server's word"
+_IN_SCIENCE = frozenset(("numpy", "scipy", "pandas", "scikit-learn", "pillow"))
+_log = logging.getLogger("edgora.runtime")
+
+
+class Wanted(NamedTuple):
+    """What a program asks of an environment."""
+
+    name: str = NATIVE
+    """Its name, or NATIVE for any."""
+    required: frozenset[str] = frozenset()
+    versions: tuple[tuple[str, str], ...] = ()
+    """The user's own versions of the packages that the program uses."""
+    cause: str = ""
+    """Why the sandbox will not do."""
+
+
+def checked_choice(runtime: object) -> str:
+    """Raises Refused."""
+    if not isinstance(runtime, str) or not NAME.fullmatch(runtime):
+        fix = f'give "{SANDBOX}", "{NATIVE}", or the name of an environment, such as "{SCIENCE}"'
+        raise Refused(f"runtime cannot be {runtime!r:.60}", field="runtime", fix=fix)
+    return runtime
+
+
+def choose_class(session: Session, platform: Listing, wanted: Wanted, *, verify: bool) -> Flow[str]:
+    """Return the runtime for an offer, and tell the user of it. Raises NoRuntime or NoLiveRuntime."""
+    validators = session.known()[0].validators
+    engines = {runtime.name: runtime.engine for runtime in platform.info.runtimes if runtime.engine}
+    fitting = _fitting(approved_environments(engines), wanted)
+    sellers = [s for s in auditors_among(advertisers(platform.servers), validators) if s.server.live and s.terms.cores]
+    needed = 2 * max_faulty(len(validators)) + 1 if verify else 1
+    classes = [(each, name, count) for each in fitting for name, count in _classes(each, sellers) if name in engines]
+    environment, runtime, count = min(
+        classes,
+        key=lambda found: (found[2] < needed, len(_differences(found[0], wanted)), -found[2], found[1]),
+        default=(fitting[0], "", 0),
+    )
+    if count < needed:
+        detail = f"no live server runs the environment {environment.name}"
+        if count:
+            detail = f"to verify a result, {needed} servers must run {short_name(runtime)}, and {count} do"
+        raise NoLiveRuntime(
+            detail, field="runtime", fix=f"ask the operators to run `edgora runtime serve {environment.name}`"
+        )
+    sentence = f"running natively in {short_name(runtime)}" + ("" if verify else f"; {ONE_SERVERS_WORD}")
+    yield Tell("runtime", sentence)
+    if not session.reports_progress and sentence not in session.told:
+        session.told.add(sentence)
+        _log.warning("edgora: %s", sentence)
+    differences = _differences(environment, wanted)
+    if (minor := runtime.rpartition("/cp3")[2].partition("-")[0]) != str(sys.version_info.minor):
+        differences.append(f"Python 3.{minor}, and you have 3.{sys.version_info.minor}")
+    if differences:
+        warnings.warn(f"results may differ: {environment.name} has {'; '.join(differences)}", stacklevel=1)
+    return runtime
+
+
+def _classes(environment: Environment, sellers: Sequence[Seller]) -> list[tuple[str, int]]:
+    return Counter(name for s in sellers for name, _ in s.terms.runtimes if environment.has_class(name)).most_common()
+
+
+def _differences(environment: Environment, wanted: Wanted) -> list[str]:
+    theirs = environment.packages
+    return [
+        f"{name} {theirs[name]}, and you have {own}" for name, own in wanted.versions if theirs.get(name, own) != own
+    ]
+
+
+def _fitting(approved: Sequence[Environment], wanted: Wanted) -> list[Environment]:
+    named = [each for each in approved if wanted.name in {NATIVE, each.name}]
+    if fitting := [each for each in named if wanted.required <= each.packages.keys()]:
+        return fitting
+    lacks = [f"{each.name} lacks {', '.join(sorted(wanted.required - each.packages.keys()))}" for each in named]
+    detail = f"the environment {' and '.join(lacks)}" if named else "the servers have no native environment"
+    fix = f"ask the operators to run `edgora runtime install {SCIENCE}` and `edgora runtime serve {SCIENCE}`"
+    if approved and not named:
+        detail = f"the servers have no environment {wanted.name!r}"
+        fix = f"name one of: {', '.join([SANDBOX, NATIVE, *(each.name for each in approved)])}"
+    elif not wanted.required <= _IN_SCIENCE:
+        fix = f"ask the operators for a lock file with {', '.join(sorted(wanted.required))}: `edgora runtime install FILE`"
+    raise NoRuntime(
+        ", and ".join(filter(None, (wanted.cause, detail))), field="packages" if wanted.required else "runtime", fix=fix
+    )

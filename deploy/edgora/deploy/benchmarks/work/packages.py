@@ -1,0 +1,156 @@
+"""The second part of `edgora bench calls`: functions with numpy or sympy, beside joblib and Dask with two workers.
+
+Each function is called once before it is measured, so its imports are made and its time is known.
+"""
+
+import asyncio
+import runpy
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from statistics import median
+from typing import Any, NamedTuple
+
+import distributed
+import joblib
+import msgspec
+import numpy as np
+from rich.console import Console
+from threadpoolctl import threadpool_limits
+
+from edgora.client import Client, Journal
+from edgora.deploy.benchmarks.nodes import node_processes
+from edgora.deploy.benchmarks.transactions import new_wallets
+from edgora.deploy.scenario import load
+from edgora.deploy.setup.environments import science_offered
+from edgora.wire.errors import Broken
+
+__all__ = ["PackageRow", "bench_packages"]
+
+_SCRIPT = """
+import numpy
+
+
+def trivial(n):
+    return n + 1
+
+
+def symbolic(n):
+    import sympy
+
+    return int(sympy.Integer(n) + 1)
+
+
+def echo(array):
+    return numpy.asarray(array)
+
+
+def algebra(rounds):
+    matrix = numpy.random.default_rng(1).random((300, 300))
+    return sum(float(numpy.sort(numpy.sin(matrix @ matrix + step))[:, 0].sum()) for step in range(rounds))
+"""
+_WORKERS, _REPEATS, _CALIBRATION_ROUNDS = 2, 3, 100
+_CALL_GOAL, _MAP_GOAL, _ARRAY_GOAL_S, _IMPORT_GOAL_S = 1.15, 1.2, 3, 0.1
+_Map = Callable[[Callable[..., Any], Sequence[Any]], Iterable[Any]]
+
+
+class PackageRow(msgspec.Struct):
+    what: str
+    edgora_s: float
+    joblib_s: float
+    dask_s: float
+    goal_s: float | None
+
+
+class _Work(NamedTuple):
+    what: str
+    function: Callable[..., Any]
+    items: Sequence[Any]
+    value: Any
+    repeats: int
+
+
+def bench_packages(
+    calls: int, seconds: float, items: int, item_seconds: float, megabytes: int, progress: Console
+) -> list[PackageRow]:
+    with tempfile.TemporaryDirectory(prefix="edgora-bench-") as folder, threadpool_limits(1):
+        Path(folder, "script.py").write_text(_SCRIPT)
+        defined = runpy.run_path(f"{folder}/script.py")
+        algebra, array = defined["algebra"], np.random.default_rng(1).random(megabytes * 10**6 // 8)
+        round_s = min(_timed(map, algebra, [_CALIBRATION_ROUNDS])[0] for _ in range(_REPEATS)) / _CALIBRATION_ROUNDS
+        rounds, item_rounds = (max(1, round(each / round_s)) for each in (seconds, item_seconds))
+        home_s, (value,) = sorted(_timed(map, algebra, [rounds]) for _ in range(_REPEATS))[_REPEATS // 2]
+        works = {
+            "trivial": _Work("a trivial call", defined["trivial"], [1], 2, calls),
+            "sympy": _Work("the same with sympy", defined["symbolic"], [1], 2, calls),
+            "native": _Work("the same with numpy", defined["echo"], [1], 1, calls),
+            "call": _Work(f"numpy of {home_s:.2f} s at home", algebra, [rounds], value, _REPEATS),
+            "map": _Work(
+                f"a map of {items} items of {item_seconds:g} s of numpy",
+                algebra,
+                [item_rounds] * items,
+                algebra(item_rounds),
+                1,
+            ),
+            "array": _Work(f"an array of {megabytes} MB there and back", defined["echo"], [array], array, _REPEATS),
+        }
+        if find_spec("sympy") is None:
+            progress.print("sympy is not installed, so its row is left out")
+            del works["sympy"]
+        with science_offered(progress):
+            ours = asyncio.run(_on_platform(works, Path(folder), progress))
+        progress.print("with packages, on joblib and Dask")
+        with joblib.Parallel(_WORKERS) as parallel:
+            jobs = _measure(works, lambda function, given: parallel(map(joblib.delayed(function), given)))
+        settings = {
+            "n_workers": _WORKERS,
+            "threads_per_worker": 1,
+            "dashboard_address": None,
+            "local_directory": folder,
+        }
+        with distributed.Client(**settings) as cluster:  # type: ignore[no-untyped-call]  # Dask has few types
+            dask = _measure(works, lambda function, given: cluster.gather(cluster.map(function, given, pure=False)))
+    goals = {
+        "sympy": round(ours["trivial"] + _IMPORT_GOAL_S, 3),
+        "call": round(_CALL_GOAL * home_s + ours["trivial"], 3),
+        "map": round(_MAP_GOAL * jobs["map"], 3),
+        "array": _ARRAY_GOAL_S,
+    }
+    return [PackageRow(work.what, ours[name], jobs[name], dask[name], goals.get(name)) for name, work in works.items()]
+
+
+def _timed(run: _Map, function: Callable[..., Any], items: Sequence[Any]) -> tuple[float, list[Any]]:
+    began = time.perf_counter()
+    values = list(run(function, items))
+    return time.perf_counter() - began, values
+
+
+def _measure(works: Mapping[str, _Work], run: _Map) -> dict[str, float]:
+    def once(work: _Work, items: Sequence[Any]) -> float:
+        if isinstance(work.value, np.ndarray):
+            work.value[0] += 1  # or servers would have it already
+        seconds, values = _timed(run, work.function, items)
+        if len(values) != len(items) or not all(np.allclose(value, work.value, 1e-9) for value in values):
+            raise Broken(f"{work.what} gives another result than at home")
+        return seconds
+
+    medians = {}
+    for name, work in works.items():
+        once(work, work.items[:1])
+        medians[name] = round(median(once(work, work.items) for _ in range(work.repeats)), 3)
+    return medians
+
+
+async def _on_platform(works: Mapping[str, _Work], folder: Path, progress: Console) -> dict[str, float]:
+    def as_a_user(urls: list[str]) -> dict[str, float]:
+        with Client(urls, new_wallets(1)[0], journal=Journal(folder / "journal")) as edge:
+            edge.fund(10**18)
+            return _measure(
+                works, lambda f, items: edge.map(f, items, progress=False) if items[1:] else [edge.call(f, items[0])]
+            )
+
+    progress.print("with packages, on a platform")
+    async with node_processes(load(None, []), progress) as nodes:
+        return await asyncio.to_thread(as_a_user, list(nodes.urls.values()))

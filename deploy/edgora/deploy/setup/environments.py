@@ -1,0 +1,85 @@
+"""Installs environments with progress on the terminal, and serves `science` to the nodes of a local platform."""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from rich.console import Console
+
+from edgora.compute.environments.folder import EnvironmentFolder
+from edgora.compute.environments.lock import Lock, read_lock
+from edgora.deploy.setup.runtimes import shown_steps, tell_missing
+from edgora.node.host.core_dumps import forbid_core_dumps
+from edgora.wire.errors import Unavailable
+from edgora.wire.tasks.environments import SCIENCE
+
+__all__ = ["install_environment", "science_offered"]
+
+_CHOICES = ("EDGORA_RUNTIMES", "EDGORA_ENVIRONMENTS", "EDGORA_APPROVED_ENVIRONMENTS")
+
+
+def install_environment(source: str, progress: Console) -> Lock:
+    """`source` is "science" or a lock file. Raises Refused or Unavailable."""
+    lock = read_lock(source)
+    with shown_steps(lock.environment.name, progress) as report:
+        EnvironmentFolder().install(lock, report)
+    return lock
+
+
+@contextmanager
+def science_offered(progress: Console, *, is_private: bool = True) -> Iterator[None]:
+    """Nodes that start meanwhile offer `science`, unless the user has chosen what they offer.
+
+    is_private: Whether the money is play money, and nobody but this machine's users can send a task.
+    """
+    if any(map(os.environ.get, _CHOICES)) or not _install_science(progress, is_private=is_private):
+        yield
+        return
+    with tempfile.TemporaryDirectory(
+        prefix="edgora-", ignore_cleanup_errors=True
+    ) as folder:  # a socket's path is short
+        variables = {"EDGORA_ENVIRONMENTS": f"{folder}/{SCIENCE}", "EDGORA_APPROVED_ENVIRONMENTS": SCIENCE}
+        with subprocess.Popen([sys.executable, "-P", "-m", __name__, folder], stdin=subprocess.PIPE):
+            os.environ.update(variables)
+            try:
+                yield
+            finally:
+                for name in variables:
+                    del os.environ[name]
+
+
+def _install_science(progress: Console, *, is_private: bool) -> bool:
+    try:
+        if not is_private:
+            fix = "to offer it, see `edgora runtime serve`"
+            raise Unavailable("it runs native code, and this platform reaches beyond this machine", fix=fix)
+        install_environment(SCIENCE, progress)
+    except Unavailable as error:
+        tell_missing(SCIENCE, error, progress)
+        return False
+    return True
+
+
+def _serve_until_input_ends(folder: Path) -> None:
+    from edgora.compute.environments.service import Service  # only Linux can import it
+
+    for number in (signal.SIGINT, signal.SIGHUP):  # they reach the whole group, and the nodes finish their tasks first
+        signal.signal(number, lambda *_: None)
+    forbid_core_dumps()
+    lock = read_lock(SCIENCE)
+    try:
+        with closing(Service(lock, EnvironmentFolder().packages(lock), folder / SCIENCE)):
+            sys.stdin.read()
+    except Unavailable as error:
+        tell_missing(SCIENCE, error, Console(stderr=True))
+    shutil.rmtree(folder, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    _serve_until_input_ends(Path(sys.argv[1]))

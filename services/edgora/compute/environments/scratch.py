@@ -1,0 +1,112 @@
+"""The folder of one task. It is in memory, so that no plaintext reaches a disk. A task cannot make links in it."""
+
+import fcntl
+import io
+import os
+import secrets
+import stat
+import tempfile
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import psutil
+
+from edgora.wire.errors import Unavailable
+from edgora.wire.tasks.inputs import TEMP_FOLDER, OutputFile
+
+__all__ = ["ENTRY_BYTES", "Scratch", "ScratchSpace"]
+
+ENTRY_BYTES: Final = 4096
+"""What a file or folder counts beside its content."""
+_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - in a private folder
+_PREFIX: Final = "edgora-tasks-"
+_GIVEN_NS: Final = 946_684_800 * 10**9
+"""The time of the files that a task is given. One with another time has been written."""
+
+
+class ScratchSpace:
+    """The folder in which one service makes those of its tasks. Raises Unavailable."""
+
+    def __init__(self) -> None:
+        kinds = {mount.mountpoint: mount.fstype for mount in psutil.disk_partitions(all=True)}
+        if kinds.get(str(_MEMORY.resolve())) != "tmpfs" or not os.access(_MEMORY, os.W_OK):
+            raise Unavailable(
+                f"{_MEMORY} is not a folder in memory that this user may write", fix="mount a tmpfs there"
+            )
+        for other in _MEMORY.glob(f"{_PREFIX}*"):  # what a killed service has left
+            with suppress(OSError), (other / "lock").open() as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                if other.lstat().st_uid == os.getuid():
+                    _remove(other)
+        self.path = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=_MEMORY))
+        self._lock = (self.path / "new").open("w")
+        fcntl.flock(self._lock, fcntl.LOCK_EX)
+        (self.path / "new").rename(self.path / "lock")
+
+    def close(self) -> None:
+        with suppress(OSError):  # a task's thread may be removing its own
+            _remove(self.path)
+        self._lock.close()
+
+
+class Scratch:
+    """Its methods raise OSError. They are for a task that does not run meanwhile."""
+
+    def __init__(self, space: ScratchSpace) -> None:
+        self.path = space.path / secrets.token_hex(16)
+        (self.path / TEMP_FOLDER).mkdir(parents=True)
+        self._given: dict[str, int] = {}
+
+    def fill(self, tree: io.FileIO, listing_bytes: int) -> None:
+        offset = listing_bytes
+        for name, size in msgspec.msgpack.decode(os.pread(tree.fileno(), listing_bytes, 0)):
+            path = self.path / name
+            (path if size is None else path.parent).mkdir(parents=True, exist_ok=True)
+            if size is not None:
+                with path.open("wb", buffering=0) as file:
+                    while file.tell() < size and (
+                        count := os.sendfile(file.fileno(), tree.fileno(), offset, size - file.tell())
+                    ):
+                        offset += count
+                os.utime(path, ns=(_GIVEN_NS, _GIVEN_NS))
+                self._given[name] = path.stat().st_ino
+
+    def entries(self) -> Iterator[tuple[str, os.stat_result]]:
+        folders = [""]
+        for folder in folders:
+            for entry in list(os.scandir(self.path / folder)):
+                found = entry.stat(follow_symlinks=False)
+                if stat.S_ISDIR(found.st_mode):
+                    folders.append(f"{folder}{entry.name}/")
+                yield folder + entry.name, found
+
+    def written(self, most_bytes: int) -> tuple[list[OutputFile], int]:
+        """Return the files for the output, unless they are too large, and their size."""
+        sizes = {
+            name: len(name.encode()) + found.st_size
+            for name, found in self.entries()
+            if stat.S_ISREG(found.st_mode) and not name.startswith(f"{TEMP_FOLDER}/")
+            if (found.st_ino, found.st_mtime_ns) != (self._given.get(name), _GIVEN_NS)
+        }
+        names = sorted(sizes) if sum(sizes.values()) <= most_bytes else []
+        return [OutputFile(name, (self.path / name).read_bytes()) for name in names], sum(sizes.values())
+
+    def close(self) -> None:
+        _remove(self.path)
+
+
+def _remove(top: Path) -> None:
+    """Each folder is first moved to the top: a task can nest them deeper than a path is long, and without rights."""
+    folders = [top]
+    for folder in folders:
+        for path in list(folder.iterdir()):
+            if stat.S_ISDIR(path.lstat().st_mode):
+                path.chmod(0o700)
+                folders.append(path.rename(top / secrets.token_hex(16)))
+            else:
+                path.unlink()
+    for folder in reversed(folders):
+        folder.rmdir()

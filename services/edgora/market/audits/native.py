@@ -1,0 +1,72 @@
+"""Decides a verified task in an environment (market.md 5). Its code can be random on purpose, so nobody is fined.
+
+    f + 1 agree with the executor    FINAL; these are paid
+    f + 1 agree against it           OPEN once more, without that executor. Or else FINAL without a result; these are paid
+    2f + 1 have run it, and differ   FINAL without a result; they share the price of f + 1 runs
+    fewer have run it in two draws   DISPUTED, and free. No task can keep an honest server from filing
+
+Among 2f + 1 servers, f + 1 are honest. So the third case proves that the task does not repeat, and no liar can cause it.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from edgora.market.audits.auditors import draw_auditors
+from edgora.market.model.execution import Execution
+from edgora.market.model.records import Task, with_run
+from edgora.market.tasks import lifecycle
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.market import events
+from edgora.wire.market.transactions import PAID_CODES, Reason, TaskState
+
+__all__ = ["evaluate"]
+
+
+def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_time: bool = False) -> None:
+    audit, result, executor = task.audit, task.result, task.executor
+    assert audit is not None
+    assert result is not None
+    assert executor is not None
+    filed = {executor: result.filing} | {a.server: a.filing for a in audit.auditors if a.filing is not None}
+    runs = {server: f for server, f in sorted(filed.items()) if f.code in PAID_CODES and execution.counts(server)}
+    groups = ([server for server in runs if runs[server] == filing] for filing in runs.values())
+    agreeing = next((group for group in groups if len(group) > execution.f), [])
+    if not (agreeing or is_draw_over):
+        return
+    if not agreeing and audit.number == 1 and not is_out_of_time:
+        draw_auditors(execution, task, 2, seed=keccak(audit.seed + execution.block_hash), witness=None)
+        return
+    task = _dismiss_auditors(execution, task)
+    if executor in agreeing:
+        code, digest, fuel = result.filing.code, result.filing.result_digest, result.filing.fuel_used
+        execution.emit(events.Verdict(task.offer_id, True, code, digest, fuel, tuple(agreeing), (), ()))
+        _pay(execution, task, agreeing)
+    elif agreeing and not (task.reopened or task.run.cancel_ms) and lifecycle.can_reassign(execution, task, executor):
+        excluded = tuple(sorted((*task.excluded, executor)))
+        lifecycle.take_back(execution, replace(task, reopened=True, excluded=excluded), "OUTVOTED")
+    elif agreeing or len(runs) > 2 * execution.f:
+        _pay(execution, task, agreeing or list(runs))
+    else:
+        lifecycle.end_unpaid(
+            execution, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,))
+        )
+
+
+def _dismiss_auditors(execution: Execution, task: Task) -> Task:
+    assert task.audit is not None
+    for auditor in task.audit.auditors:
+        if not auditor.closed:
+            lifecycle.free_room(execution, auditor.server, auditor.weight)
+            execution.emit(events.AuditDropped(task.offer_id, auditor.server))
+    return replace(
+        task, audit=replace(task.audit, auditors=tuple(replace(a, closed=True) for a in task.audit.auditors))
+    )
+
+
+def _pay(execution: Execution, task: Task, servers: Sequence[int]) -> None:
+    units, _ = task.offer.line(task.charged_fuel)  # the contract rounds each line up
+    share = min(task.charged_fuel, min(task.offer.runs, execution.f + 1) * units // len(servers) * task.offer.LINE_FUEL)
+    task = with_run(task, replace(task.run, charge=share if task.executor in servers else 0))
+    lifecycle.finalise(execution, task)
+    lifecycle.book_auditors(execution, task, ((server, share) for server in servers if server != task.executor))

@@ -1,0 +1,88 @@
+"""Lists the environments that this server's operator approves, and the classes of those that it runs (environments.md)."""
+
+import asyncio
+import logging
+import os
+from pathlib import Path
+
+from edgora.compute.environments.lock import read_lock
+from edgora.compute.environments.messages import Hello
+from edgora.compute.environments.runtime import greet
+from edgora.compute.own_models.runtime import ClassesInUse
+from edgora.node.chain.facts import DEV_CHAINS
+from edgora.node.host.settings import NodeSettings, listed_paths
+from edgora.node.view.member import Member
+from edgora.wire.errors import Unavailable
+from edgora.wire.market.terms import MAX_RUNTIMES
+from edgora.wire.tasks.environments import is_environment
+
+__all__ = ["Environments"]
+
+_log = logging.getLogger("edgora.duty.environments")
+_POLL_S = 1.0
+_PATIENCE_S = 10.0
+
+
+class Environments:
+    name = "environments"
+
+    def __init__(self, member: Member, settings: NodeSettings, in_use: ClassesInUse) -> None:
+        """Raises Refused for a lock file that cannot be read."""
+        self._member, self._in_use, self._settings = member, in_use, settings
+        approved = (read_lock(source).environment for source in listed_paths(settings.approved_environments))
+        self._approved = {environment.name: environment for environment in approved}
+        self.says = "not started"
+
+    async def run(self) -> None:
+        self._list({})  # before anything is awaited, so that the first advert has the approvals
+        while True:
+            served, lines = {}, []
+            for path in map(Path, listed_paths(self._settings.environments)):
+                try:
+                    hello = await self._greet(path)
+                except Unavailable as error:
+                    lines.append("; ".join(filter(None, (error.detail, error.fix))))
+                else:
+                    self._approved[hello.environment.name] = hello.environment
+                    served[hello.environment.class_of(hello.mark)] = path
+            if (says := "; ".join([*lines, *self._list(served)])) != self.says:
+                self.says = says
+                _log.info("environments", extra={"detail": says})
+            await asyncio.sleep(_POLL_S)
+
+    async def _greet(self, path: Path) -> Hello:
+        if self._settings.advert.speed is not None:
+            raise Unavailable("a paced server cannot sell its time", fix="leave advert.speed out")
+        hello, user = await asyncio.to_thread(greet, path, _PATIENCE_S)
+        is_play = self._settings.development
+        if is_play is None:
+            is_play = self._member.genesis.chain_id in DEV_CHAINS
+        if user in {0, os.geteuid()} and not is_play:
+            detail = f"{hello.environment.name} is not offered: user {user} serves it, who can read this node's keys"
+            raise Unavailable(detail, fix="run `edgora runtime serve` as a user of its own")
+        return hello
+
+    def _list(self, served: dict[str, Path]) -> list[str]:
+        """Put them into the advert, and say where each stands."""
+        member, engines = self._member, self._in_use.engines
+        if not member.market.rules.environments:
+            return ["environments need version 4 of the rules: run `edgora consortium upgrade`"]
+        # The ledger refuses a whole advert for an engine that the server has dropped in the middle of work.
+        dropped = member.market.execution.state.dropped_engines.get(member.index)
+        barred = dropped.engines if dropped is not None and dropped.until_ms > member.ledger_ms() else ()
+        listed = {name: line for each in self._approved.values() for name, line in each.approval.items()}
+        listed |= {runtime: runtime for runtime in served if runtime not in barred}
+        for runtime in list(filter(is_environment, engines)):
+            del engines[runtime]
+        if len(member.engines) + len(listed) > MAX_RUNTIMES:
+            return [f"an advert lists at most {MAX_RUNTIMES} runtimes: remove a model or an environment"]
+        engines.update(listed)
+        self._in_use.sockets.update(served)
+        counting, needed = member.market.engines(), 2 * member.market.execution.f + 1
+        lines = [f"{'pauses' if runtime in barred else 'runs'} {runtime}" for runtime in served]
+        for name, environment in self._approved.items():
+            is_approved = environment.approval.items() <= counting.items()
+            lines.append(f"{name} is approved" if is_approved else f"{name} needs the approval of {needed} validators")
+        if served and not member.market.execution.counts(member.index):
+            lines.append("this server gets no native task until a quorum admits it")
+        return lines

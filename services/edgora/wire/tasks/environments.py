@@ -1,0 +1,82 @@
+"""Environments: native Python with the packages of one lock file (environments.md).
+
+Adverts list two things about them among their runtimes. A validator lists its approval, which counts like an engine:
+
+    env/NAME                  DIGEST numpy=2.4.6 scipy=1.17.1 ...     a long list goes on under env/NAME+1
+
+A server that runs the environment lists its class, which is what an offer names. The engine repeats that name:
+
+    env/NAME/DIGEST/MARK      MARK is, for instance, cp311-x86_64-avx2-1f0c55aa
+"""
+
+import re
+import textwrap
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+__all__ = [
+    "DIGEST_LENGTH",
+    "FUEL_PER_MS",
+    "NAME",
+    "PREFIX",
+    "REPEATABLE",
+    "SCIENCE",
+    "Environment",
+    "approved_environments",
+    "is_environment",
+    "signed_ms",
+]
+
+PREFIX: Final = "env/"
+SCIENCE: Final = "science"
+NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
+DIGEST_LENGTH: Final = 32
+FUEL_PER_MS: Final = 4_000_000
+"""Native code has no fuel, so an offer's fuel stands for time. This is the pace of the sandbox's clock."""
+REPEATABLE: Final = "EDGORA_REPEATABLE"
+"""The variable by which a task asks for clocks and random numbers that are the same on every server."""
+_LINE_LENGTH: Final = 512
+"""`terms.MAX_NAME_LENGTH`."""
+_MARK: Final = re.compile(r"cp3[0-9]{1,2}-[a-z0-9_-]{1,64}")
+_PIN: Final = re.compile(r"([a-z0-9-]+)=([\w.+!]+)", re.ASCII)
+
+
+def is_environment(runtime: str) -> bool:
+    return runtime.startswith(PREFIX)
+
+
+def signed_ms(fuel_limit: int) -> int:
+    """Return the time that an offer buys."""
+    return max(1, fuel_limit // FUEL_PER_MS)
+
+
+class Environment(NamedTuple):
+    name: str
+    digest: str
+    """Of its lock file's content."""
+    packages: Mapping[str, str]
+    """The version of each, by its normalised name."""
+
+    @property
+    def approval(self) -> dict[str, str]:
+        """What a validator lists."""
+        text = " ".join([self.digest, *(f"{name}={version}" for name, version in sorted(self.packages.items()))])
+        lines = textwrap.wrap(text, _LINE_LENGTH, break_on_hyphens=False)
+        return {f"{PREFIX}{self.name}{f'+{number}' if number else ''}": line for number, line in enumerate(lines)}
+
+    def class_of(self, mark: str) -> str:
+        return f"{PREFIX}{self.name}/{self.digest}/{mark}"
+
+    def has_class(self, runtime: str) -> bool:
+        mark = runtime.rpartition("/")[2]
+        return runtime == self.class_of(mark) and bool(_MARK.fullmatch(mark))
+
+
+def approved_environments(engines: Mapping[str, str]) -> list[Environment]:
+    """Return the environments among the engines that count, by name."""
+    found = []
+    for runtime in sorted(filter(is_environment, engines)):
+        if NAME.fullmatch(name := runtime.removeprefix(PREFIX)):
+            lines = (line for other, line in engines.items() if other.partition("+")[0] == runtime)
+            found.append(Environment(name, engines[runtime][:DIGEST_LENGTH], dict(_PIN.findall(" ".join(lines)))))
+    return found

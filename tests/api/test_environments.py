@@ -1,0 +1,143 @@
+"""Functions with C extensions on a platform: where they run, what they cost, and what a verified result is."""
+
+import datetime as dt
+import time
+from importlib import metadata
+
+import numpy as np
+import pandas as pd
+import pytest
+from sklearn import datasets, model_selection, pipeline, preprocessing, svm
+
+from edgora import ProgramFailed, Refused
+from edgora.client.functions.calls import single_call
+from edgora.client.proofs import check_document
+from edgora.client.tools import document_of, script_program
+from edgora.wire.errors import NoLiveRuntime
+from edgora.wire.market import events
+from python_runtime import python_offered
+from science import MARKS, science_served
+from virtual import Virtual
+
+pytestmark = MARKS
+
+
+@pytest.fixture(scope="module")
+def science():
+    with python_offered(), science_served() as served:
+        yield served
+
+
+def start(platform, until):
+    market = platform.simulated.ledger.market
+    platform.until(lambda: all(until(dict(market.terms(server).runtimes)) for server in range(4)))
+
+
+@pytest.fixture
+def platform(science):
+    with Virtual() as running:
+        start(running, lambda listed: science.runtime in listed)
+        running.told = []
+        running.simulated.ledger.listeners.append(running.told.extend)
+        yield running
+
+
+@pytest.fixture
+def edge(platform):
+    with platform.client() as client:
+        yield client
+
+
+def told(platform, kind):
+    return [event for event in platform.told if isinstance(event, kind)]
+
+
+def search(table):
+    steps = pipeline.make_pipeline(preprocessing.StandardScaler(), svm.SVC())
+    grid = model_selection.GridSearchCV(steps, {"svc__C": [0.1, 10], "svc__kernel": ["linear", "rbf"]}, cv=3)
+    return grid.fit(table.drop(columns="target"), table["target"])
+
+
+def test_a_grid_search_over_a_data_frame_gives_what_it_gives_at_home(edge):
+    table = datasets.load_wine(as_frame=True).frame
+    rows, home = table.drop(columns="target"), search(table)
+    for verify in (False, True):
+        there = edge.call(search, table, verify=verify)
+        assert there.best_params_ == home.best_params_
+        np.testing.assert_allclose(there.cv_results_["mean_test_score"], home.cv_results_["mean_test_score"], 1e-9)
+        np.testing.assert_allclose(there.decision_function(rows), home.decision_function(rows), 1e-9)
+
+
+def test_each_call_goes_where_it_can_run_and_the_user_is_told_once(platform, edge, science, caplog):
+    assert list(edge.map(len, [[1], pd.Series([1, 2]), "abc"])) == [1, 2, 3]
+    assert {opened.offer.runtime for opened in told(platform, events.TaskOpened)} == {"python", science.runtime}
+    assert edge.call(lambda arrays: arrays[0].sum(), [np.arange(100_000)]) == 4_999_950_000
+    assert edge.limited(runtime="science").call(lambda: __import__("sys").platform) == "linux"
+    with edge.executor() as pool:
+        assert [future.result() for future in (pool.submit(np.sqrt, 4), pool.submit(abs, -1))] == [2, 1]
+    assert list(edge.map(np.square, range(40), verify=True)) == [n * n for n in range(40)]
+    assert caplog.text.count("rests on its server's word") == 1
+
+
+def test_what_is_missing_or_differs_is_named_before_anything_is_paid(platform, edge):
+    with pytest.raises(Refused, match=r"(?s)science lacks msgspec.*edgora runtime install FILE"):
+        edge.call(abs, 1, packages=["msgspec"])
+    with pytest.raises(Refused, match="numpy, which needs a C extension"):
+        edge.limited(runtime="sandbox").call(np.sqrt, 4)
+    with pytest.raises(Refused, match=r"(?s)no environment 'sience'.*science"):
+        edge.limited(runtime="sience").call(abs, 1)
+    program = single_call(np.sqrt, (4,), {}, runtime=None).program
+    assert program.wanted.versions == (("numpy", metadata.version("numpy")),)
+    program.run_natively(program.wanted._replace(versions=(("numpy", "1.26.4"),)))
+    with pytest.warns(UserWarning, match=r"science has numpy 2.*, and you have 1\.26\.4"):
+        edge.plan(program)
+    assert not told(platform, events.TaskOpened)
+
+
+def test_a_script_pays_its_signed_time_and_then_twice_its_use(platform, edge, tmp_path):
+    (tmp_path / "mean.py").write_text(
+        "import numpy, sys, time\ntime.sleep(float(sys.argv[1]))\nprint(numpy.mean([1, 2]))"
+    )
+    program = script_program(tmp_path / "mean.py", b"", (), {})
+    first = edge.run(program.given(args=[0.1])).check()
+    offer = first.ticket.offer
+    assert (first.stdout, int(edge.finish(first.task).cost)) == (b"1.5\n", offer.cost(offer.fuel_limit))
+    checks = check_document(document_of(edge.trust, first.ticket, first.delivery, with_salt=True), None)
+    assert "server's word" in first.caveat
+    assert first.caveat in [check.sentence for check in checks]
+
+    platform.told.clear()
+    signed_ms = edge.plan(program.given(args=[0.1])).quote.run_ms
+    assert signed_ms <= max(100, 2 * first.delivery.log.cpu_ms)
+    longer = edge.run(program.given(args=[2 * signed_ms / 1000])).check()
+    executors = [filed.executor for filed in told(platform, events.ResultFiled)]
+    assert longer.attempts > 1
+    assert executors[0] != executors[1]
+    assert not told(platform, events.AuditDrawn)
+    assert {each.stdout for each in edge.limited(verify=True).map(program, [0] * 12)} == {b"1.5\n"}
+
+
+def test_a_function_that_does_not_repeat_or_end_is_paid_and_gets_nobody_fined(platform, edge):
+    native = edge.limited(runtime="native", verify=True)
+    with pytest.raises(ProgramFailed, match="different results") as failure:
+        native.call(lambda: dt.datetime.now(dt.UTC))
+    result = failure.value.result
+    assert int(edge.finish(result.task).cost) == pytest.approx(result.ticket.offer.max_cost, rel=1e-3)
+    assert not result.stdout
+    with pytest.raises(ProgramFailed, match=r"used all of its .*seconds="):
+        edge.limited(runtime="native").call(time.sleep, 999, seconds=0.2)
+    assert not any(server.disputed or server.late for server in platform.simulated.ledger.market.servers())
+
+
+def test_validators_approve_without_running_and_no_real_node_takes_its_own_users_service(science):
+    settings = {"approved_environments": "science", "development": False}
+    program = single_call(np.sqrt, (4,), {}, runtime=None).program
+    with Virtual(settings=settings) as platform, platform.client() as edge:
+        start(platform, lambda listed: "env/science" in listed)
+        with pytest.raises(NoLiveRuntime, match="no live server runs the environment science"):
+            edge.plan(program, patience_ms=3_000)
+        platform.simulated.settings["development"] = True
+        platform.run(platform.simulated.reboot(2, seconds=1))
+        assert edge.plan(program).servers == 1
+        with pytest.raises(NoLiveRuntime, match=r"3 servers must run .* and 1 do"):
+            edge.limited(verify=True).plan(program, patience_ms=0)

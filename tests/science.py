@@ -1,0 +1,56 @@
+"""The environment `science` for the tests that need it. The first use on a machine downloads it.
+
+with science_served(), Virtual() as platform: ...
+"""
+
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from edgora.compute.environments.folder import EnvironmentFolder
+from edgora.compute.environments.guest.confinement import lack
+from edgora.compute.environments.lock import read_lock
+from edgora.compute.environments.service import Service
+from edgora.compute.limits import Limits, RunResult
+from edgora.compute.own_models.runtime import ClassesInUse
+from edgora.compute.sandbox import Sandbox
+from edgora.wire.tasks.environments import FUEL_PER_MS, SCIENCE
+from python_runtime import FOLDER, INSTALL_S
+from unit.client.functions.native import Held, content
+
+MARKS = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S), pytest.mark.skipif(bool(lack()), reason=lack())]
+
+
+class Served:
+    def __init__(self, service: Service, socket: Path) -> None:
+        classes = ClassesInUse()
+        classes.sockets[service.runtime] = socket
+        self.runtime, self.socket, self.sandbox = service.runtime, socket, Sandbox(classes=classes)
+
+    def run(self, program, *, ms=60_000, memory_mib=512, output=2**24, **how) -> RunResult:
+        files = [Held(content(file)) for file in program.files]
+        plaintext, limits = (
+            program.plaintext([bytes(32)] * len(files)),
+            Limits(ms * FUEL_PER_MS, 16 * memory_mib, output, 3_600_000),
+        )
+        return self.sandbox.run(
+            None, plaintext, limits, digest=program.info.digest, runtime=self.runtime, files=files, **how
+        )
+
+
+@contextmanager
+def science_served() -> Iterator[Served]:
+    """Nodes that start meanwhile offer it."""
+    folder, lock = EnvironmentFolder(FOLDER), read_lock(SCIENCE)
+    folder.install(lock)
+    with (
+        tempfile.TemporaryDirectory() as place,
+        closing(Service(lock, folder.packages(lock), Path(place, "s"))) as service,
+        mock.patch.dict(os.environ, EDGORA_ENVIRONMENTS=f"{place}/s"),
+    ):
+        yield Served(service, Path(place, "s"))

@@ -1,0 +1,154 @@
+"""A native task does what Python does, keeps to its limits, and fails alone. All that it reaches for is the test's own."""
+
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from edgora import Program
+from edgora.client.programs.environments import Wanted
+from edgora.compute.stop import Stop
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import ProgramOutput
+from science import MARKS, science_served
+
+pytestmark = MARKS
+
+
+@pytest.fixture(scope="module")
+def science():
+    with science_served() as served:
+        yield served
+
+
+def script(text, **options):
+    program = Program(f"import ctypes, mmap, os, sys, time\n{text}".encode(), runtime="python", **options)
+    program.run_natively(Wanted())
+    return program
+
+
+def printed(science, text, **options):
+    result = science.run(script(text, **options))
+    assert result.code is ResultCode.OK, (result.reason, result.log.stderr)
+    return ProgramOutput.unpack(result.output).stdout.decode().strip()
+
+
+def test_a_script_has_its_input_and_files_and_leaves_what_it_wrote(science, tmp_path):
+    (tmp_path / "in.txt").write_text("given")
+    text = (
+        "import glob, pathlib, shutil, tempfile\n"
+        "print(input(), os.environ['A'], open(sys.argv[1] + '/in.txt').read(), *glob.glob(sys.argv[1] + '/*'))\n"
+        "print(*(entry.path for entry in os.scandir(sys.argv[1])), *pathlib.Path(sys.argv[1]).rglob('*.txt'))\n"
+        "shutil.copy2(sys.argv[1] + '/in.txt', 'copy'); open('/tmp/x', 'w').write('x'); left = open('open', 'w')\n"
+        "with tempfile.TemporaryDirectory() as folder: pathlib.Path(folder, 'y').touch()\n"
+        "left.write('unflushed'); sys.exit(3)"
+    )
+    result = science.run(script(text, stdin=b"typed\n", args=[tmp_path], env={"A": "b"}, files=[tmp_path]))
+    output, path = ProgramOutput.unpack(result.output), tmp_path / "in.txt"
+    assert (output.stdout.decode(), output.exit_status) == (f"typed b given {path}\n{path} {path}\n", 3), (
+        result.log.stderr
+    )
+    assert {file.path: file.content for file in output.files} == {"copy": b"given", "open": b"unflushed"}
+
+
+def test_it_can_neither_read_nor_change_a_key(science, tmp_path):
+    key = tmp_path / "signer.key"
+    key.write_text("secret")
+    before = key.stat()
+    text = (  # through the C library, since Python's own functions take the path for one of the task's
+        "c, key = ctypes.CDLL(None), sys.argv[1].encode(); c.chmod(key, 0o777); c.utimes(key, None)\n"
+        "print({*(c.open(key, flags) for flags in (os.O_RDONLY, os.O_WRONLY, os.O_TRUNC)), c.truncate(key, 0),\n"
+        "  c.unlink(key), c.rename(key, b'a'), c.link(key, b'b'), c.symlink(key, b'c'), c.mkdir(key + b'2', 0o700),\n"
+        "  c.open(os.path.dirname(key), os.O_RDONLY), c.open(b'..', os.O_RDONLY)}, c.open(b'own', os.O_CREAT, 0o600) > 0)"
+    )
+    assert printed(science, text, args=[key]) == "{-1} True"
+    assert (key.stat(), key.read_text()) == (before, "secret")
+
+
+def test_it_reaches_no_listener_and_no_other_process(science):
+    other = subprocess.Popen([sys.executable, "-S", "-c", "import sys; sys.stdin.read()"], stdin=subprocess.PIPE)
+    with other, socket.create_server(("127.0.0.1", 0)) as listener:
+        attempts = [
+            f"socket.socket().connect({listener.getsockname()})",
+            f"socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET).connect({str(science.socket)!r})",
+            f"os.kill({other.pid}, 9)",
+            f"os.pidfd_open({other.pid})",
+            f"fcntl.fcntl(0, fcntl.F_SETOWN, {other.pid})",
+            f"resource.prlimit({other.pid}, resource.RLIMIT_NOFILE, (9, 9))",
+            f"open('/proc/{other.pid}/environ')",
+            f"ctypes.CDLL(None).ptrace(0x4206, {other.pid}, 0, 0) == -1 and os.fork()",
+            "os.execv(sys.executable, ['python', '-V'])",
+            "threading.Thread().start()",
+            "os.memfd_create('more')",
+            "mmap.mmap(-1, 4096)",
+            "os.nice(1)",
+        ]
+        text = (
+            "import fcntl, resource, socket, threading\nfor attempt in sys.argv[1:]:\n"
+            "  try: eval(attempt); print(attempt)\n  except (PermissionError, RuntimeError): pass"
+        )
+        assert printed(science, text, args=attempts) == ""
+        assert other.poll() is None
+
+
+FILL = "for n in range(64):\n  f = open(f'/tmp/{n}', 'w+b'); f.write(bytes(2**21)); f.flush(); "
+
+
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [
+        ("held = [bytearray(2**20) for _ in range(256)]", "MEMORY"),
+        (FILL, "MEMORY"),
+        ("held = []\n" + FILL + "held.append(f); os.unlink(f.name)\ntime.sleep(99)", "MEMORY"),
+        (FILL + "ctypes.CDLL(None).mmap(None, 1, 1, 1, f.fileno(), None); os.unlink(f.name)\ntime.sleep(99)", "MEMORY"),
+        ("while True: print('x' * 999)", "OUTPUT"),
+        ("open('large', 'w').write('x' * 2**17)", "OUTPUT"),
+        ("ctypes.string_at(0)", "TRAP"),
+        ("open(b'\\xff', 'w')", "TRAP"),
+        ("os.write(3, b'a'); time.sleep(99)", "TRAP"),
+        ("for _ in range(60): os.mkdir('d' * 99); os.chdir('d' * 99)", "TRAP"),
+    ],
+)
+def test_whatever_it_does_ends_in_a_paid_code_and_harms_no_other(science, text, code):
+    result = science.run(script(text), memory_mib=32, output=2**16)
+    assert result.code.name == code, (result.reason, result.log.stderr)
+    assert printed(science, "print(os.listdir(), os.listdir('/tmp'))") == "['tmp'] []"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "while True: pass",
+        "time.sleep(9999)",
+        "os.closerange(0, 9); time.sleep(9999)",
+        "while True: os.kill(os.getpid(), 19)",
+        "while True: os.write(3, b'p'); time.sleep(0.01)",
+    ],
+)
+def test_its_time_runs_out_whether_it_computes_or_waits(science, text):
+    assert science.run(script(text), ms=150).code is ResultCode.OUT_OF_FUEL
+
+
+def test_it_can_be_cancelled(science):
+    stop = Stop()
+    stop.cancel()
+    assert science.run(script("while True: pass"), stop=stop).code is ResultCode.CANCELLED
+
+
+def test_a_task_finds_nothing_of_the_service_or_of_an_earlier_task(science):
+    text = "import numpy; print(hasattr(numpy, 'left'), 'PATH' in os.environ, os.getcwd()); numpy.left = 1"
+    for _ in range(2):
+        *found, folder = printed(science, text).split()
+        assert (found, Path(folder).is_relative_to("/dev/shm")) == (["False", "False"], True)
+
+
+def test_chance_and_clocks_repeat_only_if_the_result_is_verified(science):
+    text = (
+        "import asyncio, numpy, random, uuid; asyncio.run(asyncio.sleep(0.01))\n"
+        "print(random.random(), random.Random().random(), numpy.random.rand(), numpy.random.default_rng().random(),"
+        " uuid.uuid4(), time.time(), time.perf_counter_ns())"
+    )
+    assert set(printed(science, text).split()).isdisjoint(printed(science, text).split())
+    assert printed(science, text, verify=True) == printed(science, text, verify=True)
