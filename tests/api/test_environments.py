@@ -141,3 +141,47 @@ def test_validators_approve_without_running_and_no_real_node_takes_its_own_users
         assert edge.plan(program).servers == 1
         with pytest.raises(NoLiveRuntime, match=r"3 servers must run .* and 1 do"):
             edge.limited(verify=True).plan(program, patience_ms=0)
+
+
+def with_async_client(test):
+    async def use(platform):
+        async with platform.async_client() as edge:
+            await test(platform, edge)
+
+    return lambda platform: platform.run(use(platform))
+
+
+@with_async_client
+async def test_a_channel_keeps_one_process_and_pays_for_its_signed_time(platform, edge):
+    seen = []
+
+    def total(column):
+        seen.append(1)
+        return np.cumsum(column), len(seen)
+
+    def rows(count):
+        yield from np.eye(count)
+
+    async with edge.channel(total) as near:
+        answers = [await near(np.arange(size)) for size in range(1, 6)]
+        with pytest.raises(Refused, match="cannot be audited"):
+            await near.audit()
+    assert [(sums[-1], count) for sums, count in answers] == [(0, 1), (1, 2), (3, 3), (6, 4), (10, 5)]
+    (offer,) = (opened.offer for opened in told(platform, events.TaskOpened))
+    assert near.cost == offer.fuel_limit * offer.fine_price
+    async with edge.channel(rows) as near:
+        np.testing.assert_array_equal([row async for row in near(3)], np.eye(3))
+    async with edge.channel(len) as near:
+        assert [await near(item) for item in ([1], pd.Series([1, 2]), "abc")] == [1, 2, 3]
+    async with edge.channel(total, audit=True) as near:
+        with pytest.raises(Refused, match="cannot be audited"):
+            await near([1])
+
+
+@with_async_client
+async def test_a_call_of_a_channel_that_meets_its_limit_gets_more_on_another_server(platform, edge):
+    async with edge.channel(lambda size: np.empty(size, np.uint8).size) as near:
+        assert await near(1) == 1
+        first = near.server
+        assert await near(700 * 2**20) == 700 * 2**20
+        assert near.server != first

@@ -50,6 +50,15 @@ def test_under_version_3_strangers_fine_an_honest_server() -> None:
     assert sum(branch["probability"] for branch in told["branches"]) == pytest.approx(1)
 
 
+@pytest.mark.timeout(300)
+def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
+    cases = {
+        "native-validator-verified": ("run:made-up", "limit:time"),
+        "native-honest-verified": ("function:random", "function:two-faced", "audit:made-up", "hold:never"),
+    }
+    assert not search([Plan(scene, list(map(case_of, texts))) for scene, texts in cases.items()]).findings
+
+
 def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.market.payments.stakes.split_fine", lambda *_, **__: ())
     (finding,) = search([Plan("validator", [case_of("run:made-up"), case_of("run:made-up,result:late")])]).findings

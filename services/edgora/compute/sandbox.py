@@ -25,12 +25,14 @@ from edgora.compute.stop import Stop, Stopped
 from edgora.compute.wasi_runtime.snapshots import Snapshots
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
 from edgora.wire.tasks.packs import is_pack
 from edgora.wire.tasks.runtimes import CLASSIC, PYTHON, WASI
 from edgora.wire.units import Millis, ModuleDigest
 
 if TYPE_CHECKING:
+    from edgora.compute.environments.runtime import EnvironmentRuntime
     from edgora.compute.installed.in_use import BuildsInUse
     from edgora.compute.own_models.runtime import ClassesInUse
 
@@ -126,6 +128,8 @@ class Sandbox:
         progress.stage = "compiling"
 
         def run_resident(handle: Resident) -> RunResult:
+            if handle.go_on is None and is_environment(runtime):
+                cast("EnvironmentRuntime", self._runtime(runtime)).keep_resident(handle, digest, files)
             if handle.go_on is not None:
                 progress.stage = "running"
                 return handle.go_on(plaintext, limits, stop, progress)

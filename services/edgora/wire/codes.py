@@ -197,7 +197,7 @@ class Code(_ReceiptCode):
     GRACE_RUNS = 121, "the executor has until {0} to hand over what the audit needs; keep asking for it"
     CHANNEL_FORM = (
         122,
-        "a channel's pack is auditable, is paid from a deposit, names a runtime, and has at most {0} bytes",
+        "a channel's pack is auditable unless in an environment, is paid from a deposit, names a runtime, and has at most {0} bytes",
     )
     NOT_ABANDONED = (
         123,

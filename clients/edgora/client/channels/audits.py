@@ -14,12 +14,12 @@ from edgora.client.tasks.delivery import Delivery, NoResult
 from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import has_ended_empty
-from edgora.wire.errors import EdgoraError, Unavailable
+from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Dispute, LongOffer, Refute
 from edgora.wire.tasks.channels import MAX_CALLS, ChannelOutput
 
-__all__ = ["Filed", "audit", "dispute", "is_overturned", "repeat", "wrong_answers"]
+__all__ = ["Filed", "audit", "dispute", "is_overturned", "not_repeatable", "repeat", "wrong_answers"]
 
 _TRIES = 3
 _LANE = 2
@@ -78,6 +78,8 @@ async def _send_again(packs: Packs, again: Pack, pack: Pack, count: int) -> bool
 
 async def audit(packs: Packs, pack: Pack, *others: Pack) -> Filed:
     """Have f + 1 servers repeat a pack, and refute what differs in it or its repeats. Raises Untrusted if it was wrong."""
+    if pack.is_native:
+        raise not_repeatable()
     right, tried = await repeat(packs, pack, verify=True), [pack.server]
     # A refutation needs a pack that ends with all its answers received. Its executor can file it as it was before.
     while right.output.rest and not right.confirms(pack) and len(tried) < _TRIES:
@@ -132,3 +134,8 @@ def wrong_answers(pack: Pack, consequence: str) -> Untrusted:
     return Untrusted(
         detail, field="result", fix=f"do not rely on the {len(pack.transcript.answers):,} answers of that pack"
     )
+
+
+def not_repeatable() -> Refused:
+    detail = "a channel in an environment cannot be audited, because native code need not give the same answer twice"
+    return Refused(detail, field="audit", fix="use call(..., verify=True) for an answer that must be right")

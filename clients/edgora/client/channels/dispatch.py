@@ -21,7 +21,7 @@ from edgora.client.channels.checks import Checks
 from edgora.client.channels.forms import FreshRuns, ResidentFunction, piece_spans
 from edgora.client.channels.pack import Pack
 from edgora.client.channels.packs import ClientAccess, Packs
-from edgora.client.channels.sizing import Sizing
+from edgora.client.channels.sizing import PACK_S, Sizing, sizing_for
 from edgora.client.functions.calls import Outcome
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.sizing import Unit
@@ -37,8 +37,6 @@ from edgora.wire.versions import rules_of
 
 __all__ = ["Dispatcher"]
 
-_PACK_S = 8.0
-"""How long after its first call a pack is renewed."""
 _MAX_SENT = 64
 """The most unanswered calls in a pack."""
 _MAX_PACKS = 8
@@ -71,8 +69,10 @@ class _Open:
     pack: Pack
     form: FreshRuns
     rung: Rung
+    sizing: Sizing
     sent: deque[_Call] = field(default_factory=deque)
     calls: int = 0
+    first_call_s: float = 0
     is_due: bool = False
     is_renewed: bool = False
     is_retired: bool = False
@@ -88,6 +88,7 @@ class Dispatcher:
         self.server: int | None = None
         self.is_open = self.is_closed = False
         self._opening = asyncio.Lock()
+        self._sizings: dict[str, Sizing] = {}
         self._waiting = deque[_Call]()
         self._unchecked: list[_Open] = []
         self._current: _Open | None = None
@@ -108,10 +109,13 @@ class Dispatcher:
                 if not rules_of(rules.version if rules else 1).channels:
                     fix = "ask its operators to run `edgora consortium upgrade`, or use `call`"
                     raise Refused("this consortium's rules have no channels", field="channel", fix=fix)
-                self._sizing, self.is_open = Sizing(self.work, self.packs, audits_all=self._audits_all), True
+                self.is_open = True
 
     async def call(self, units: Sequence[Unit], on_piece: Callable[[Outcome], None] | None = None) -> Sequence[Any]:
         """Return the outcome of each unit of one item."""
+        if self._opening.locked() or any(unit.planning or unit.kind not in self._sizings for unit in units):
+            async with self._opening:  # which keeps the calls in their order
+                units = [await self._sized(unit) for unit in units]
         self._raise_failure()
         self.require_open()
         loop = asyncio.get_running_loop()
@@ -127,6 +131,15 @@ class Dispatcher:
                     call.outcome.exception()  # the first has been raised
             loop.call_later(_UNWANTED_S, self._stop_unwanted, calls)
             raise
+
+    async def _sized(self, unit: Unit) -> Unit:
+        if unit.planning is not None:
+            unit = await self.packs.client.run(unit.planning)
+        if isinstance(unit.payload, Exception):
+            raise unit.payload
+        if unit.kind not in self._sizings:
+            self._sizings[unit.kind] = sizing_for(self.work, unit, self.packs, audits_all=self._audits_all)
+        return unit
 
     @property
     def has_failed(self) -> bool:
@@ -162,7 +175,7 @@ class Dispatcher:
             if wanted := [call.outcome for call in self._calls() if not call.outcome.done()]:
                 await asyncio.wait(wanted)
             with suppress(TimeoutError):
-                async with asyncio.timeout(_PACK_S if is_interrupted else None):
+                async with asyncio.timeout(PACK_S if is_interrupted else None):
                     await self._end_packs(self._tasks)
         finally:
             for task in self._tasks:
@@ -224,11 +237,13 @@ class Dispatcher:
 
     def _send(self, opened: _Open, call: _Call) -> None:
         """Send the first waiting call, or retire the pack if it is not one for that."""
-        transcript, wanted = opened.pack.transcript, self._sizing.wanted(call.unit)
+        transcript, wanted = opened.pack.transcript, self._sizings[call.unit.kind].wanted(call.unit)
         try:
             encoded = opened.form.encode(call.unit, opened.rung, self.packs.client.unix_ms())
+            # A native pack costs all of its time once it has begun, so one that was ordered ahead waits for a call.
+            start = opened.form.start() if opened.pack.is_native and not opened.calls else b""
             is_roomy = all(map(operator.le, wanted, opened.rung))
-            if encoded and is_roomy and not opened.calls and not transcript.fits(len(encoded)):
+            if encoded and is_roomy and not opened.calls and not transcript.fits(len(encoded) + 2 * len(start)):
                 most = format_bytes(min(MAX_CALL_BYTES, opened.rung.output_bytes))
                 raise TooLarge(
                     f"the call has {len(encoded):,} bytes; a channel takes {most}",
@@ -242,7 +257,10 @@ class Dispatcher:
             self._retire(opened)
             return
         if not opened.calls:
-            opened.timers.append(asyncio.get_running_loop().call_later(_PACK_S, self._renew, opened))
+            opened.first_call_s = asyncio.get_running_loop().time()
+            opened.timers.append(asyncio.get_running_loop().call_later(PACK_S, self._renew, opened))
+            if start:
+                opened.pack.call(start)
         opened.calls += 1
         opened.sent.append(self._waiting.popleft())
         opened.pack.call(encoded)
@@ -285,9 +303,9 @@ class Dispatcher:
         task.add_done_callback(ended)
 
     async def _live(self, unit: Unit, flushes: int) -> None:
-        is_alone = not self._unchecked
+        is_alone, sizing = not self._unchecked, self._sizings[unit.kind]
         try:
-            opened = _Open(*await self._sizing.order(unit, is_alone=is_alone))
+            opened = _Open(*await sizing.order(unit, is_alone=is_alone), sizing)
         except EdgoraError as error:
             self._is_ordering = False
             if isinstance(error, OverBudget | DepositShort | BudgetHeld) and not is_alone:
@@ -320,7 +338,7 @@ class Dispatcher:
                 self._is_ordering = False
             pack.on_piece, pack.on_answer = partial(self._on_piece, opened), partial(self._on_answer, opened)
             if not opened.is_retired:
-                if start := opened.form.start():
+                if not pack.is_native and (start := opened.form.start()):
                     pack.call(start)
                 self._next = opened
                 # A call that crosses the server's close would have to wait for the ledger.
@@ -397,7 +415,7 @@ class Dispatcher:
     def _on_answer(self, opened: _Open, answer: CallResult, log: RunLog) -> None:
         transcript, offer = opened.pack.transcript, opened.pack.ticket.offer
         self.server = opened.pack.server
-        self._sizing.dearest_fuel = max(self._sizing.dearest_fuel, answer.fuel)
+        lacks_fuel = opened.sizing.learn(opened.pack, asyncio.get_running_loop().time() - opened.first_call_s)
         is_start = opened.pack.terms.given.is_resident and len(transcript.answers) == 1
         if not is_start or answer.code != ResultCode.OK:
             self._losses = 0
@@ -406,8 +424,8 @@ class Dispatcher:
             asyncio.get_running_loop().call_later(_UNWANTED_S, self._stop_unwanted, [opened.sent[0]])
         has_many_bytes = max(3 * transcript.answer_bytes, 4 * transcript.call_bytes // 3) > offer.output_octets
         if has_many_bytes:
-            self._sizing.allow_more_bytes()
-        is_worn = has_many_bytes or 3 * transcript.fuel > offer.fuel_limit or 2 * opened.calls > MAX_CALLS
+            opened.sizing.allow_more_bytes()
+        is_worn = has_many_bytes or lacks_fuel or 2 * opened.calls > MAX_CALLS
         opened.is_due |= is_worn and not is_start
         if transcript.is_full:
             self._take_back(opened)
@@ -427,7 +445,7 @@ class Dispatcher:
         try:
             call.outcome.set_result(opened.form.outcome(call.unit, pack.ticket, pack.server, answer, log))
         except TaskFailed as failed:
-            if failed.met and (self._sizing.raise_limit(pack.ticket.offer, failed.met, answer, log) or not was_first):
+            if failed.met and (opened.sizing.raise_limit(pack.ticket.offer, failed.met, answer, log) or not was_first):
                 call.is_repeat = call.comes_first = True
                 self._waiting.appendleft(call)
             else:

@@ -1,6 +1,6 @@
 """What a channel sends for an item of a map's `Work`, and what it makes of the answer."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, NoReturn
@@ -17,7 +17,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.channels import CallResult
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.tasks.runtimes import PYTHON
 
 __all__ = ["FreshRuns", "ResidentFunction", "form_of", "piece_spans"]
 
@@ -74,6 +73,7 @@ class ResidentFunction(FreshRuns):
     """The calls of one pack, which one interpreter answers (`functions.guest.channel`)."""
 
     batch: Batch
+    group: Hashable
     stages: int
 
     def start(self) -> bytes:
@@ -82,7 +82,7 @@ class ResidentFunction(FreshRuns):
     def encode(self, unit: Unit, rung: Rung, unix_ms: int) -> bytes | None:  # noqa: ARG002 - they are the pack's
         function, arguments = unit.payload
         head = bytes((function.is_generator,)) + unix_ms.to_bytes(6)
-        return head + arguments if stages_of(arguments) <= self.stages else None
+        return head + arguments if unit.group == self.group and stages_of(arguments) <= self.stages else None
 
     def outcome(self, unit: Unit, ticket: Ticket, server: int, answer: CallResult, log: RunLog) -> Any:
         if answer.code != ResultCode.OK:
@@ -108,11 +108,6 @@ def form_of(work: Work, unit: Unit, rung: Rung) -> FreshRuns:
     """Return the form of a pack for this unit and those like it. This may block."""
     if isinstance(work, FunctionWork):
         batch = work.resident(unit)
-        if batch.program.runtime == PYTHON:
-            draft = Draft(partial(work.order, batch.program, rung), batch.program.files, {"run": ""})
-            return ResidentFunction(work, draft, batch=batch, stages=stages_of(unit.payload.arguments))
-        if work.is_generator:
-            raise Refused(
-                f"{work.name} is a generator, and needs a native environment", field="function", fix="return a list"
-            )
+        draft = Draft(partial(work.planned_for(unit).order, batch.program, rung), batch.program.files, {"run": ""})
+        return ResidentFunction(work, draft, batch=batch, group=unit.group, stages=stages_of(unit.payload.arguments))
     return FreshRuns(work, work.draft([unit], rung, ""))

@@ -37,6 +37,7 @@ from edgora.wire.tasks.channels import (
     Transcript,
     chained,
 )
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, ChannelInput
 
@@ -64,6 +65,8 @@ class Pack:
     def __init__(self, terms: PackTerms, ticket: Ticket, settling: int, trust: Trust) -> None:
         self.terms, self.ticket, self.settling, self._trust = terms, ticket, settling, trust
         self.server = ticket.offer.source
+        self.is_native = is_environment(ticket.offer.runtime)
+        """Then it costs all of its fuel, and nobody repeats its calls."""
         self.transcript = Transcript(ticket.offer, "", terms.given)
         self.signatures: list[bytes] = []
         """The server's, for each answer that came over the connection."""
@@ -177,7 +180,8 @@ class Pack:
         other = Untrusted(
             f"server {self.server} has answered otherwise than was filed as task {hex0x(self.ticket.task)}",
             field="result",
-            fix=f"do not rely on its last {len(transcript.answers):,} answers; they are put up for audit",
+            fix=f"do not rely on its last {len(transcript.answers):,} answers"
+            + "; they are put up for audit" * (not self.is_native),
         )
         try:
             output = decode(delivery.output, ChannelOutput)
@@ -187,7 +191,7 @@ class Pack:
         if output.received > arrived or not 0 < begun <= len(transcript.calls):
             raise other
         known, late = output.rest[: arrived - output.received], output.rest[arrived - output.received :]
-        fuel = transcript.fuel + sum(answer.fuel for answer in late)
+        fuel = self.ticket.offer.fuel_limit if self.is_native else transcript.fuel + sum(each.fuel for each in late)
         is_charged_so = is_stopped or (delivery.code, delivery.fuel_used) == (ResultCode.OK, fuel)
         if (
             structs.replace(output, rest=known) != transcript.output(begun, output.received, output.unfinished)

@@ -27,6 +27,7 @@ from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.tasks.channels import Greeting
+from edgora.wire.tasks.environments import is_environment
 
 __all__ = ["ClientAccess", "Packs"]
 
@@ -90,7 +91,9 @@ class Packs:
                     places.get(url, len(places)),
                 )
 
-            source = min(live_sellers(await self.sellers()), key=rank).id
+            live = live_sellers(await self.sellers())
+            able = [seller for seller in live if seller.terms.engine(order.runtime)]
+            source = min(able or live, key=rank).id
         brought: tuple[Quote, Sequence[Uploaded]] = await self.client.run(
             bring_files(session, source, files, order, _PATIENCE_MS)
         )
@@ -141,6 +144,8 @@ class Packs:
 
     def _is_common(self, engine: str, runtime: str, sellers: Sequence[Seller]) -> bool:
         """Answers under an engine that nobody else has could never be refuted."""
+        if is_environment(runtime):  # nor can these
+            return engine == runtime
         validators = self.client.session.known()[0].validators
         return sum(s.terms.engine(runtime) == engine for s in auditors_among(sellers, validators)) > max_faulty(
             len(validators)

@@ -8,30 +8,35 @@ from typing import Any
 from edgora.client.account.orders import Order
 from edgora.client.account.session import account
 from edgora.client.amounts import format_money
+from edgora.client.channels.audits import not_repeatable
 from edgora.client.channels.forms import FreshRuns, ResidentFunction, form_of
 from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.channels.packs import Packs
 from edgora.client.files.transfer import in_thread
-from edgora.client.maps.sizing import Unit
+from edgora.client.maps.sizing import Sizer, Timed, Unit
 from edgora.client.maps.work import Work
 from edgora.client.network.steps import Entropy, Flow
-from edgora.client.programs.ladder import Limit, Needs, Rung
+from edgora.client.programs.ladder import FIRST_SIGNED_MS, LEAST_SIGNED_MS, Limit, Needs, Rung
 from edgora.client.programs.plans import affordable_fuel
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import DepositShort, OverBudget, Refused
-from edgora.wire.market.transactions import MAX_PACK_BYTES, Offer
+from edgora.wire.market.transactions import MAX_PACK_BYTES, Offer, ResultCode
 from edgora.wire.tasks.channels import CallResult
+from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, ChannelInput
 from edgora.wire.tasks.runtimes import WASI
 
-__all__ = ["Sizing"]
+__all__ = ["PACK_S", "Sizing", "sizing_for"]
 
+PACK_S = 8.0
+"""How long after its first call a pack is renewed."""
 _CORE_MS = 24_000
 """A pack's fuel as a core's time. It is renewed at a third of that, so even a busy channel files one in 8 s."""
 _SHARE_OF_SERVER = 8
 _FIRST_BYTES = 16 * 2**20
+_AT_LIMIT = frozenset((ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUTPUT))
 
 
 def _larger(one: Rung, other: Rung) -> Rung:
@@ -39,11 +44,11 @@ def _larger(one: Rung, other: Rung) -> Rung:
 
 
 class Sizing:
-    """`work` must be open."""
+    """For the units of one kind."""
 
-    def __init__(self, work: Work, packs: Packs, *, audits_all: bool) -> None:
-        self._work, self._packs, self._audits_all, self._sizer = work, packs, audits_all, work.new_sizer()
-        self._top = work.top._replace(output_bytes=min(work.top.output_bytes, MAX_PACK_BYTES))
+    def __init__(self, work: Work, packs: Packs, sizer: Sizer, top: Rung, *, audits_all: bool) -> None:
+        self._work, self._packs, self._audits_all, self._sizer = work, packs, audits_all, sizer
+        self._top = top._replace(output_bytes=min(top.output_bytes, MAX_PACK_BYTES))
         self._least, self._bytes = Rung(0, 0, 0), _FIRST_BYTES
         self.dearest_fuel = START_FUEL
         """Of the calls so far."""
@@ -53,6 +58,14 @@ class Sizing:
         fuel, pages, size = unit.limits or (0, 0, 0)
         wanted = _larger(self._least, Rung(2 * (fuel + 2 * START_FUEL), pages, 3 * max(size, unit.size)))
         return Rung(*map(min, wanted, self._top))
+
+    def learn(self, pack: Pack, _open_s: float, /) -> bool:
+        """Note a pack's latest answer, so long after its first call. Return whether its fuel calls for the next pack."""
+        self.dearest_fuel = max(self.dearest_fuel, pack.transcript.answers[-1].fuel)
+        return 3 * pack.transcript.fuel > pack.ticket.offer.fuel_limit
+
+    def _with_fuel(self, rung: Rung) -> Rung:
+        return rung
 
     def allow_more_bytes(self) -> None:
         self._bytes = MAX_PACK_BYTES
@@ -78,7 +91,7 @@ class Sizing:
         roomy = Rung(
             fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes
         )  # the next item may be a little larger
-        rung = Rung(*map(min, _larger(_larger(wanted, first), roomy), self._top))
+        rung = Rung(*map(min, _larger(wanted, self._with_fuel(_larger(first, roomy))), self._top))
         left = None if packs.budget is None else packs.budget - packs.committed
         try:
             return *await self._order_within(unit, rung, left, is_alone=is_alone), rung
@@ -129,6 +142,36 @@ class Sizing:
             "label": "",
         }
         return replace(order, plaintext=b"?", **limits, **kind)
+
+
+class _TimedSizing(Sizing):
+    """In an environment all of a pack's fuel is paid, and calls begin in its first half. So it has twice the need."""
+
+    _fuel = FIRST_SIGNED_MS * FUEL_PER_MS
+
+    def learn(self, pack: Pack, open_s: float, /) -> bool:
+        transcript, limit = pack.transcript, pack.ticket.offer.fuel_limit
+        passed = round(1000 * open_s + LEAST_SIGNED_MS) * FUEL_PER_MS + START_FUEL * len(transcript.answers)
+        if transcript.fuel > passed or transcript.answers[-1].code in _AT_LIMIT:
+            self._packs.avoid(pack.server)  # its word has ended a paid pack early, so the next is another's
+        used, is_worn = min(transcript.fuel, passed), 20 * transcript.fuel > 9 * limit
+        growth = 2 if is_worn and 2 * open_s < PACK_S else 1
+        self._fuel = max(2 * LEAST_SIGNED_MS * FUEL_PER_MS, 2 * growth * used)
+        if len(transcript.answers) > pack.terms.given.is_resident and limit >= self._least.fuel:
+            self._least = self._least._replace(fuel=0)  # the call that needed it has had its turn
+        return is_worn
+
+    def _with_fuel(self, rung: Rung) -> Rung:
+        return rung._replace(fuel=self._fuel)
+
+
+def sizing_for(work: Work, unit: Unit, packs: Packs, *, audits_all: bool) -> Sizing:
+    """`work` must be open. Raises Refused."""
+    sizer = (unit.new_sizer or work.new_sizer)()
+    if isinstance(sizer, Timed) and audits_all:
+        raise not_repeatable()
+    kind = _TimedSizing if isinstance(sizer, Timed) else Sizing
+    return kind(work, packs, sizer, work.top_for(unit), audits_all=audits_all)
 
 
 _INSTEAD = {

@@ -49,6 +49,12 @@ class CallWork:
         """Only for units that have failed before they were sent."""
         return Declared(speed=1)
 
+    def planned_for(self, unit: Unit) -> ProgramWork:
+        return self._plans[unit.payload.function.wanted(unit.payload.arguments)][0]
+
+    def top_for(self, unit: Unit, /) -> Rung:
+        return self.planned_for(unit).top_for(unit)
+
     def _plan_for(self, function: Function, items: Sequence[bytes]) -> Flow[None]:
         work, program = ProgramWork(), function.batch(items, **self._limits).program
         yield from work.make_plan(self._session, program)
@@ -57,7 +63,8 @@ class CallWork:
     def _planned(self, unit: Unit) -> Flow[Unit]:
         function, arguments = unit.payload
         try:
-            yield from self._plan_for(function, [arguments] if function.wanted(arguments) else [])
+            if function.wanted(arguments) not in self._plans:
+                yield from self._plan_for(function, [arguments] if function.wanted(arguments) else [])
         except Refused as error:
             return Unit(unit.place, error, 0, bytes(32), group=None)
         return self._unit(unit.place.item, unit.payload)
@@ -74,8 +81,7 @@ class CallWork:
         yield self._unit(index, item)
 
     def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
-        function, first = units[0].payload
-        work, _ = self._plans[function.wanted(first)]
+        function, work = units[0].payload.function, self.planned_for(units[0])
         program = function.batch(
             [unit.payload.arguments for unit in units],
             stop_after_fuel=rung.fuel * 3 // 4 if work.plan.environment else rung.fuel // 2,

@@ -209,9 +209,7 @@ class KernelWork:
         self._may_pack &= any(seller.terms.engine(WASI) for seller in sellers)
         self._trust, _ = session.known()
 
-    @property
-    def top(self) -> Rung:
-        """What no task of it exceeds, once it is open."""
+    def top_for(self, _unit: Unit, /) -> Rung:
         pages = MAX_PAGES if self._memory is None else ceil_div(self._memory, PAGE)
         return Rung(self._fuel_limit or self._most_fuel, pages, MAX_PACK_BYTES)
 

@@ -58,9 +58,8 @@ class Work(Protocol):
     def open(self, session: Session, first: Any, /) -> Flow[None]:
         """Learn what the servers allow, given the first item. Raises Refused if none would take this work."""
 
-    @property
-    def top(self) -> Rung:
-        """What no task of it exceeds, once it is open."""
+    def top_for(self, unit: Unit, /) -> Rung:
+        """Return what no task of such units exceeds, once it is open."""
 
     def new_sizer(self) -> Sizer: ...
 
@@ -83,8 +82,7 @@ class ProgramWork:
     plan: Plan
     surcharge = 0
 
-    @property
-    def top(self) -> Rung:
+    def top_for(self, _unit: Unit, /) -> Rung:
         return self.plan.ladder.top
 
     def make_plan(self, session: Session, program: Program) -> Flow[None]:

@@ -13,7 +13,18 @@ from edgora.wire.market.transactions import Offer
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["FASTEST_CODE", "LONG_OUTPUT", "Ladder", "Limit", "Needs", "Rung", "TimeLeft", "TimedLadder"]
+__all__ = [
+    "FASTEST_CODE",
+    "FIRST_SIGNED_MS",
+    "LEAST_SIGNED_MS",
+    "LONG_OUTPUT",
+    "Ladder",
+    "Limit",
+    "Needs",
+    "Rung",
+    "TimeLeft",
+    "TimedLadder",
+]
 
 _MIB = 2**20
 
@@ -38,7 +49,7 @@ _WAITING_SHARE, _MOST_WAITING_MS = 10, 5_000
 """One part in so many of a deadline is left for waiting for a server."""
 _SENDING_SHARE = 8
 """Up to one part in so many of the rest is for sending the output."""
-_LEAST_SIGNED_MS, _FIRST_SIGNED_MS = 100, 2_000
+LEAST_SIGNED_MS, FIRST_SIGNED_MS = 100, 2_000
 _INPUT_BYTES_PER_MS, _INPUT_COPIES = 100_000, 8
 """What it takes to give a native function its arguments, and to take back as much."""
 
@@ -229,7 +240,7 @@ class TimedLadder(Ladder):
 
     def _first(self, known: Needs | None, *, same_input: bool) -> Rung:
         if known is None:
-            return self._rung(self._fuel_of(_FIRST_SIGNED_MS + self.input_bytes // _INPUT_BYTES_PER_MS))
+            return self._rung(self._fuel_of(FIRST_SIGNED_MS + self.input_bytes // _INPUT_BYTES_PER_MS))
         memory = max(known.memory_bytes, known.least_memory_bytes)
         return self._rung(
             max(self._least_fuel, 2 * known.fuel), memory, known.output_bytes * (9 if same_input else 16) // 8
@@ -237,10 +248,10 @@ class TimedLadder(Ladder):
 
     @property
     def _least_fuel(self) -> int:
-        return self._fuel_of(_LEAST_SIGNED_MS)
+        return self._fuel_of(LEAST_SIGNED_MS)
 
     def _more_fuel(self, fuel: int) -> int:
-        return max(_LEAST_STEP * fuel, self._fuel_of(_FIRST_SIGNED_MS))
+        return max(_LEAST_STEP * fuel, self._fuel_of(FIRST_SIGNED_MS))
 
     def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = True) -> Rung:
         """Memory and output cost nothing, and an attempt that lacks them is paid."""

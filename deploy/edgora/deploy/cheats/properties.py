@@ -43,7 +43,7 @@ class Margin(NamedTuple):
 _ON_ITS_WORD = Margin(
     "a native result that is not verified rests on its server's word",
     Fraction(1),
-    ("native-unverified", "run:made-up seal limit"),
+    ("native-unverified", "run:made-up run:stopped-early seal limit"),
 )
 MARGINS = (
     _ON_ITS_WORD,

@@ -2,10 +2,10 @@
 
 import asyncio
 
-from edgora.wire.tasks.environments import is_environment
 from edgora.compute.limits import RunResult
 from edgora.ports.runner import Job
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog, TaskInput
 from edgora.wire.tasks.module import ModuleInfo, inspect
 from edgora.wire.tasks.runtimes import CLASSIC

@@ -18,6 +18,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -37,6 +38,7 @@ from edgora.compute.environments.messages import (
     send,
 )
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.resident import Resident
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Refused, Unavailable, WireError
 from edgora.wire.market.transactions import ResultCode
@@ -49,6 +51,8 @@ from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 __all__ = ["EnvironmentRuntime", "greet", "try_out"]
 
 _NO_MODULE: Final = module_digest(b"")
+_NO_TRACE: Final = bytes(32)
+"""Native memory does not repeat, so this only says that the program has ended."""
 _FUEL_PER_US: Final = FUEL_PER_MS // 1000
 _SILENCE_S: Final = 60
 _LOOK_MS: Final = 20
@@ -119,6 +123,11 @@ class EnvironmentRuntime:
         with closing(_Run(self._name, self.prepare(digest, wasm, stop), files)) as run:
             return run.answer(plaintext, limits, stop, progress)
 
+    def keep_resident(self, handle: Resident, digest: ModuleDigest, files: Sequence[Readable]) -> None:
+        """The handle's first call then starts the program."""
+        run = _Run(self._name, self.prepare(digest, None, Stop()), files, handle.on_piece)
+        handle.go_on, handle.close = run.answer, run.close
+
 
 class _Run:
     """One process of the service. With `on_piece` it is resident, and takes one call after another."""
@@ -129,10 +138,13 @@ class _Run:
         self._runtime, self._path, self._sources, self._on_piece = runtime, path, sources, on_piece
         self._stack = ExitStack()
         self.close = self._stack.close
-        self.awaits_call = False
+        self.awaits_call = self._has_begun = False
         self._sent = b""
 
     def answer(self, given: bytes, limits: Limits, stop: Stop, progress: Progress) -> RunResult:
+        if self._has_begun and not self.awaits_call:  # so that the calls before the failure are still filed
+            return RunResult(ResultCode.UNAVAILABLE, reason="its program is gone", trace=_NO_TRACE)
+        self._has_begun = True
         began_ns, has_begun = time.thread_time_ns(), self.awaits_call
         progress.stage, self.awaits_call, self._sent = "running", False, b""
         with _failures_of(self._path):
@@ -143,7 +155,8 @@ class _Run:
                 end = self._attend(limits, stop, progress)
             end.used_us += own_us
             output = self._output(end, limits)
-        return _result(end, output, limits)
+        result = _result(end, output, limits)
+        return result if self.awaits_call else replace(result, trace=_NO_TRACE)
 
     def _start(self, plaintext: bytes, limits: Limits) -> End | None:
         try:

@@ -24,6 +24,7 @@ __all__ = [
     "eligible_auditors",
     "fetch_ms_at",
     "hash_to_int",
+    "holders_in_order",
     "is_beyond_fines",
     "let_stand",
     "may_have_a_friend",
@@ -60,6 +61,21 @@ def witness_of(execution: Execution, task: Task) -> int | None:
         if server.id not in barred:
             return server.id
     return None
+
+
+def holders_in_order(execution: Execution, offer_id: bytes, executor: int | None) -> list[int]:
+    """The servers whose confirmation counts, in the order in which the executor asks them to hold its result.
+
+    The source comes first, because the UE asks there. The rest are rotated by the offer id to spread the load. Under
+    rules that count strangers, those come last.
+    """
+    registered = (server.id for server in execution.state.servers.values() if server.registered)
+    servers = [server for server in registered if server != executor and execution.counts(server)]
+    start = int.from_bytes(offer_id[:4], "big") % len(servers) if servers else 0
+    task = execution.state.tasks.get(offer_id)
+    source = None if task is None else task.offer.source
+    rotated = servers[start:] + servers[:start]
+    return sorted(rotated, key=lambda server: (not execution.is_trusted(server), server != source))
 
 
 def _can_repeat(execution: Execution, server: Server, task: Task) -> bool:
@@ -134,8 +150,10 @@ def eligible_auditors(execution: Execution, task: Task, audit: Audit, number: in
     if task.run.cores:  # `run_ms` bounds the executor's time, and says little about a much slower server's
         most_ms = times.audit_max_ms(execution.params, offer.run_ms, offer.file_bytes)
         eligible.sort(key=lambda server: server.advert is None or budget_ms_at(task, server.advert.speed) > most_ms)
-    if execution.is_native(offer) and (result := task.result) is not None:  # a holder could read it instead of running
-        eligible.sort(key=lambda server: server.id in result.holders)
+    if execution.is_native(offer) and (result := task.result) is not None:
+        # A holder could read the result instead of running. Who has refused to hold it must not gain a paid run by that.
+        asked = holders_in_order(execution, task.offer_id, task.executor)[: execution.f + 1]
+        eligible.sort(key=lambda server: (server.id in asked, server.id in result.holders))
     return sorted(eligible, key=lambda server: not execution.is_live(server))
 
 

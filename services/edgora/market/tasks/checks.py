@@ -166,7 +166,8 @@ def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
     pays_auditors = auditable(offer) and not is_paid_by_lock(offer)
     require(pays_auditors or not offer.flags & OfferFlag.VERIFY, Code.VERIFY_FLAGS)
     if offer.is_channel:  # a classic run cannot be stopped where another was
-        is_pack = pays_auditors and offer.runtime != CLASSIC and offer.output_octets <= MAX_PACK_BYTES
+        has_flags = not (auditable(offer) or is_paid_by_lock(offer)) if execution.is_native(offer) else pays_auditors
+        is_pack = has_flags and offer.runtime != CLASSIC and offer.output_octets <= MAX_PACK_BYTES
         require(is_pack, Code.CHANNEL_FORM, MAX_PACK_BYTES)
     # Any run may turn out slow and is then audited. With a smaller reserve, a UE could have auditors work for nothing.
     min_runs = execution.f + 1 if pays_auditors else 1

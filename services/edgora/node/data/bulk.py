@@ -14,6 +14,7 @@ from typing import TypeVar
 from edgora.crypto.files import SealedBytes
 from edgora.crypto.seal import Envelope, SealError
 from edgora.crypto.sign import recover
+from edgora.market.audits.auditors import holders_in_order
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.peers import Peers
@@ -340,18 +341,5 @@ class Bulk:
         return HeldPart(server, reply.seen_ms, signature)
 
     def _candidate_holders(self, offer_id: bytes) -> list[int]:
-        """Return the other servers whose confirmation counts, in the order in which they are asked to hold a result.
-
-        The task's source, the server that the UE uploaded to, comes first, because the UE asks there. The rest are
-        rotated by the offer id to spread the load. Under rules that count strangers, those come last.
-        """
-        execution = self._member.market.execution
-        registered = (server.id for server in self._member.market.servers() if server.registered)
-        servers = self._other_servers([server for server in registered if execution.counts(server)])
-        start = int.from_bytes(offer_id[:4], "big") % len(servers) if servers else 0
-        task = self._member.market.task(offer_id)
-        source = None if task is None else task.offer.source
-        rotated = servers[start:] + servers[:start]
-        return sorted(
-            rotated, key=lambda server: (not execution.is_trusted(server), server != source)
-        )  # False sorts first
+        member = self._member
+        return self._other_servers(holders_in_order(member.market.execution, offer_id, member.index))

@@ -126,7 +126,12 @@ def load(item: bytes) -> Any:
 
 
 def set_clock(unix_ms: int) -> None:
-    time.sleep(max(0, unix_ms / 1000 - time.time()))  # only sets it forward
+    if "science" not in parts:  # an environment has its own
+        time.sleep(max(0, unix_ms / 1000 - time.time()))  # only sets it forward
+
+
+def clock() -> int:
+    return time.process_time_ns() if "science" in parts else time.monotonic_ns()  # a process may wait for a processor
 
 
 def main() -> None:
@@ -137,7 +142,7 @@ def main() -> None:
     set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
     real_stdout = sys.stdout
     sys.stdout, sys.stderr = stdout, stderr
-    began_ns = time.monotonic_ns() if stop_ns else 0
+    began_ns = clock() if stop_ns else 0
     try:
         loaders.extend(Loader(io.BytesIO(s) if type(s) is bytes else io.BufferedReader(io.FileIO(s))) for s in streams)
         call, *_ = [loader.whole() for loader in loaders]

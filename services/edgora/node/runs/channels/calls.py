@@ -11,6 +11,7 @@ from edgora.ports.runner import Job, Runner
 from edgora.wire.encoding.codec import encode
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.channels import CallResult, Transcript
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.packs import START_FUEL
 from edgora.wire.units import Fuel, Millis, Octets
 
@@ -21,6 +22,8 @@ class PackRun:
     """`job` is the task's: it has the limits that all calls share."""
 
     def __init__(self, runner: Runner, job: Job, transcript: Transcript, resident: Resident | None) -> None:
+        if is_environment(job.runtime):  # its fuel is its time
+            job = replace(job, limits=replace(job.limits, cpu_ms=None), speed=None)
         self._runner, self._job, self._transcript, self._resident = runner, job, transcript, resident
         self._trace, self._cpu_ms = sha256(), 0
 
@@ -72,7 +75,7 @@ class PackRun:
             output=encode(
                 transcript.output(begun, min(received, len(transcript.answers)), last.output if self._resident else b"")
             ),
-            fuel_used=Fuel(before + last.fuel_used),
+            fuel_used=self._job.limits.fuel if is_environment(self._job.runtime) else Fuel(before + last.fuel_used),
             trace=self._trace.digest(),
             cpu_ms=Millis(self._cpu_ms),
             tariff_fuel=None if last.tariff_fuel is None else Fuel(before + last.tariff_fuel),
