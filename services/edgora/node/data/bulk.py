@@ -342,4 +342,4 @@ class Bulk:
 
     def _candidate_holders(self, offer_id: bytes) -> list[int]:
         member = self._member
-        return self._other_servers(holders_in_order(member.market.execution, offer_id, member.index))
+        return holders_in_order(member.market.execution, offer_id, member.index)
