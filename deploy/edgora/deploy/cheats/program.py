@@ -52,7 +52,15 @@ KINDS: Mapping[str, _Work] = {
 }
 
 
-def program(kind: str, source: int, deadline_s: float | None, *, verify: bool, for_channel: bool = False, is_native: bool = False) -> Program:
+def program(
+    kind: str,
+    source: int,
+    deadline_s: float | None,
+    *,
+    verify: bool,
+    for_channel: bool = False,
+    is_native: bool = False,
+) -> Program:
     """Return a program with an input, a file and a module of its own, which at first only the source has."""
     fuel = PACK_FUEL if for_channel else FUEL_LIMIT
     made = Program(

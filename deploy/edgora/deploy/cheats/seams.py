@@ -33,8 +33,8 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import Advert, ResultHash, Silent, TaskState
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.channels import CallResult, chained
-from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.environments import is_environment
+from edgora.wire.tasks.inputs import RunLog
 
 __all__ = ["FaultyServer", "UsersTransport", "offer_steps"]
 

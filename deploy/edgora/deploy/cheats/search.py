@@ -70,7 +70,7 @@ def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool) -
     cases = [(), *_cases(1), *(_cases(2) if full else ())]
     chosen = dict.fromkeys(scene for name in scenes for scene in (SCENES if name == "all" else [name]))
     if "all" in scenes and not rules_of(version).environments:
-        chosen = {scene: None for scene in chosen if not scene.startswith("native-")}
+        chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].is_native}
     return [Plan(_known_scene(scene, "scene"), cases, _LONGER_CASES if full else 0, seed, version) for scene in chosen]
 
 
