@@ -100,6 +100,9 @@ OTHER_VARIABLES = {
 """Variables that processes other than nodes read, with default and meaning."""
 COMPOSE_VARIABLES = {
     "EDGORA_NODE_MEMORY": "Memory limit of each node. A node sells what fits into it, and into a quarter of the host.",
+    "EDGORA_NODE_ENVIRONMENTS": "sockets of the [environments](../environments.md) that the nodes offer",
+    "EDGORA_NODE_APPROVALS": "environments that the nodes approve; `deploy/science.env` sets both",
+    "EDGORA_SCIENCE_MEMORY": "memory limit of all native tasks together",
     "EDGORA_SCENARIO": "scenario, a file of `deploy/scenarios` without its ending",
     "EDGORA_NODE<i>_INDEX": "number of the server that runs as node i, if it replaced a lost one",
     "EDGORA_NODE<i>_PORT": "REST of node i on the host; certified, so fixed once the volumes are there",

@@ -17,11 +17,11 @@ from importlib import resources
 from typing import Any, Literal, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
+from edgora.client.functions.array_uses import array_among, lacks_numpy
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.imports import NeedsNative
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
-from edgora.client.functions.science.array_uses import array_among, lacks_numpy
 from edgora.client.functions.sources import definition_of
 from edgora.client.functions.surroundings import check_paths, looks_for_files
 from edgora.client.functions.values import Sent, decode, malformed

@@ -28,6 +28,7 @@ from pathlib import Path, PurePath
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, UnionType
 from typing import Any
 
+from edgora.client.functions.array_uses import array_among
 from edgora.client.functions.classes import (
     is_data_class,
     optional_methods,
@@ -49,7 +50,6 @@ from edgora.client.functions.imports import (
 )
 from edgora.client.functions.packages import Packages
 from edgora.client.functions.reducers import Call, by_name, needs_taking_apart, reduce_instance, reduce_known
-from edgora.client.functions.science.array_uses import array_among
 from edgora.client.functions.science.sending import is_generator, library_settings, reduce_native
 from edgora.client.functions.settings import assigned_settings, known_settings, seeds_random
 from edgora.client.functions.sharing import SentObjects

@@ -13,7 +13,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from edgora.client.functions.science.array_uses import names_used_as_numpy
+from edgora.client.functions.array_uses import names_used_as_numpy
 from edgora.wire.errors import Refused
 
 __all__ = [

@@ -21,8 +21,8 @@ from edgora.compute.engine import ENGINE
 from edgora.compute.generations import NEWEST, generation_of, id_in
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.fsync import sync
-from edgora.node.chain.facts import DEV_CHAINS
 from edgora.node.host.machine import this_machine
+from edgora.node.host.settings import DEV_CHAINS
 from edgora.outbound.clients import async_http_client, describe
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import LinkEndpoint

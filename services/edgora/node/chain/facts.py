@@ -22,6 +22,7 @@ from collections.abc import Sequence
 from edgora.market.duties import head_due
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.chain.rollback import cancelling_fact, describe_fatal_loss
+from edgora.node.host.settings import DEV_CHAINS
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member, wait_at_most
 from edgora.ports.chain import Chain, ChainBlock, FoundFact, HistoryExpired
@@ -34,8 +35,6 @@ from edgora.wire.market.transactions import ChainFact, Code, Deposited, Head, co
 __all__ = ["ChainFacts"]
 
 _log = logging.getLogger("edgora.duty.chain")
-DEV_CHAINS = frozenset((31337, 131277322940537))
-"""The chain ids of anvil and eth-tester. These chains have one block producer, which mines at once."""
 CONFIRM_AGE_MS = 2_000
 """On a development chain, how long after we first see a block its facts are attested."""
 DEFAULT_CONFIRMATIONS = 12

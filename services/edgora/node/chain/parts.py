@@ -3,14 +3,14 @@
 from edgora.node.chain.epochs import EpochDuty
 from edgora.node.chain.evidence import EvidenceDuty
 from edgora.node.chain.exits import MIN_DEPOSIT_WEI, ExitRelay
-from edgora.node.chain.facts import DEV_CHAINS, ChainFacts
+from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.registration import Registration
 from edgora.node.chain.reward_pool import RewardPool
 from edgora.node.chain.settling import Settle
 from edgora.node.data.records import NodeKeys
 from edgora.node.duties.duty import Duty
-from edgora.node.host.settings import NodeSettings
+from edgora.node.host.settings import DEV_CHAINS, NodeSettings
 from edgora.node.view.member import Member
 from edgora.node.view.parts import create_outbox
 from edgora.node.view.proofs import Proofs

@@ -27,6 +27,7 @@ from edgora.wire.text import parse_toml
 from edgora.wire.units import fine_price, shown_price
 
 __all__ = [
+    "DEV_CHAINS",
     "MAX_SLOTS",
     "AdvertSettings",
     "LimitSettings",
@@ -36,6 +37,9 @@ __all__ = [
     "read_settings",
     "runtime_names",
 ]
+
+DEV_CHAINS = frozenset((31337, 131277322940537))
+"""The chain ids of anvil and eth-tester. These chains have one block producer, which mines at once."""
 
 MAX_SLOTS = 64
 

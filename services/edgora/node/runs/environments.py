@@ -9,8 +9,7 @@ from edgora.compute.environments.lock import read_lock
 from edgora.compute.environments.messages import Hello
 from edgora.compute.environments.runtime import greet
 from edgora.compute.own_models.runtime import ClassesInUse
-from edgora.node.chain.facts import DEV_CHAINS
-from edgora.node.host.settings import NodeSettings, listed_paths
+from edgora.node.host.settings import DEV_CHAINS, NodeSettings, listed_paths
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.terms import MAX_RUNTIMES

@@ -1,7 +1,6 @@
 """The values of numpy, scipy, pandas, scikit-learn and Pillow, on their way to an environment and back.
 
 sending     what their own pickling would get wrong, and their settings
-array_uses  whether code asks more of an array than the sandbox's stand-in gives
 values      builds what `guest.science` has taken apart
 estimators  checks a fitted estimator, whose compiled code trusts its arrays
 
