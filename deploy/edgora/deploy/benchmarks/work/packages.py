@@ -129,10 +129,12 @@ def _timed(run: _Map, function: Callable[..., Any], items: Sequence[Any]) -> tup
 
 def _measure(works: Mapping[str, _Work], run: _Map) -> dict[str, float]:
     def once(work: _Work, items: Sequence[Any]) -> float:
-        if isinstance(work.value, np.ndarray):
-            work.value[0] += 1  # or servers would have it already
+        expected = work.value
+        if isinstance(expected, np.ndarray):  # servers know an array by its content, and joblib by its identity
+            expected[0] += 1
+            items = [expected.copy()]
         seconds, values = _timed(run, work.function, items)
-        if len(values) != len(items) or not all(np.allclose(value, work.value, 1e-9) for value in values):
+        if len(values) != len(items) or not all(np.allclose(value, expected, 1e-9) for value in values):
             raise Broken(f"{work.what} gives another result than at home")
         return seconds
 
