@@ -21,7 +21,7 @@ from typing import Any
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.client import Order, Ticket, Wallet
 from edgora.client.kernels import order_for_kernel
-from edgora.compute.engine import assemble
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.demo import DEMO_SETTINGS, wait_live

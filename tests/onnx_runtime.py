@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest import mock
 
-from edgora.compute.installed.builds import Build
-from edgora.compute.installed.folder import RuntimeFolder
-from edgora.compute.installed.installer import install
+from edgora.compute.runtimes.installed.builds import Build
+from edgora.compute.runtimes.installed.folder import RuntimeFolder
+from edgora.compute.runtimes.installed.installer import install
 from edgora.wire.tasks.runtimes import ONNX
 
 INSTALL_S = 600

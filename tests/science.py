@@ -12,12 +12,12 @@ from unittest import mock
 
 import pytest
 
-from edgora.compute.environments.folder import EnvironmentFolder
-from edgora.compute.environments.guest.confinement import lack
-from edgora.compute.environments.lock import read_lock
-from edgora.compute.environments.service import Service
 from edgora.compute.limits import Limits, RunResult
-from edgora.compute.own_models.runtime import ClassesInUse
+from edgora.compute.runtimes.environments.folder import EnvironmentFolder
+from edgora.compute.runtimes.environments.guest.confinement import lack
+from edgora.compute.runtimes.environments.lock import read_lock
+from edgora.compute.runtimes.environments.service import Service
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.tasks.environments import FUEL_PER_MS, SCIENCE
 from python_runtime import FOLDER, INSTALL_S

@@ -46,7 +46,7 @@ COPY services/edgora/wire /src/edgora/wire
 COPY services/edgora/outbound /src/edgora/outbound
 COPY services/edgora/compute /src/edgora/compute
 RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 \
-    python -c "from edgora.compute.installed.installer import install; [install(name, report=print) for name in ('python', 'onnx')]" \
+    python -c "from edgora.compute.runtimes.installed.installer import install; [install(name, report=print) for name in ('python', 'onnx')]" \
  && chmod -R a+rX,a-w /opt/runtimes
 
 # A volume takes owner and mode from the folder it is first mounted over: these are why uid 10001 can write to its own.

@@ -13,7 +13,7 @@ from e2e.node_by_node import NODES, THIS, Consortium, Installation, Load, founde
 from e2e.stack import run
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import AsyncClient, Program
-from edgora.compute.runtimes import engine_ids
+from edgora.compute.runtimes.registry import engine_ids
 from embedded import binary, wallet
 from waiting import until_served
 

@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 import small_models
 from edgora import AsyncClient, Client, ProgramFailed, Refused
 from edgora.cli import app
-from edgora.compute.own_models.folder import ModelFolder
+from edgora.compute.runtimes.own_models.folder import ModelFolder
 from edgora.deploy.setup.own_models import install_model
 from integration.users import at_home
 from onnx_runtime import INSTALL_S, onnx_offered

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import small_models
-from edgora.compute.wasi_runtime.snapshots import Snapshots
+from edgora.compute.runtimes.wasi.snapshots import Snapshots
 from onnx_runtime import INSTALL_S, onnx_offered
 from virtual import Virtual
 

@@ -12,8 +12,8 @@ import numpy as np
 import pytest
 
 import small_models
-from edgora.compute.own_models.folder import ModelFolder
-from edgora.compute.own_models.installer import install
+from edgora.compute.runtimes.own_models.folder import ModelFolder
+from edgora.compute.runtimes.own_models.installer import install
 from edgora.deploy.scenario import load
 from edgora.deploy.simulated.platform import ADVERT
 from edgora.node.host.settings import NodeSettings

@@ -6,9 +6,9 @@ import shutil
 import pytest
 
 from edgora import Program
-from edgora.compute.engine import assemble
 from edgora.compute.generations import NEWEST, id_in
-from edgora.compute.installed.installer import install
+from edgora.compute.runtimes.classic.engine import assemble
+from edgora.compute.runtimes.installed.installer import install
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PYTHON
 from python_runtime import INSTALL_S, python_offered

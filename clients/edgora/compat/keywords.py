@@ -30,7 +30,7 @@ KEYWORDS: dict[str, dict[str, dict[str, str]]] = {
         "get": {"session": "nodes"},
         "is_reachable": {"session": "nodes"},
     },
-    "edgora.compute.compiler": {"compile_bounded": {"wall_ms": "cpu_ms"}},
+    "edgora.compute.runtimes.classic.compiler": {"compile_bounded": {"wall_ms": "cpu_ms"}},
     "edgora.deploy.launch.processes": {"launch_configs": {"ground": "setup"}, "prepare_chain": {"ground": "setup"}},
     "edgora.deploy.setup.chain": {"open_chain": {"ground": "setup"}},
     "edgora.ledger.pool": {"Entry.__init__": {"tx_hash": "hash", "now": "gossiped_ms"}},

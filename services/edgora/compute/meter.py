@@ -14,8 +14,8 @@ from functools import cache
 from typing import Final
 
 from edgora.compute import worst_case
-from edgora.compute.engine import compile_module
 from edgora.compute.limits import MAX_FUEL, MAX_MEMORY_PAGES, MAX_WALL_MS, Limits
+from edgora.compute.runtimes.classic.engine import compile_module
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
@@ -107,7 +107,7 @@ def ordinary_speed() -> int:
 
 @cache
 def _cached_ordinary_speed() -> int:
-    from edgora.compute.wasi_runtime.speed import measure_speed
+    from edgora.compute.runtimes.wasi.speed import measure_speed
 
     return measure_speed()
 

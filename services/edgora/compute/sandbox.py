@@ -12,17 +12,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
 
 from edgora import kernels
-from edgora.compute.cache import ArtifactCache
-from edgora.compute.classic import ClassicRuntime
-from edgora.compute.compiler import compile_bounded
-from edgora.compute.engine import compile_module
 from edgora.compute.generations import FIRST, as_ended_in
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.packs import run_pack
 from edgora.compute.resident import Resident
-from edgora.compute.runtimes import CommandRuntime, Runtime, open_runtime
+from edgora.compute.runtimes.classic.cache import ArtifactCache
+from edgora.compute.runtimes.classic.compiler import compile_bounded
+from edgora.compute.runtimes.classic.engine import compile_module
+from edgora.compute.runtimes.classic.runtime import ClassicRuntime
+from edgora.compute.runtimes.registry import CommandRuntime, Runtime, open_runtime
+from edgora.compute.runtimes.wasi.snapshots import Snapshots
 from edgora.compute.stop import Stop, Stopped
-from edgora.compute.wasi_runtime.snapshots import Snapshots
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import is_environment
@@ -32,9 +32,9 @@ from edgora.wire.tasks.runtimes import CLASSIC, PYTHON, WASI
 from edgora.wire.units import Millis, ModuleDigest
 
 if TYPE_CHECKING:
-    from edgora.compute.environments.runtime import EnvironmentRuntime
-    from edgora.compute.installed.in_use import BuildsInUse
-    from edgora.compute.own_models.runtime import ClassesInUse
+    from edgora.compute.runtimes.environments.runtime import EnvironmentRuntime
+    from edgora.compute.runtimes.installed.in_use import BuildsInUse
+    from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 
 __all__ = ["Sandbox"]
 
@@ -135,7 +135,7 @@ class Sandbox:
                 return handle.go_on(plaintext, limits, stop, progress)
             if runtime not in {WASI, PYTHON}:
                 raise BadModule(f"nothing stays resident in the runtime {runtime!r}")
-            from edgora.compute.wasi_runtime.worker import run_in_worker  # a device that runs kernels need not load it
+            from edgora.compute.runtimes.wasi.worker import run_in_worker  # a device that runs kernels need not load it
 
             code = cast("CommandRuntime", self._runtime(runtime)).machine_code(digest, wasm, stop)
             progress.stage = "running"

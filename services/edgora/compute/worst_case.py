@@ -6,7 +6,7 @@ guarantee only the speed that it reaches on the slowest of these modules.
 
 from typing import Final
 
-from edgora.compute.engine import assemble
+from edgora.compute.runtimes.classic.engine import assemble
 
 __all__ = ["INSTRUCTION_MIXES", "build_module"]
 

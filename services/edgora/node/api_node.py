@@ -23,10 +23,10 @@ from edgora.adapters.disk.journal_db import JournalDb
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.adapters.workers.pool_runner import PoolRunner
 from edgora.compute.generations import FIRST, EnginesOf, generation_of
-from edgora.compute.installed.in_use import BuildsInUse
 from edgora.compute.meter import ordinary_speed
-from edgora.compute.own_models.runtime import ClassesInUse
-from edgora.compute.runtimes import engine_ids
+from edgora.compute.runtimes.installed.in_use import BuildsInUse
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse
+from edgora.compute.runtimes.registry import engine_ids
 from edgora.compute.sandbox import Sandbox
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.parts import create_app

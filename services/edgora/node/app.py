@@ -19,8 +19,8 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
 from edgora.adapters.system_clock import SystemClock
-from edgora.compute.installed.in_use import BuildsInUse
-from edgora.compute.own_models.runtime import ClassesInUse
+from edgora.compute.runtimes.installed.in_use import BuildsInUse
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.node import consensus_app as consensus_process
 from edgora.node.api_node import (
     ApiNode,

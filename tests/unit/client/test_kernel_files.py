@@ -20,8 +20,8 @@ from edgora.client.kernels import (
     to_kernel_input,
     to_kernel_output,
 )
-from edgora.compute.engine import assemble
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.compute.sandbox import Sandbox
 from edgora.kernels import images
 from edgora.kernels.bundled import verify_output

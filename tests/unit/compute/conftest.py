@@ -2,8 +2,8 @@
 
 import pytest
 
-from edgora.compute.engine import assemble, compile_module
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import assemble, compile_module
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import module_digest

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from edgora import kernels
-from edgora.compute import cache as cache_module
-from edgora.compute.cache import Artifact, ArtifactCache
-from edgora.compute.compiler import compile_bounded
-from edgora.compute.engine import assemble, compile_module
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic import cache as cache_module
+from edgora.compute.runtimes.classic.cache import Artifact, ArtifactCache
+from edgora.compute.runtimes.classic.compiler import compile_bounded
+from edgora.compute.runtimes.classic.engine import assemble, compile_module
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode

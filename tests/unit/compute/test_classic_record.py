@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from edgora import kernels
-from edgora.compute.engine import ENGINE, assemble, compile_module
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import ENGINE, assemble, compile_module
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import module_digest

@@ -11,10 +11,10 @@ import pytest
 import wasmtime
 
 from edgora.compute import native
-from edgora.compute.engine import ENGINE, assemble, compile_module
 from edgora.compute.generations import FIRST, NEWEST, EnginesOf, generation_of, id_in
-from edgora.compute.installed.builds import Build
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import ENGINE, assemble, compile_module
+from edgora.compute.runtimes.installed.builds import Build
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput

@@ -11,10 +11,10 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from edgora import kernels
-from edgora.compute.engine import assemble
 from edgora.compute.kernels import builder, check, source
 from edgora.compute.kernels.__main__ import main
 from edgora.compute.limits import MAX_FUEL, MAX_MEMORY_PAGES, MAX_OUTPUT, Limits
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.kernels.bundled import verify_output
 from edgora.wire.encoding.hashing import keccak, merkle_path, merkle_root
 from edgora.wire.errors import NotFound, Refused

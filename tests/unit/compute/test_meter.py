@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.compute.engine import compile_module
 from edgora.compute.meter import calibrate, release_ms
+from edgora.compute.runtimes.classic.engine import compile_module
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.errors import Unavailable
 

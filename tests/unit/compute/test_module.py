@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora import kernels
-from edgora.compute.engine import assemble, validate
+from edgora.compute.runtimes.classic.engine import assemble, validate
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.tasks.module import BadModule, Form, inspect, module_digest
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from edgora.compute.engine import assemble
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import module_digest

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.compute.engine import ENGINE, assemble, compile_module
-from edgora.compute.execution import Stop, Stopped
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import ENGINE, assemble, compile_module
+from edgora.compute.runtimes.classic.execution import Stop, Stopped
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import TaskInput

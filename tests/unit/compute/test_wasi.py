@@ -4,8 +4,8 @@ import struct
 
 import pytest
 
-from edgora.compute import wasi
-from edgora.compute.engine import assemble
+from edgora.compute.runtimes.classic import wasi
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.module import Form, inspect
 

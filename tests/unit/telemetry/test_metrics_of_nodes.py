@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from edgora.compute.runtimes import engine_ids
+from edgora.compute.runtimes.registry import engine_ids
 from edgora.node.serving.health import Health
 from edgora.node.view.member import Member
 from edgora.ports.consensus import ConsensusStatus

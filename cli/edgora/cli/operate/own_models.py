@@ -10,7 +10,7 @@ from edgora.cli.use.models import model_app
 from edgora.wire.errors import Refused, Unavailable
 
 if TYPE_CHECKING:
-    from edgora.compute.own_models.folder import Card
+    from edgora.compute.runtimes.own_models.folder import Card
 
 __all__ = ["app_commands"]
 
@@ -62,7 +62,7 @@ def model_install(
     Install only files that you trust: the installer loads them unconfined. Nodes that are running offer a model within
     seconds. It is used once 2f + 1 validators are in the same class.
     """
-    from edgora.compute.own_models.folder import ModelFolder
+    from edgora.compute.runtimes.own_models.folder import ModelFolder
     from edgora.deploy.scenario import load
     from edgora.deploy.setup.own_models import install_for_scenario, install_model
 
@@ -85,7 +85,7 @@ def model_install(
 @cli_command(needs_extra="node")
 def model_list(folder: _Folder = None) -> CommandResult:
     """List the models that are installed on this machine."""
-    from edgora.compute.own_models.folder import ModelFolder
+    from edgora.compute.runtimes.own_models.folder import ModelFolder
 
     models = ModelFolder(folder)
     cards = models.cards()
@@ -102,7 +102,7 @@ def model_remove(
     name: Annotated[str, typer.Argument(help="A name or a digest from `edgora model list`.")], folder: _Folder = None
 ) -> CommandResult:
     """Stop running a model natively, and delete its copy."""
-    from edgora.compute.own_models.folder import ModelFolder
+    from edgora.compute.runtimes.own_models.folder import ModelFolder
 
     models = ModelFolder(folder)
     card = models.find(name)

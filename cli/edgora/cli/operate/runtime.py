@@ -24,11 +24,11 @@ runtime_app = typer.Typer(
 @cli_command(needs_extra="node")
 def runtime_list() -> CommandResult:
     """List the runtimes, and the engine that this machine has for each."""
-    from edgora.compute.environments.folder import EnvironmentFolder
     from edgora.compute.generations import NEWEST, id_in
-    from edgora.compute.installed.folder import RuntimeFolder
-    from edgora.compute.installed.recipes import RECIPES
-    from edgora.compute.runtimes import engine_ids
+    from edgora.compute.runtimes.environments.folder import EnvironmentFolder
+    from edgora.compute.runtimes.installed.folder import RuntimeFolder
+    from edgora.compute.runtimes.installed.recipes import RECIPES
+    from edgora.compute.runtimes.registry import engine_ids
 
     folder = RuntimeFolder()
     rows: list[dict[str, str | None]] = [
@@ -104,12 +104,12 @@ def runtime_serve(
 
     Strangers' code then reaches the kernel. Run it as a user who can read no key, and whose group the node is in.
     """
-    from edgora.compute.environments.folder import EnvironmentFolder
-    from edgora.compute.environments.warm import require_confinement
+    from edgora.compute.runtimes.environments.folder import EnvironmentFolder
+    from edgora.compute.runtimes.environments.warm import require_confinement
     from edgora.node.host.core_dumps import forbid_core_dumps
 
     require_confinement()
-    from edgora.compute.environments.service import Service  # only Linux can import it
+    from edgora.compute.runtimes.environments.service import Service  # only Linux can import it
 
     forbid_core_dumps()
     signal.signal(signal.SIGTERM, signal.default_int_handler)

@@ -118,8 +118,8 @@ class _Chunks:
 def _run(program: Program, runtime: str, wall_ms: Millis) -> "RunResult":
     from edgora.compute.generations import NEWEST
     from edgora.compute.limits import Limits
+    from edgora.compute.runtimes.wasi.compiler import LARGE_MODULE_BYTES
     from edgora.compute.sandbox import Sandbox
-    from edgora.compute.wasi_runtime.compiler import LARGE_MODULE_BYTES
 
     most = RUNTIMES[runtime]
     pages = most.memory_pages if program.memory_pages is None else program.memory_pages

@@ -28,7 +28,7 @@ def read_module(path: Path) -> bytes:
     if path.suffix.lower() != ".wat":
         return content
     try:
-        from edgora.compute.engine import assemble
+        from edgora.compute.runtimes.classic.engine import assemble
     except ImportError as error:
         missing_extra("submit --module FILE.wat", "node", error)
     return assemble(decode_text(content, str(path), "module"))

@@ -34,8 +34,8 @@ from edgora.board.faults import fault_routes
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER, BoardSettings, Rival, board_origins, ready_models
 from edgora.client import Done
-from edgora.compute.installed.in_use import BuildsInUse
-from edgora.compute.own_models.runtime import ClassesInUse
+from edgora.compute.runtimes.installed.in_use import BuildsInUse
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.deploy.launch.phones import ensure_certificate, phones_url
 from edgora.deploy.launch.web_server import Uvicorn, WebServer
 from edgora.deploy.scenario import Scenario

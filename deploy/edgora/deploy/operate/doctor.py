@@ -17,9 +17,9 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.durable import describe_durability
 from edgora.adapters.net.dial import connect
 from edgora.adapters.net.loopback import describe_listener, is_port_free
-from edgora.compute.engine import ENGINE
 from edgora.compute.generations import NEWEST, generation_of, id_in
 from edgora.compute.meter import calibrated_speed, ordinary_speed
+from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.fsync import sync
 from edgora.node.host.machine import this_machine
 from edgora.node.host.settings import DEV_CHAINS

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from rich.console import Console
 
-from edgora.compute.environments.folder import EnvironmentFolder
-from edgora.compute.environments.lock import Lock, read_lock
+from edgora.compute.runtimes.environments.folder import EnvironmentFolder
+from edgora.compute.runtimes.environments.lock import Lock, read_lock
 from edgora.deploy.setup.runtimes import shown_steps, tell_missing
 from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.wire.errors import Unavailable
@@ -67,7 +67,7 @@ def _install_science(progress: Console, *, is_private: bool) -> bool:
 
 
 def _serve_until_input_ends(folder: Path) -> None:
-    from edgora.compute.environments.service import Service  # only Linux can import it
+    from edgora.compute.runtimes.environments.service import Service  # only Linux can import it
 
     for number in (signal.SIGINT, signal.SIGHUP):  # they reach the whole group, and the nodes finish their tasks first
         signal.signal(number, lambda *_: None)

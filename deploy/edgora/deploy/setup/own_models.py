@@ -5,8 +5,8 @@ from pathlib import Path
 
 from rich.console import Console
 
-from edgora.compute.own_models.folder import Card, ModelFolder
-from edgora.compute.own_models.pool import require_native
+from edgora.compute.runtimes.own_models.folder import Card, ModelFolder
+from edgora.compute.runtimes.own_models.pool import require_native
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import EdgoraError
 
@@ -19,7 +19,7 @@ def install_model(
     """Install what `edge.model` takes: a file, a folder or a name. See `installer.install`. Raises EdgoraError."""
     require_native()  # before a download, and before the imports that need the extra
     from edgora.client.models.sources import locate
-    from edgora.compute.own_models.installer import install
+    from edgora.compute.runtimes.own_models.installer import install
 
     path, name, _ = locate(source)
     name = name.encode(errors="replace").decode()  # a file's name need not be UTF-8

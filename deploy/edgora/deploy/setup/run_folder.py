@@ -22,8 +22,8 @@ from typing import Any
 import msgspec
 
 from edgora.adapters.net.loopback import free_port
-from edgora.compute.engine import ENGINE
 from edgora.compute.generations import NEWEST, id_in
+from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 
 from rich.console import Console
 
-from edgora.compute.installed.builds import Build
-from edgora.compute.installed.folder import RuntimeFolder
-from edgora.compute.installed.installer import install
+from edgora.compute.runtimes.installed.builds import Build
+from edgora.compute.runtimes.installed.folder import RuntimeFolder
+from edgora.compute.runtimes.installed.installer import install
 from edgora.node.host.settings import runtime_names
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.runtimes import INSTALLED, ONNX

@@ -18,9 +18,9 @@ from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.client.keys.wallet import Wallet
 from edgora.compute.generations import NEWEST
-from edgora.compute.installed.in_use import BuildsInUse
-from edgora.compute.own_models.runtime import ClassesInUse
-from edgora.compute.runtimes import engine_ids
+from edgora.compute.runtimes.installed.in_use import BuildsInUse
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse
+from edgora.compute.runtimes.registry import engine_ids
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import Consortium, Scenario

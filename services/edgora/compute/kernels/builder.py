@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from edgora import kernels
-from edgora.compute.engine import assemble
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.kernels import Manifest
 from edgora.wire.tasks.module import inspect
 

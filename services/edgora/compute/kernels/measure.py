@@ -4,8 +4,8 @@ import random
 import time
 from typing import Final
 
-from edgora.compute.engine import ENGINE, compile_module
 from edgora.compute.limits import MAX_FUEL, MAX_MEMORY_PAGES, MAX_OUTPUT, Limits
+from edgora.compute.runtimes.classic.engine import ENGINE, compile_module
 from edgora.compute.sandbox import Sandbox
 from edgora.kernels import Value, load
 from edgora.wire.tasks.inputs import TaskInput

@@ -8,9 +8,9 @@ import asyncio
 import logging
 from collections.abc import Sequence
 
-from edgora.compute.installed.builds import Build, preferred_build
-from edgora.compute.installed.folder import RuntimeFolder
-from edgora.compute.installed.in_use import BuildsInUse
+from edgora.compute.runtimes.installed.builds import Build, preferred_build
+from edgora.compute.runtimes.installed.folder import RuntimeFolder
+from edgora.compute.runtimes.installed.in_use import BuildsInUse
 from edgora.compute.stop import Stop
 from edgora.node.data.bulk import Bulk
 from edgora.node.host.settings import NodeSettings

@@ -9,9 +9,9 @@ import logging
 import math
 import os
 
-from edgora.compute.own_models.folder import MAX_MODELS, Card, ModelFolder
-from edgora.compute.own_models.pool import Pool, Worker, require_native
-from edgora.compute.own_models.runtime import ClassesInUse, ServedModel
+from edgora.compute.runtimes.own_models.folder import MAX_MODELS, Card, ModelFolder
+from edgora.compute.runtimes.own_models.pool import Pool, Worker, require_native
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse, ServedModel
 from edgora.compute.stop import Stop
 from edgora.node.host.machine import this_machine
 from edgora.node.host.settings import NodeSettings

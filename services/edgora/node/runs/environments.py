@@ -5,10 +5,10 @@ import logging
 import os
 from pathlib import Path
 
-from edgora.compute.environments.lock import read_lock
-from edgora.compute.environments.messages import Hello
-from edgora.compute.environments.runtime import greet
-from edgora.compute.own_models.runtime import ClassesInUse
+from edgora.compute.runtimes.environments.lock import read_lock
+from edgora.compute.runtimes.environments.messages import Hello
+from edgora.compute.runtimes.environments.runtime import greet
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.node.host.settings import DEV_CHAINS, NodeSettings, listed_paths
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable

@@ -1,7 +1,7 @@
 """Builds the duties that compute tasks and audit those of others."""
 
-from edgora.compute.installed.in_use import BuildsInUse
-from edgora.compute.own_models.runtime import ClassesInUse
+from edgora.compute.runtimes.installed.in_use import BuildsInUse
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.node.data.bulk import Bulk
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.duty import Duty

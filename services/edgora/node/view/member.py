@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from edgora.compute.runtimes import engine_ids
+from edgora.compute.runtimes.registry import engine_ids
 from edgora.crypto.sign import SigningKey
 from edgora.market.machine import Market
 from edgora.market.model.records import Server

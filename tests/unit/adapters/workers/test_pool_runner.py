@@ -8,8 +8,8 @@ import pytest
 
 from edgora import kernels
 from edgora.adapters.workers.pool_runner import PoolRunner
-from edgora.compute.engine import assemble, compile_module
 from edgora.compute.limits import Limits, Progress, RunResult
+from edgora.compute.runtimes.classic.engine import assemble, compile_module
 from edgora.compute.sandbox import Sandbox
 from edgora.ports.runner import Job, Runner
 from edgora.wire.errors import Unavailable

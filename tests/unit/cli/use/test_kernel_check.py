@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.compute import sandbox
-from edgora.compute.engine import compile_module
+from edgora.compute.runtimes.classic.engine import compile_module
 
 SCRIPT = Path(__file__).parents[2] / "compute" / "programs" / "script.c.wasm"
 

@@ -5,9 +5,9 @@ import zipfile
 
 import pytest
 
-from edgora.compute.environments.folder import EnvironmentFolder
-from edgora.compute.environments.guest.confinement import lack
-from edgora.compute.environments.lock import read_lock
+from edgora.compute.runtimes.environments.folder import EnvironmentFolder
+from edgora.compute.runtimes.environments.guest.confinement import lack
+from edgora.compute.runtimes.environments.lock import read_lock
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.tasks.environments import approved_environments
 

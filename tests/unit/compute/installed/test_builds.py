@@ -18,12 +18,12 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.compute.engine import assemble
-from edgora.compute.installed.builds import Build, NpmPackage, Recipe, Wheel, preferred_build
-from edgora.compute.installed.folder import RuntimeFolder
-from edgora.compute.installed.installer import install
-from edgora.compute.installed.recipes import RECIPES
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import assemble
+from edgora.compute.runtimes.installed.builds import Build, NpmPackage, Recipe, Wheel, preferred_build
+from edgora.compute.runtimes.installed.folder import RuntimeFolder
+from edgora.compute.runtimes.installed.installer import install
+from edgora.compute.runtimes.installed.recipes import RECIPES
 from edgora.compute.sandbox import Sandbox
 from edgora.compute.stop import Stop
 from edgora.deploy.setup.runtimes import install_offered
@@ -184,4 +184,6 @@ def test_the_installer_needs_only_the_packages_that_the_image_copies_for_it(tmp_
     for name in re.findall(r"^COPY services/edgora/(\S+) /src/", (root / "deploy/images/Dockerfile").read_text(), re.M):
         (tmp_path / "edgora" / name).symlink_to(root / "services/edgora" / name)
     paths = {"PYTHONPATH": f"{tmp_path}:{sysconfig.get_path('platlib')}"}  # with -S, Edgora itself is not found there
-    subprocess.run([sys.executable, "-SPc", "import edgora.compute.installed.installer"], env=paths, check=True)
+    subprocess.run(
+        [sys.executable, "-SPc", "import edgora.compute.runtimes.installed.installer"], env=paths, check=True
+    )

@@ -11,13 +11,13 @@ import pytest
 from onnx import TensorProto, helper, numpy_helper
 
 import small_models
-from edgora.compute.installed.folder import RuntimeFolder
 from edgora.compute.limits import Limits
 from edgora.compute.local_model import run_model
-from edgora.compute.onnx_runtime import session
+from edgora.compute.runtimes.installed.folder import RuntimeFolder
+from edgora.compute.runtimes.onnx import session
+from edgora.compute.runtimes.wasi import trace
+from edgora.compute.runtimes.wasi.code_cache import load
 from edgora.compute.sandbox import Sandbox
-from edgora.compute.wasi_runtime import trace
-from edgora.compute.wasi_runtime.code_cache import load
 from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput, ProgramOutput, TaskInput
 from edgora.wire.tasks.models import ELEMENT_TYPES, STRING, ModelCall, Tensor, pack_tensors, unpack_tensors
@@ -318,7 +318,7 @@ def test_greedy_and_faulty_models_end_within_their_limits():
 
 
 def test_a_model_that_computes_while_it_loads_gets_no_more_than_its_size_allows(monkeypatch):
-    monkeypatch.setattr("edgora.compute.onnx_runtime.runtime._LOAD_FUEL", 3 * 10**8)
+    monkeypatch.setattr("edgora.compute.runtimes.onnx.runtime._LOAD_FUEL", 3 * 10**8)
     nodes = [node("ConstantOfShape", ["shape"], ["a"]), node("MatMul", ["a", "a"], ["y"])]
     result = run(model_of(nodes, [], [("y", FLOAT, None)], [constant("shape", [600, 600])]), {})
     assert (result.code, result.fuel_used // 10**8) == (ResultCode.TRAP, 3)

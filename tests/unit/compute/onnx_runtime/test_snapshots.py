@@ -1,10 +1,10 @@
 """Which loaded models a server keeps. Files of some bytes stand in for their images."""
 
 from edgora.adapters.workers.pool_runner import PoolRunner
-from edgora.compute.engine import assemble, compile_module
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import assemble, compile_module
+from edgora.compute.runtimes.wasi.snapshots import Snapshot, Snapshots
 from edgora.compute.sandbox import Sandbox
-from edgora.compute.wasi_runtime.snapshots import Snapshot, Snapshots
 from edgora.ports.runner import Job
 from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.module import module_digest

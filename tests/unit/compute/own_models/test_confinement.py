@@ -7,12 +7,12 @@ from unittest import mock
 
 import pytest
 
-from edgora.compute.own_models.pool import require_native
+from edgora.compute.runtimes.own_models.pool import require_native
 from edgora.wire.errors import Unavailable
 
 TRIES = """
 import json, os, resource, socket, sys
-from edgora.compute.own_models import confinement
+from edgora.compute.runtimes.own_models import confinement
 
 def allowed(*names):
     acts = {

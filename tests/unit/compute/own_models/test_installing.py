@@ -11,9 +11,9 @@ from typer.testing import CliRunner
 
 import small_models
 from edgora.cli import app
-from edgora.compute.own_models.folder import ModelFolder
-from edgora.compute.own_models.graph import Graph
-from edgora.compute.own_models.tariff import fit
+from edgora.compute.runtimes.own_models.folder import ModelFolder
+from edgora.compute.runtimes.own_models.graph import Graph
+from edgora.compute.runtimes.own_models.tariff import fit
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.own_models import install_for_scenario
 from edgora.wire.errors import Refused

@@ -18,10 +18,10 @@ from onnx import helper, numpy_helper
 import small_models
 from edgora.client.models.arrays import pack, unpack
 from edgora.compute.limits import Limits, Progress
-from edgora.compute.own_models.folder import GRAPH_FILE, ModelFolder
-from edgora.compute.own_models.installer import install
-from edgora.compute.own_models.pool import Pool
-from edgora.compute.own_models.runtime import ClassesInUse, ServedModel
+from edgora.compute.runtimes.own_models.folder import GRAPH_FILE, ModelFolder
+from edgora.compute.runtimes.own_models.installer import install
+from edgora.compute.runtimes.own_models.pool import Pool
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse, ServedModel
 from edgora.compute.sandbox import Sandbox
 from edgora.compute.stop import Stop
 from edgora.node.host.settings import AdvertSettings, NodeSettings

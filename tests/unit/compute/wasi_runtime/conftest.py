@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from edgora.compute.engine import assemble
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.runtimes import WASI

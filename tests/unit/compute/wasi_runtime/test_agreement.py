@@ -11,8 +11,8 @@ from importlib.metadata import version
 
 import pytest
 
-from edgora.compute.runtimes import engine_ids
-from edgora.compute.wasi_runtime.engine import nan_results
+from edgora.compute.runtimes.registry import engine_ids
+from edgora.compute.runtimes.wasi.engine import nan_results
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import Extent, ProgramOutput
 from edgora.wire.tasks.runtimes import CLASSIC, WASI
@@ -94,12 +94,12 @@ def every_float_operation():
 ELSEWHERE = """
 import hashlib, sys
 from pathlib import Path
-from edgora.compute.engine import assemble
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.compute.limits import Limits
-from edgora.compute.wasi_runtime.code_cache import load
-from edgora.compute.wasi_runtime.compiler import compile_here
-from edgora.compute.wasi_runtime.engine import engine_id
-from edgora.compute.wasi_runtime.execution import execute
+from edgora.compute.runtimes.wasi.code_cache import load
+from edgora.compute.runtimes.wasi.compiler import compile_here
+from edgora.compute.runtimes.wasi.engine import engine_id
+from edgora.compute.runtimes.wasi.execution import execute
 from edgora.wire.tasks.inputs import ProgramInput
 
 code = Path(sys.argv[1])

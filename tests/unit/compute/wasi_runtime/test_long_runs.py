@@ -51,7 +51,7 @@ def workers():
     found = []
     for child in psutil.Process().children():
         with suppress(psutil.NoSuchProcess):
-            found += [child] if "edgora.compute.wasi_runtime.worker" in child.cmdline() else []
+            found += [child] if "edgora.compute.runtimes.wasi.worker" in child.cmdline() else []
     return found
 
 

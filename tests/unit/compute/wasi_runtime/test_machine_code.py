@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from edgora.compute.engine import assemble, compile_module
 from edgora.compute.limits import Limits
+from edgora.compute.runtimes.classic.engine import assemble, compile_module
 from edgora.compute.sandbox import Sandbox
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.market.transactions import ResultCode
@@ -88,7 +88,7 @@ def test_threads_that_begin_at_once_share_one_engine():
     program = """
 from concurrent.futures import ThreadPoolExecutor
 from threading import Barrier
-from edgora.compute.wasi_runtime.engine import shared_engine
+from edgora.compute.runtimes.wasi.engine import shared_engine
 start = Barrier(8)
 engines = list(ThreadPoolExecutor(8).map(lambda _: (start.wait(), shared_engine())[1], range(8)))
 print(len(set(map(id, engines))))

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from edgora.compute.engine import assemble
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import Extent, ProgramOutput
 from edgora.wire.tasks.module import BadModule

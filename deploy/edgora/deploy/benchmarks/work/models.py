@@ -24,7 +24,7 @@ from edgora.client.models.arrays import Arrays
 from edgora.client.models.cards import Purpose
 from edgora.client.models.ready import Ready
 from edgora.client.models.results import Where
-from edgora.compute.own_models.folder import ModelFolder
+from edgora.compute.runtimes.own_models.folder import ModelFolder
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.transactions import new_wallets

@@ -1,0 +1,12 @@
+"""The runtimes.
+
+classic/       kernels and small modules
+wasi/          ordinary programs
+python/        scripts and functions, in the engine of `wasi`
+onnx/          any model, in the engine of `wasi`
+own_models/    the operator's models, natively
+environments/  Python with C extensions, natively
+
+registry       what a runtime is, and opens one by its name
+installed/     builds and keeps the modules that `python` and `onnx` run
+"""

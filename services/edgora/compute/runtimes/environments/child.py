@@ -1,0 +1,211 @@
+"""Watches the process of one task, and keeps it to its limits.
+
+Whatever the task's code does leads to an ending that is paid. Its time is the processor time of the process and of
+this thread, and the time in which it sleeps. Waiting for a processor does not count.
+"""
+
+import errno
+import os
+import select
+import signal
+import socket
+import time
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from edgora.compute.priority import LONG_RUN_MS, lower_process_priority
+from edgora.compute.runtimes.environments.guest.places import ANSWERED, CONFINED, OUT_OF_MEMORY
+from edgora.compute.runtimes.environments.messages import (
+    Call,
+    End,
+    Files,
+    Report,
+    Start,
+    empty,
+    memory_file,
+    send,
+    size_of,
+    tail_of,
+)
+from edgora.compute.runtimes.environments.scratch import ENTRY_BYTES, Scratch, ScratchSpace
+from edgora.compute.runtimes.environments.warm import Warm
+from edgora.wire.errors import Unavailable
+from edgora.wire.market.transactions import ResultCode
+
+__all__ = ["Child"]
+
+_LOOK_US: Final = 20_000
+_RECOUNT_US: Final = 500_000
+"""Files are counted when their file system has changed, and this often anyway: another task may have freed as much."""
+_LEAST_MEMORY_BYTES: Final = 2**24
+"""With less, a child could fail before it is confined, which would not be paid."""
+_BLOCK_BYTES: Final = 512
+
+
+class Child:
+    """Its methods raise OSError or Unavailable if the service or its node fails."""
+
+    def __init__(self, stack: ExitStack, warm: Warm, space: ScratchSpace, start: Start, files: Files) -> None:
+        self._stack, self._warm, self._start, self._files = stack, warm, start, files
+        self._scratch = stack.enter_context(closing(Scratch(space)))
+        self._stderr = stack.enter_context(memory_file())
+        self._pid = self._slept_us = self._cpu_us = self._before_us = self._counted_us = self._file_bytes = 0
+        self._status: int | None = None
+        self._free: object = None
+
+    def answer(self, call: Call, node: socket.socket) -> End:
+        """Let the program run until it has answered this call, or has ended."""
+        end = (self._resume() if self._pid else self._begin()) or self._watch(call, node)
+        if not end.awaits_call:
+            self._reap()
+        end.used_us, end.stderr = self._used_us(), tail_of(self._stderr)
+        self._before_us += end.used_us
+        empty(self._stderr)
+        return end
+
+    def _begin(self) -> End | None:
+        start, files, stack = self._start, self._files, self._stack
+        try:
+            self._scratch.fill(files.tree, start.listing_bytes)
+        except (OSError, RecursionError) as error:
+            if isinstance(error, OSError) and error.errno != errno.ENAMETOOLONG:
+                raise
+            return End(ResultCode.TRAP, "a path among its files is too long")
+        finally:
+            empty(files.tree)
+        self._control, theirs = map(stack.enter_context, socket.socketpair())
+        root = os.open(self._scratch.path, os.O_PATH)
+        stack.callback(os.close, root)
+        given = [
+            *(each.fileno() for each in (files.stdin, files.stdout, self._stderr, theirs)),
+            root,
+            files.command.fileno(),
+        ]
+        memory_bytes = max(start.memory_bytes, _LEAST_MEMORY_BYTES)
+        self._pid = self._warm.fork(given, memory_bytes, max(memory_bytes, start.output_bytes) + 1)
+        theirs.close()
+        self._handle = os.pidfd_open(self._pid)
+        stack.callback(os.close, self._handle)
+        stack.callback(self._reap)
+        if self._control.recv(1) != CONFINED:
+            raise Unavailable(f"a task cannot be confined: {tail_of(self._stderr).decode(errors='replace').strip()}")
+        self._control.setblocking(False)
+        return None
+
+    def _resume(self) -> End | None:
+        with suppress(OSError):  # it need not listen
+            self._control.send(b"\0")
+        self._signal(signal.SIGCONT)
+        return None
+
+    def _watch(self, call: Call, node: socket.socket) -> End:
+        events = select.poll()
+        for source in (self._handle, self._control, node):
+            events.register(source, select.POLLIN)
+        looked_us = time.monotonic_ns() // 1000
+        while True:
+            ready = dict(events.poll(max(1, min(_LOOK_US, call.time_us - self._used_us()) // 1000)))
+            if self._handle in ready:
+                return self._exited(call)
+            if node.fileno() in ready:
+                return End(ResultCode.CANCELLED, "cancelled")
+            now_us = time.monotonic_ns() // 1000
+            if ready:
+                word = self._word()
+                if not word:
+                    events.unregister(self._control)
+                elif word == ANSWERED:
+                    self._signal(signal.SIGSTOP)  # or it could compute between its calls
+                    return self._excess(call, stays_stopped=True) or End(ResultCode.OK, awaits_call=True)
+                else:
+                    send(node, Report(self._used_us(), min(size_of(self._files.stdout), call.output_bytes)))
+                    self._resume()
+                    self._slept_us += min(now_us - looked_us, _LOOK_US)  # or it could sleep between two words unseen
+            elif self._state() in "ST":
+                self._slept_us += now_us - looked_us
+            looked_us = now_us
+            if (used_us := self._used_us()) >= call.time_us:
+                return End(ResultCode.OUT_OF_FUEL, "it used all of its time")
+            if end := self._excess(call):
+                return end
+            if used_us > 1000 * LONG_RUN_MS:
+                lower_process_priority(self._pid)
+            send(node, Report(used_us))
+
+    def _word(self) -> bytes:
+        try:
+            return self._control.recv(1)
+        except OSError:  # it has closed its end without reading
+            return b""
+
+    def _state(self) -> str:
+        return Path(f"/proc/{self._pid}/stat").read_text().rpartition(") ")[2][0]
+
+    def _used_us(self) -> int:
+        if self._pid and self._status is None:
+            self._cpu_us = time.clock_gettime_ns(~self._pid << 3 | 2) // 1000  # as clock_getcpuclockid makes it
+        return self._cpu_us + self._slept_us + time.thread_time_ns() // 1000 - self._before_us
+
+    def _signal(self, number: int) -> None:
+        with suppress(ProcessLookupError):
+            signal.pidfd_send_signal(self._handle, number)
+
+    def _reap(self) -> None:
+        if self._pid and self._status is None:
+            self._signal(signal.SIGKILL)
+            ended = select.poll()
+            ended.register(self._handle, select.POLLIN)
+            ended.poll()  # here, so that the warm process never waits
+            self._status, self._cpu_us = self._warm.reap(self._pid)
+
+    def _excess(self, call: Call, *, stays_stopped: bool = False) -> End | None:
+        """The kernel limits the address space and each file. The sum of the files is limited here."""
+        if (size := size_of(self._files.stdout)) > call.output_bytes:
+            return End(ResultCode.OUTPUT, wanted_bytes=size)
+        system, all_us = os.statvfs(self._scratch.path), self._before_us + self._used_us()
+        if (free := (system.f_bfree, system.f_ffree)) != self._free or all_us > self._counted_us + _RECOUNT_US:
+            self._free, self._counted_us = free, all_us
+            self._signal(signal.SIGSTOP)
+            try:
+                self._file_bytes = self._count_files()
+            except OSError as error:
+                return End(ResultCode.TRAP, f"its files cannot be read: {error.strerror}")
+            if not stays_stopped:
+                self._signal(signal.SIGCONT)
+        size = self._file_bytes + sum(map(size_of, (self._stderr, self._files.stdin, self._files.command)))
+        return End(ResultCode.MEMORY, wanted_bytes=size) if size > self._start.memory_bytes else None
+
+    def _count_files(self) -> int:
+        """A file that is removed stays in memory while it is open or mapped."""
+        while self._status is None and self._state() not in "TZ":
+            time.sleep(0.0002)
+        files = {found.st_ino: found for _, found in self._scratch.entries()}
+        hidden = set[int]()
+        if self._status is None and self._state() == "T":
+            device, own = self._scratch.path.stat().st_dev, bytes(self._scratch.path)
+            opened = map(Path.stat, Path(f"/proc/{self._pid}/fd").iterdir())
+            files |= {found.st_ino: found for found in opened if found.st_dev == device}
+            lines = Path(f"/proc/{self._pid}/maps").read_bytes().split(b"\n")
+            hidden = {int(line.split()[4]) for line in lines if own in line} - files.keys()
+        sizes = (max(found.st_size, _BLOCK_BYTES * found.st_blocks) + ENTRY_BYTES for found in files.values())
+        return sum(sizes) + len(hidden) * self._start.memory_bytes  # only a privileged process learns their size
+
+    def _exited(self, call: Call) -> End:
+        self._reap()
+        assert self._status is not None
+        if end := self._excess(call):
+            return end
+        if self._status < 0:
+            return End(ResultCode.TRAP, f"it ended by a signal: {signal.strsignal(-self._status)}")
+        try:
+            written, size = self._scratch.written(call.output_bytes)
+        except (OSError, UnicodeError):
+            return End(ResultCode.TRAP, "it wrote a file that cannot be read, or whose name is not UTF-8")
+        if size > call.output_bytes:
+            return End(ResultCode.OUTPUT, wanted_bytes=size + size_of(self._files.stdout))
+        self._files.tree.write(msgspec.msgpack.encode(written))
+        code = {0: ResultCode.OK, OUT_OF_MEMORY: ResultCode.MEMORY}.get(self._status, ResultCode.TRAP)
+        return End(code, f"exit status {self._status}" if self._status else "", self._status)

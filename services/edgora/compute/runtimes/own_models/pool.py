@@ -1,0 +1,290 @@
+"""The worker processes of one model, as the node sees them: it starts them, limits them and keeps them warm."""
+
+import importlib.util
+import os
+import socket
+import struct
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import psutil
+
+from edgora.compute.runtimes.own_models import confinement
+from edgora.compute.runtimes.own_models.messages import Answer, Ready, Request, receive, send
+from edgora.compute.stop import Stop, Stopped
+from edgora.wire.errors import Unavailable
+from edgora.wire.extras import install_command
+from edgora.wire.market.times import LONG_MS
+
+__all__ = ["Pool", "Worker", "require_native"]
+
+_LOOK_S: Final = 0.02
+"""How often a waiting thread looks at its clocks and its Stop. An answer wakes it at once."""
+_SILENCE_S: Final = 20
+"""The longest pause within a message."""
+_START_CPU_MS: Final = 600_000
+"""For loading and the self-test."""
+_KEPT_BYTES: Final = 2**28
+"""The freed memory that a worker keeps. Fresh pages for every run would take a fifth of its time."""
+_IDLE_S: Final = 300
+"""After this long, all idle workers but one are ended."""
+_RETRY_S: Final = 5
+_INHERITED: Final = ("LD_LIBRARY_PATH", "PYTHONDONTWRITEBYTECODE", "PYTHONHOME", "PYTHONPATH", "PYTHONUSERBASE", "HOME")
+"""What Python may need to start. A node's other variables may hold keys."""
+_ENVIRONMENT: Final = {
+    "ORT_DISABLE_TELEMETRY": "1",
+    "OPENBLAS_NUM_THREADS": "1",
+    "MALLOC_MMAP_MAX_": "0",
+    "MALLOC_TRIM_THRESHOLD_": str(_KEPT_BYTES),
+}
+_CHANNEL_ERRORS: Final = (OSError, EOFError, msgspec.DecodeError, psutil.Error)
+
+
+def require_native() -> None:
+    """Raise Unavailable unless this machine could run models natively."""
+    confinement.require_support()
+    if not all(map(importlib.util.find_spec, ("onnxruntime", "onnx"))):
+        raise Unavailable("native runs need onnxruntime and onnx", fix=f"run `{install_command('native')}`")
+
+
+class Worker:
+    """One confined process. One thread uses it at a time."""
+
+    def __init__(self, home: Path, stop: Stop) -> None:
+        """Start it, and wait for its self-test. Raises Unavailable or Stopped."""
+        ours, theirs = socket.socketpair()
+        for end in (ours, theirs):
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**20)
+        for timeout in (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO):
+            ours.setsockopt(socket.SOL_SOCKET, timeout, struct.pack("ll", _SILENCE_S, 0))
+        self._channel = Connection(ours.detach())
+        with theirs:
+            try:
+                self._child = subprocess.Popen(
+                    [sys.executable, "-P", "-m", f"{__package__}.worker", str(home), str(theirs.fileno())],
+                    stdin=subprocess.DEVNULL,
+                    stdout=subprocess.DEVNULL,
+                    stderr=subprocess.DEVNULL,
+                    pass_fds=[theirs.fileno()],
+                    env={name: os.environ[name] for name in _INHERITED if name in os.environ} | _ENVIRONMENT,
+                )
+            except OSError as error:
+                raise Unavailable(f"no worker process can be started: {error.strerror}") from None
+        self.since_s = time.monotonic()
+        """When it last became busy or idle."""
+        with self._ended_on_failure():
+            self._process = psutil.Process(self._child.pid)
+            while not self._channel.poll(_LOOK_S):
+                if stop.asked:
+                    raise Stopped
+                if self._cpu_ms() > _START_CPU_MS:
+                    raise Unavailable(f"its self-test takes more than {_START_CPU_MS // 1000} s")
+            ready, _ = receive(self._channel, Ready, 0)
+            if ready.failure:
+                raise Unavailable(ready.failure, fix=ready.fix)
+            self.mark = ready.mark
+            memory = self._process.memory_info()
+            self.loaded_bytes: int = memory.rss
+            self.resident_bytes = self.loaded_bytes
+            """What it held when it last became idle."""
+            self._most_address_bytes: int = memory.vms + 2 * _KEPT_BYTES
+
+    @contextmanager
+    def _ended_on_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except _CHANNEL_ERRORS:
+            self.end()
+            raise Unavailable(f"the model's process ended with status {self._child.returncode}") from None
+        except BaseException:
+            self.end()
+            raise
+
+    def _cpu_ms(self) -> int:
+        times = self._process.cpu_times()
+        seconds: float = times.user + times.system
+        return round(1000 * seconds)
+
+    def run(
+        self, request: Request, tensors: bytes, memory_bytes: int, cpu_ms: int, goes_on: Callable[[int], bool]
+    ) -> tuple[Answer | None, bytes, int]:
+        """Return the answer, the output and the processor time. Raises Unavailable, and whatever `goes_on` does.
+
+        `goes_on` gets the processor time so far. If it says no, the process is killed, and there is no answer.
+        """
+        with self._ended_on_failure():
+            began_ms = self._cpu_ms()
+            self._limit(psutil.RLIMIT_AS, self._process.memory_info().vms + memory_bytes)
+            self._limit(psutil.RLIMIT_CPU, (began_ms + cpu_ms) // 1000 + 2)  # ends it even if the node has been killed
+            send(self._channel, request, tensors)
+            while not self._channel.poll(_LOOK_S):
+                if not goes_on(used_ms := self._cpu_ms() - began_ms):
+                    self.end()
+                    return None, b"", used_ms
+            answer, output = receive(self._channel, Answer, request.most_bytes)
+            used_ms = self._cpu_ms() - began_ms
+            memory = self._process.memory_info()
+            self.resident_bytes = memory.rss
+            if answer.end == "no memory" or memory.vms > self._most_address_bytes:
+                self.end()
+            return answer, output, used_ms
+
+    def _limit(self, resource: int, most: int) -> None:
+        """Set the soft limit. The process cannot raise it, because it may not make that system call."""
+        _, hard = self._process.rlimit(resource)
+        self._process.rlimit(resource, (most if hard == psutil.RLIM_INFINITY else min(most, hard), hard))
+
+    @property
+    def is_alive(self) -> bool:
+        return self._child.poll() is None
+
+    def end(self) -> None:
+        self._child.kill()
+        self._child.wait()
+        self._channel.close()
+
+
+class Pool:
+    """Lends workers that are in one class. It is thread-safe.
+
+    A run never waits for a start if a warm worker becomes free first. There is a worker for each core, and a few more
+    beside long runs, so that short ones and audits do not wait for those.
+    """
+
+    def __init__(self, home: Path, mark: bytes, cores: int, first: Worker | None = None) -> None:
+        self._home, self._mark, self._cores = home, mark, cores
+        self.loaded_bytes = first.loaded_bytes if first else 0
+        """The memory of one worker with the weights. 0 until the first has started."""
+        self.spare_bytes: Callable[[], int] = lambda: sys.maxsize
+        """Says how much more its workers may hold. Negative if they hold too much."""
+        self.extra_bytes = 0
+        """What they hold beyond `loaded_bytes`: further workers, and what was kept from earlier runs."""
+        self._changed = threading.Condition()
+        self._idle = [first] if first else []
+        """The one that has been idle longest comes first."""
+        self._busy: set[Worker] = set()
+        self._starter: threading.Thread | None = None
+        self._failed_s = -float(_RETRY_S)
+        self._closing = Stop()
+        self._failure: Unavailable | None = None
+        """Why the newest worker cannot serve this class."""
+        self._has_other_mark = False
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the server has left this class. A further worker that fails to start does not mean that."""
+        with self._changed:
+            return self._has_other_mark or (self._failure is not None and not self._idle and not self._busy)
+
+    @contextmanager
+    def lend(self, stop: Stop, end_s: float) -> Iterator[Worker]:
+        """Wait for a worker until the monotonic time `end_s`. Raises Unavailable or Stopped."""
+        with self._changed:
+            while not self._has_idle():
+                if stop.asked:
+                    raise Stopped
+                if self._closing.asked or time.monotonic() > end_s:
+                    raise Unavailable("no process of the model became free in time")
+                if self._has_room():
+                    self._start()
+                if self._failure is not None and not self._busy and self._starter is None:
+                    raise Unavailable(self._failure.detail)
+                self._changed.wait(_LOOK_S)
+            worker = self._idle.pop()
+            worker.since_s = time.monotonic()
+            self._busy.add(worker)
+        try:
+            yield worker
+        finally:
+            with self._changed:
+                self._busy.remove(worker)
+                self._put(worker)
+
+    def _has_idle(self) -> bool:
+        for worker in [worker for worker in self._idle if not worker.is_alive]:
+            self._idle.remove(worker)
+            worker.end()
+            self._count()
+        return bool(self._idle)
+
+    def _count(self) -> None:
+        held = sum(worker.resident_bytes for worker in (*self._idle, *self._busy) if worker.is_alive)
+        self.extra_bytes = max(0, held - self.loaded_bytes)
+
+    def _has_room(self) -> bool:
+        if not self._busy:
+            return True
+        short = sum(time.monotonic() - worker.since_s < LONG_MS / 1000 for worker in self._busy)
+        if short >= self._cores or len(self._busy) > 2 * self._cores:
+            return False
+        if self.spare_bytes() < self.loaded_bytes:
+            return False
+        available: int = psutil.virtual_memory().available
+        return available > 3 * max(worker.loaded_bytes for worker in self._busy)  # loading takes more than staying
+
+    def _put(self, worker: Worker) -> None:
+        if self._closing.asked:
+            worker.end()
+        else:
+            worker.since_s = time.monotonic()
+            self._idle.append(worker)
+            self.loaded_bytes = self.loaded_bytes or worker.loaded_bytes
+        self._count()
+        self._changed.notify()
+
+    def _start(self) -> None:
+        if self._starter is None and not self._closing.asked and time.monotonic() > self._failed_s + _RETRY_S:
+            self._starter = threading.Thread(target=self._add_worker, name="edgora-model", daemon=True)
+            self._starter.start()
+
+    def _add_worker(self) -> None:
+        worker, failure = None, None
+        try:
+            with suppress(Stopped):
+                worker = Worker(self._home, self._closing)
+            if worker is not None and worker.mark != self._mark:
+                worker.end()
+                self._has_other_mark = True
+                raise Unavailable("its self-test gives other bits than before")
+        except Unavailable as error:
+            worker, failure, self._failed_s = None, error, time.monotonic()
+        finally:
+            with self._changed:
+                self._starter, self._failure = None, failure
+                if worker is not None:
+                    self._put(worker)
+
+    def keep_warm(self) -> None:
+        """Start a worker if there is none, and end those that are not needed. Call it now and then."""
+        with self._changed:
+            if not self._has_idle() and not self._busy:
+                self._start()
+            while len(self._idle) > 1 and self._idle[0].since_s + _IDLE_S < time.monotonic():
+                self._idle.pop(0).end()
+            self._count()
+        self.trim()
+
+    def trim(self) -> None:
+        """End idle workers while they hold memory that tasks need. One worker stays."""
+        with self._changed:
+            while self._idle and len(self._idle) + len(self._busy) > 1 and self.spare_bytes() < 0:
+                self._idle.pop(0).end()
+                self._count()
+
+    def close(self) -> None:
+        """End the idle workers now, and the busy ones after their runs."""
+        with self._changed:
+            self._closing.stop()
+            while self._idle:
+                self._idle.pop().end()
+            starter = self._starter
+        if starter is not None:
+            starter.join()

@@ -1,0 +1,109 @@
+"""What the sandbox needs of a runtime, and the runtimes of this server.
+
+A runtime that is one WASI command is added in `installed`. Any other needs its name and limits in `wire.tasks.runtimes`,
+a class with the methods of Runtime, and a line in each function here.
+"""
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
+
+from edgora.compute.generations import FIRST
+from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.runtimes.classic.engine import ENGINE
+from edgora.compute.runtimes.wasi.snapshots import Snapshots
+from edgora.compute.stop import Stop
+from edgora.wire.errors import Unavailable
+from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.environments import is_environment
+from edgora.wire.tasks.module import ModuleInfo
+from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, ONNX, PYTHON, WASI
+from edgora.wire.units import ModuleDigest
+
+if TYPE_CHECKING:
+    from edgora.compute.runtimes.installed.in_use import BuildsInUse
+    from edgora.compute.runtimes.own_models.runtime import ClassesInUse
+
+__all__ = ["CommandRuntime", "Runtime", "engine_ids", "open_runtime"]
+
+
+class Runtime(Protocol):
+    """Thread-safe. Its methods raise BadModule if no server can run the module, and Unavailable if this one cannot."""
+
+    def check(self, wasm: bytes) -> ModuleInfo:
+        """Validate a module without compiling it."""
+        ...
+
+    def knows(self, digest: ModuleDigest) -> bool:
+        """Whether the module is compiled, so that `wasm` may be None."""
+        ...
+
+    def prepare(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> object:
+        """Compile a module unless it is known."""
+        ...
+
+    def run(
+        self,
+        digest: ModuleDigest,
+        wasm: bytes | None,
+        plaintext: bytes,
+        files: Sequence[Readable],
+        limits: Limits,
+        stop: Stop,
+        progress: Progress,
+    ) -> RunResult:
+        """Prepare and run a module. The caller fills in `wall_ms`."""
+        ...
+
+
+class CommandRuntime(Runtime, Protocol):
+    """One whose runs are WASI commands, which can stay resident."""
+
+    def machine_code(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> tuple[Path, ModuleDigest]:
+        """Prepare a module. Return the file and the digest of what a worker runs for it."""
+        ...
+
+
+def engine_ids() -> dict[str, str]:
+    """Return the id of the engine behind each built-in runtime, in the first of the `generations`."""
+    from edgora.compute.runtimes.wasi.engine import engine_id
+
+    return {CLASSIC: ENGINE, WASI: engine_id()}
+
+
+def open_runtime(
+    name: str,
+    folder: Path | None,
+    folder_bytes: int,
+    is_trusted: Callable[[ModuleDigest], bool],
+    builds: "BuildsInUse | None" = None,
+    snapshots: Snapshots | None = None,
+    classes: "ClassesInUse | None" = None,
+    generation: int = FIRST,
+) -> Runtime:
+    """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
+    if name == ONNX:
+        from edgora.compute.runtimes.onnx.runtime import OnnxRuntime  # as below
+
+        return OnnxRuntime(builds, snapshots or Snapshots())
+    if name == PYTHON and generation > FIRST:
+        from edgora.compute.runtimes.python.runtime import PythonRuntime  # as below
+
+        return PythonRuntime(builds, snapshots or Snapshots())
+    if name in INSTALLED:
+        from edgora.compute.runtimes.installed.in_use import InstalledRuntime  # as below
+
+        return InstalledRuntime(name, builds)
+    if is_environment(name):
+        from edgora.compute.runtimes.environments.runtime import EnvironmentRuntime  # as below
+
+        return EnvironmentRuntime(name, {} if classes is None else classes.sockets)
+    if is_class(name):
+        from edgora.compute.runtimes.own_models.runtime import ClassRuntime  # as below
+
+        return ClassRuntime(name, classes)
+    if name != WASI:
+        raise Unavailable(f"this server has no runtime {name!r}")
+    from edgora.compute.runtimes.wasi.runtime import WasiRuntime  # a device that runs only kernels need not load it
+
+    return WasiRuntime(folder, folder_bytes, is_trusted)
