@@ -12,27 +12,29 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
 
 from edgora import kernels
-from edgora.compute.cache import ArtifactCache
-from edgora.compute.classic import ClassicRuntime
-from edgora.compute.compiler import compile_bounded
-from edgora.compute.engine import compile_module
 from edgora.compute.generations import FIRST, as_ended_in
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
-from edgora.compute.onnx_runtime.snapshots import Snapshots
 from edgora.compute.packs import run_pack
 from edgora.compute.resident import Resident
-from edgora.compute.runtimes import CommandRuntime, Runtime, open_runtime
+from edgora.compute.runtimes.classic.cache import ArtifactCache
+from edgora.compute.runtimes.classic.compiler import compile_bounded
+from edgora.compute.runtimes.classic.engine import compile_module
+from edgora.compute.runtimes.classic.runtime import ClassicRuntime
+from edgora.compute.runtimes.registry import CommandRuntime, Runtime, open_runtime
+from edgora.compute.runtimes.wasi.snapshots import Snapshots
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
 from edgora.wire.tasks.packs import is_pack
 from edgora.wire.tasks.runtimes import CLASSIC, PYTHON, WASI
 from edgora.wire.units import Millis, ModuleDigest
 
 if TYPE_CHECKING:
-    from edgora.compute.installed.in_use import BuildsInUse
-    from edgora.compute.own_models.runtime import ClassesInUse
+    from edgora.compute.runtimes.environments.runtime import EnvironmentRuntime
+    from edgora.compute.runtimes.installed.in_use import BuildsInUse
+    from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 
 __all__ = ["Sandbox"]
 
@@ -69,14 +71,21 @@ class Sandbox:
         self._clock, self._builds, self._classes = clock, builds, classes
         self._generation = generation
         self.snapshots = Snapshots()
-        """The models that are loaded."""
+        """The models that are loaded, and the imports that are made."""
 
     def _runtime(self, name: str) -> Runtime:
         with self._lock:
             if name not in self._runtimes:
                 is_trusted = (lambda _: True) if self._trusts_all else self._bundled.__contains__
                 self._runtimes[name] = open_runtime(
-                    name, self._folder, self._folder_bytes, is_trusted, self._builds, self.snapshots, self._classes
+                    name,
+                    self._folder,
+                    self._folder_bytes,
+                    is_trusted,
+                    self._builds,
+                    self.snapshots,
+                    self._classes,
+                    self._generation,
                 )
             return self._runtimes[name]
 
@@ -119,12 +128,14 @@ class Sandbox:
         progress.stage = "compiling"
 
         def run_resident(handle: Resident) -> RunResult:
+            if handle.go_on is None and is_environment(runtime):
+                cast("EnvironmentRuntime", self._runtime(runtime)).keep_resident(handle, digest, files)
             if handle.go_on is not None:
                 progress.stage = "running"
                 return handle.go_on(plaintext, limits, stop, progress)
             if runtime not in {WASI, PYTHON}:
                 raise BadModule(f"nothing stays resident in the runtime {runtime!r}")
-            from edgora.compute.wasi_runtime.worker import run_in_worker  # a device that runs kernels need not load it
+            from edgora.compute.runtimes.wasi.worker import run_in_worker  # a device that runs kernels need not load it
 
             code = cast("CommandRuntime", self._runtime(runtime)).machine_code(digest, wasm, stop)
             progress.stage = "running"

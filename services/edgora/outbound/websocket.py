@@ -14,7 +14,7 @@ from websockets.utils import generate_key
 
 from edgora.outbound.clients import ENDLESS, failure_name
 from edgora.wire.errors import Unavailable
-from edgora.wire.tasks.channels import MAX_MESSAGE_BYTES
+from edgora.wire.market.channels import MAX_MESSAGE_BYTES
 
 __all__ = ["Socket"]
 

@@ -151,6 +151,12 @@ class Code(_ReceiptCode):
         76,
         "{0} servers allow this much fuel, time, memory, output, module and files, {1} are needed; see their limits",
     )
+    NATIVE_FORM = (
+        77,
+        "a native task has {0} fuel for each ms of runMs, and flag 1 only with flag 4; set runMs to {1}, and check the flags",
+    )
+    NATIVE_FEW = 78, "{0} servers could run this native task, {1} are needed to verify it; clear flags 1 and 4"
+    NATIVE_FUEL = 79, "fuel_used {0} is not the signed {1}, which a native run files whatever it used"
 
     # Proposals in a round, which allocates the open tasks to servers.
     NO_ROUND = 80, "no round is open; wait for the next one"
@@ -191,7 +197,7 @@ class Code(_ReceiptCode):
     GRACE_RUNS = 121, "the executor has until {0} to hand over what the audit needs; keep asking for it"
     CHANNEL_FORM = (
         122,
-        "a channel's pack is auditable, is paid from a deposit, names a runtime, and has at most {0} bytes",
+        "a channel's pack is auditable unless in an environment, is paid from a deposit, names a runtime, and has at most {0} bytes",
     )
     NOT_ABANDONED = (
         123,

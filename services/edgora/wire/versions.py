@@ -65,6 +65,8 @@ class RuleSet:
 
     # ---- version 4
 
+    environments: bool = False
+    """Native Python is paid by its signed time, runs only on servers that count, and gets nobody fined."""
     admission: bool = False
     """Only validators and admitted servers witness, audit, hold results, run verified tasks and count towards f + 1."""
     grace: bool = False
@@ -148,6 +150,7 @@ _FOURTH = replace(
     "The least fine follows the asks. "
     "Channels answer calls in one round trip, and file them in packs. "
     "Where a policy is preferred without a floor, a round closes with its answer. "
+    "Validators can approve native environments, whose tasks pay for their signed time. "
     "A task that few servers can run is always audited. "
     "A server that stops hands its tasks over. "
     "An executor whose source withholds the input can get it from the user. "
@@ -156,6 +159,7 @@ _FOURTH = replace(
     last_kind=Kind.REFUTE,
     channels=True,
     admission=True,
+    environments=True,
     grace=True,
     fines_follow_asks=True,
     prompt_rounds=True,

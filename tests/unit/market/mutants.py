@@ -71,7 +71,7 @@ MUTANTS = {
     "one auditor that complains fines": Edit(
         "edgora.market.audits.verdicts", "len(complaints) > execution.f:", "len(complaints) > 0:"
     ),
-    "cancel does not cap the charge": Edit("edgora.market.audits.slow_runs", "if not run.cancel_ms:", "if True:"),
+    "cancel does not cap the charge": Edit("edgora.market.audits.slow_runs", "if not run.cancel_ms or", "if True or"),
     "verified by chance only": Edit(
         "edgora.market.audits.slow_runs", "return is_claim(task) or is_verified(task)", "return is_claim(task)"
     ),

@@ -26,7 +26,7 @@ from edgora.client.tiles import TilePosition
 from edgora.user_files import open_text
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.tasks.channels import MAX_CALLS, SUMMARY_BYTES, ChannelOutput, chained
+from edgora.wire.market.channels import MAX_CALLS, SUMMARY_BYTES, ChannelOutput, chained
 from edgora.wire.tasks.packs import PackOutput
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.text import check_json_depth
@@ -143,6 +143,7 @@ def check_map_proof(
     tasks: set[str] = set()
     makers: set[tuple[str, str]] = set()
     footer = None
+    caveats: set[Check] = set()
     for line in _records(lines):
         if isinstance(line, Footer):
             footer = line
@@ -157,6 +158,7 @@ def check_map_proof(
             failed.append(Check("task", ok=False, sentence="the proof has this task twice"))
         faults += [Check(f"item {line.first}: {check.name}", ok=False, sentence=check.sentence) for check in failed]
         tasks.add(document.task)
+        caveats.update(check for check in checks if check.name == "trust")
         makers.add((document.offer.ue, document.offer.module_digest))
         tile, tiles = (0, 1) if line.tile is None else (line.tile.number, len(line.tile.cuts) - 1)
         spans.append((line.first, tile, tiles, line.count))
@@ -175,7 +177,7 @@ def check_map_proof(
         raise Refused("the proof ends early", field="proof", fix="copy it again")
     if genesis is None:
         return [Check("tasks", ok=False, sentence="the proof has no task")]
-    checks = [genesis, *faults[:20]]
+    checks = [genesis, *caveats, *faults[:20]]
     if not faults:
         checks.append(Check("tasks", ok=True, sentence=f"all {len(tasks):,} are certified, with the outputs here"))
     (owner, module), *others = sorted(makers)

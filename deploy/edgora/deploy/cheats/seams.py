@@ -30,9 +30,10 @@ from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, Receipt
 from edgora.wire.market import events
+from edgora.wire.market.channels import CallResult, chained
 from edgora.wire.market.transactions import Advert, ResultHash, Silent, TaskState
 from edgora.wire.tasks import peer
-from edgora.wire.tasks.channels import CallResult, chained
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog
 
 __all__ = ["FaultyServer", "UsersTransport", "offer_steps"]
@@ -210,6 +211,11 @@ class _Runner:
         self._script, self._index, self._honest = server.script, server.index, honest
 
     async def run(self, job: Job) -> RunResult:
+        if is_environment(job.runtime):
+            return await self._script.take(steps.LIMIT, self._index, job, self._run)
+        return await self._run(job)
+
+    async def _run(self, job: Job) -> RunResult:
         if _is_audit.get():
             return await self._script.take(steps.AUDIT, self._index, job, self._honest.run)
         self._script.shared_result = await self._script.take(steps.RUN, self._index, job, self._honest.run)
@@ -260,9 +266,8 @@ def offer_steps(script: Script, user: SimulatedClient, faulty: Sequence[FaultySe
                 script.offer(steps.RUN_STANDSTILL, USER, None)
                 script.offer(steps.CANCEL, USER, steps.UsersTask(user, offer_id))
             case events.CancelAsked(offer_id=offer_id) if offer_id in abandoned_packs(script.platform.ledger.market):
-                script.offer(
-                    steps.SILENCE, faulty[0].index, partial(faulty[0].submit_tx, Kind.SILENT, Silent(offer_id))
-                )
+                report: Callable[[], Awaitable[object]] = partial(faulty[0].submit_tx, Kind.SILENT, Silent(offer_id))
+                script.offer(steps.SILENCE, faulty[0].index, report)
             case events.ResultFiled(offer_id=offer_id, witness=witness) if witness is not None:
                 script.offer(steps.DISPUTE, USER, steps.UsersTask(user, offer_id))
             case events.AuditDrawn(offer_id=offer_id, audited=True, auditors=auditors):

@@ -69,6 +69,10 @@ def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool) -
     """Every deviation in these scenes; if `full`, also every two of them and some longer cases. Raises Refused."""
     cases = [(), *_cases(1), *(_cases(2) if full else ())]
     chosen = dict.fromkeys(scene for name in scenes for scene in (SCENES if name == "all" else [name]))
+    if "all" in scenes and not rules_of(version).environments:
+        chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].is_native}
+    if "all" in scenes and not rules_of(version).channels:
+        chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].channel}
     return [Plan(_known_scene(scene, "scene"), cases, _LONGER_CASES if full else 0, seed, version) for scene in chosen]
 
 

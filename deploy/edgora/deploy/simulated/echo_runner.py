@@ -5,6 +5,7 @@ import asyncio
 from edgora.compute.limits import RunResult
 from edgora.ports.runner import Job
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog, TaskInput
 from edgora.wire.tasks.module import ModuleInfo, inspect
 from edgora.wire.tasks.runtimes import CLASSIC
@@ -76,7 +77,7 @@ class EchoRunner:
         return inspect(wasm, runtime)
 
     def knows(self, digest: bytes, runtime: str = CLASSIC) -> bool:
-        return False
+        return is_environment(runtime)  # which has no module
 
     async def close(self) -> None:
         self.closed = True

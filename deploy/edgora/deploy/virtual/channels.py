@@ -8,8 +8,7 @@ from collections import OrderedDict
 
 from edgora.city.city import City
 from edgora.city.jobs import Job
-from edgora.client.channels.dispatch import PACK_S
-from edgora.client.channels.sizing import CORE_MS, FIRST_BYTES
+from edgora.client.channels.sizing import CORE_MS, FIRST_BYTES, PACK_S
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Virtual
 from edgora.deploy.virtual.ledger import Ledger

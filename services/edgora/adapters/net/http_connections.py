@@ -13,7 +13,7 @@ from typing import Any
 
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
-from edgora.wire.tasks.channels import MAX_MESSAGE_BYTES
+from edgora.wire.market.channels import MAX_MESSAGE_BYTES
 
 __all__ = ["WEBSOCKETS", "HttpConnection", "client_key"]
 

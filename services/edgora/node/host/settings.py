@@ -27,14 +27,19 @@ from edgora.wire.text import parse_toml
 from edgora.wire.units import fine_price, shown_price
 
 __all__ = [
+    "DEV_CHAINS",
     "MAX_SLOTS",
     "AdvertSettings",
     "LimitSettings",
     "NodeSettings",
     "TaskSettings",
+    "listed_paths",
     "read_settings",
     "runtime_names",
 ]
+
+DEV_CHAINS = frozenset((31337, 131277322940537))
+"""The chain ids of anvil and eth-tester. These chains have one block producer, which mines at once."""
 
 MAX_SLOTS = 64
 
@@ -246,6 +251,12 @@ class NodeSettings(BaseSettings):
     """Folder of the models that `edgora model install` has installed, which the node runs natively. Only the operator
     may write there. If unset, `own_models` in `runtimes_dir`.
     """
+    environments: str = "none"
+    """The sockets of `edgora runtime serve`, with commas between them. The node approves and offers these native
+    environments, so strangers' code reaches this machine's kernel (security.md).
+    """
+    approved_environments: str = "none"
+    """The environments that this validator approves without running them: `science` or lock files, with commas."""
 
     advert: AdvertSettings = AdvertSettings()
     tasks: TaskSettings = TaskSettings()
@@ -294,6 +305,11 @@ class NodeSettings(BaseSettings):
         file = settings_cls.model_config.get("toml_file")
         toml = (_TomlFile(settings_cls, file),) if file else ()
         return (init_settings, env_settings, file_secret_settings, *toml)
+
+
+def listed_paths(text: str) -> list[str]:
+    """Return the entries of a setting that has commas between them."""
+    return [entry for entry in map(str.strip, text.split(",")) if entry not in {"", "none"}]
 
 
 def runtime_names(text: str) -> tuple[str, ...]:

@@ -67,7 +67,7 @@ class PackOutput(WireStruct, frozen=True):
 
 
 class ChannelInput(WireStruct, frozen=True):
-    """The plaintext of a pack whose inputs come later (`channels`)."""
+    """The plaintext of a pack whose inputs come later (`market.channels`)."""
 
     signer: B20
     """The address of the key that signs its calls."""

@@ -131,6 +131,7 @@ async def test_elsewhere_a_block_must_be_final_or_deep_and_a_setting_counts_more
 async def test_an_audit_whose_module_nobody_has_is_not_begun_without_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     class Wanted(NamedTuple):
         source: int = 1
+        is_channel = False
         module_digest: bytes = bytes(32)
         module_bytes: int = 0
         file_bytes: int = 0

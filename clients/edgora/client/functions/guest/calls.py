@@ -126,7 +126,12 @@ def load(item: bytes) -> Any:
 
 
 def set_clock(unix_ms: int) -> None:
-    time.sleep(max(0, unix_ms / 1000 - time.time()))  # only sets it forward
+    if "science" not in parts:  # an environment has its own
+        time.sleep(max(0, unix_ms / 1000 - time.time()))  # only sets it forward
+
+
+def clock() -> int:
+    return time.process_time_ns() if "science" in parts else time.monotonic_ns()  # a process may wait for a processor
 
 
 def main() -> None:
@@ -137,7 +142,7 @@ def main() -> None:
     set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
     real_stdout = sys.stdout
     sys.stdout, sys.stderr = stdout, stderr
-    began_ns = time.monotonic_ns() if stop_ns else 0
+    began_ns = clock() if stop_ns else 0
     try:
         loaders.extend(Loader(io.BytesIO(s) if type(s) is bytes else io.BufferedReader(io.FileIO(s))) for s in streams)
         call, *_ = [loader.whole() for loader in loaders]
@@ -189,7 +194,7 @@ def answer(
         if 0 < stop_bytes <= size:
             break
         if stop_ns and index >= next_check:  # the clock is a call to the host, which costs more than a small item
-            now_ns = time.monotonic_ns()
+            now_ns = clock()
             if now_ns - began_ns >= stop_ns:
                 break
             stride = min(2 * stride, 16) if now_ns - checked_ns < stop_ns >> 8 else 1

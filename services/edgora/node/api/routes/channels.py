@@ -10,8 +10,8 @@ from edgora.node.runs.runs import Runs
 from edgora.node.view.member import Member
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError
+from edgora.wire.market.channels import Greeting
 from edgora.wire.market.transactions import TaskState
-from edgora.wire.tasks.channels import Greeting
 
 __all__ = ["router"]
 

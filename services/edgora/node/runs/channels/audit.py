@@ -15,8 +15,8 @@ from edgora.node.view.member import Member
 from edgora.ports.runner import Job, Runner
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Unavailable, WireError
+from edgora.wire.market.channels import ANSWER_CODES, Called, CallsRecord, Transcript
 from edgora.wire.market.transactions import SEALED_CODES, STOPPED_CODES, ResultCode
-from edgora.wire.tasks.channels import ANSWER_CODES, Called, CallsRecord, Transcript
 from edgora.wire.tasks.packs import ChannelInput
 
 __all__ = ["PackAudit"]

@@ -26,8 +26,7 @@ from edgora.ports.blobs import StorageArea
 from edgora.ports.runner import Job, Runner
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import NoSpace, Refused, TooLarge, TooMany, WireError
-from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
-from edgora.wire.tasks.channels import (
+from edgora.wire.market.channels import (
     ANSWER_CODES,
     BEAT_MS,
     Answered,
@@ -44,6 +43,7 @@ from edgora.wire.tasks.channels import (
     Transcript,
     chained,
 )
+from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import ChannelInput
 
