@@ -48,13 +48,14 @@ async def test_every_answer_carries_the_strict_headers(browser: httpx2.AsyncClie
     paths = ["/", "/board.json", "/healthz", "/nothing-here", "/static/nothing", "/faults"]
     paths += [f"/static/{file.relative_to(STATIC).as_posix()}" for file in STATIC.rglob("*") if file.is_file()]
     assert len(paths) > 10
+    nodes = ["http://127.0.0.1:8100", "http://127.0.0.1:8110", "ws://127.0.0.1:8100", "ws://127.0.0.1:8110"]
     for path in paths:
         headers = (await browser.get(path)).headers
         found = directives(headers["content-security-policy"])
         assert found["default-src"] == ["'none'"], path
         assert found["script-src"] == ["'self'", "'wasm-unsafe-eval'"], path
         assert found["style-src"] == ["'self'"], path
-        assert found["connect-src"] == ["'self'", "http://127.0.0.1:8100", "http://127.0.0.1:8110"], path
+        assert found["connect-src"] == ["'self'", *nodes], path
         assert found["base-uri"] == found["form-action"] == found["frame-ancestors"] == ["'none'"], path
         assert "'unsafe-" not in headers["content-security-policy"], path
         assert headers["x-content-type-options"] == "nosniff", path

@@ -105,7 +105,8 @@ def test_a_clients_journal_is_flushed_through_the_drives_cache(tmp_path: Path) -
 
 def test_no_other_module_syncs_a_file_or_opens_a_database_by_itself() -> None:
     calls = re.compile(r"os\.f(data)?sync\b|sqlite3\.connect\((?!.*mode=ro)")
-    sources = Path(__file__).parents[4].glob("*/edgora/**/*.py")
+    # A guest has no disk. It syncs its standard output to hand over a piece of an answer.
+    sources = [path for path in Path(__file__).parents[4].glob("*/edgora/**/*.py") if path.parent.name != "guest"]
     assert {path.name for path in sources if calls.search(path.read_text("utf-8"))} == {
         "fsync.py",
         "sqlite_files.py",
