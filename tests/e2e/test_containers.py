@@ -123,7 +123,7 @@ def test_the_kernel_agrees_that_nobody_is_root(stack: Stack) -> None:
 
 
 def test_a_node_mounts_its_own_secrets_only(stack: Stack) -> None:
-    own = {i: {f"{stack.project}_{name}" for name in ("genesis", "models", f"node{i}")} for i in NODES}
+    own = {i: {f"{stack.project}_{name}" for name in ("genesis", "models", "environments", f"node{i}")} for i in NODES}
     own[0].add(f"{stack.project}_deployer")  # the development faucet
     containers = stack.containers()
     for i in NODES:
