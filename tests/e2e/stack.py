@@ -87,14 +87,14 @@ def run(
 
 
 class Stack:
-    """A compose project: the platform as deploy/faults.env starts it, and Prometheus."""
+    """A compose project: the platform as deploy/faults.env and science.env start it, and Prometheus."""
 
     def __init__(self) -> None:
         self.project = f"edgora-e2e-{os.getpid()}-{secrets.token_hex(3)}"
         self.ports = [free_port() for _ in NODES]
         self.chain_port, self.board_port, self.prometheus_port = free_port(), free_port(), free_port()
         self.gateway_port = free_port()
-        lines = (ROOT / "deploy" / "faults.env").read_text().splitlines()
+        lines = "".join((ROOT / "deploy" / name).read_text() for name in ("science.env", "faults.env")).splitlines()
         self.env = {
             **os.environ,
             **dict(line.split("=", 1) for line in lines if line and not line.startswith("#")),
@@ -104,7 +104,7 @@ class Stack:
             "EDGORA_GATEWAY_PORT": str(self.gateway_port),
             "EDGORA_PROMETHEUS_PORT": str(self.prometheus_port),
         }
-        self.env["COMPOSE_PROFILES"] += ",obs"
+        self.env["COMPOSE_PROFILES"] += ",obs,science"
         self.urls = [f"http://127.0.0.1:{port}" for port in self.ports]
         self.chain_url = f"http://127.0.0.1:{self.chain_port}"
         self.board_url = f"http://127.0.0.1:{self.board_port}"
@@ -124,7 +124,7 @@ class Stack:
 
     def build(self) -> None:
         """One image after the other: an engine without BuildKit would make the shared layers twice at a time."""
-        for service in ("genesis", "allocator", "fleet"):
+        for service in ("genesis", "allocator", "fleet", "science"):
             self.compose("build", service)
 
     def down(self) -> None:

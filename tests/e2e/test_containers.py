@@ -2,8 +2,10 @@
 
 import asyncio
 import json
+import os
 import re
 import secrets
+import socket
 import subprocess
 import sys
 from dataclasses import replace
@@ -11,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import httpx2
+import numpy as np
 import pytest
 import wasmtime
 
@@ -31,6 +34,7 @@ from e2e.stack import (
 )
 from edgora.client import Program
 from edgora.client.kernels import order_for_kernel, order_for_module
+from edgora.compute.runtimes.environments.guest.confinement import lack
 from edgora.kernels.bundled import verify_output
 from edgora.kernels.images import photo
 from edgora.wire import rest
@@ -85,7 +89,7 @@ async def test_everything_comes_up_healthy(stack: Stack) -> None:
 def test_every_container_is_hardened(stack: Stack) -> None:
     published = {}
     containers = stack.containers()
-    assert {*SERVICES, *ONE_SHOTS, "fleet"} == set(containers)
+    assert {*SERVICES, *ONE_SHOTS, "fleet", "science"} == set(containers)
     for service, found in containers.items():
         host = found["HostConfig"]
         assert host["ReadonlyRootfs"], service
@@ -101,7 +105,7 @@ def test_every_container_is_hardened(stack: Stack) -> None:
             continue  # it owns the engine's socket, and nobody reaches it: test_faults_in_containers
         assert found["Config"]["User"] not in {"", "0", "root"}, service
         if found["Config"]["Image"].startswith("edgora-"):
-            assert found["Config"]["User"] == "10001:10001", service
+            assert found["Config"]["User"] == ("10002:10001" if service == "science" else "10001:10001"), service
         assert all(mount["Type"] == "volume" or not mount["RW"] for mount in found["Mounts"]), service
     assert published == {
         **{(f"node{i}", "8000/tcp"): port for i, port in enumerate(stack.ports)},
@@ -122,6 +126,15 @@ def test_the_kernel_agrees_that_nobody_is_root(stack: Stack) -> None:
         assert "wrote" not in status, service
 
 
+@pytest.mark.skipif(bool(lack()), reason=lack())
+async def test_numpy_runs_confined_and_as_a_user_without_keys(stack: Stack) -> None:
+    await stack.all_well()
+    async with stack.client(0) as client:
+        assert await client.call(lambda: (np.arange(100_000).sum(), os.getuid())) == (4_999_950_000, 10002)
+        with pytest.raises(PermissionError):
+            await client.limited(runtime="science").call(lambda: socket.socket().close())
+
+
 def test_a_node_mounts_its_own_secrets_only(stack: Stack) -> None:
     own = {i: {f"{stack.project}_{name}" for name in ("genesis", "models", "environments", f"node{i}")} for i in NODES}
     own[0].add(f"{stack.project}_deployer")  # the development faucet
@@ -130,7 +143,7 @@ def test_a_node_mounts_its_own_secrets_only(stack: Stack) -> None:
         mounts = containers[f"node{i}"]["Mounts"]
         assert {mount["Name"] for mount in mounts if mount["Type"] == "volume"} == own[i]
         assert not any(mount["RW"] for mount in mounts if mount.get("Name") not in {f"{stack.project}_node{i}"})
-    for service in ("allocator", "fleet", "redis", "chain", "board", "gateway"):
+    for service in ("allocator", "fleet", "redis", "chain", "board", "gateway", "science"):
         names = {mount.get("Name", "") for mount in containers[service]["Mounts"]}
         assert not any("node" in name or "deployer" in name for name in names), service
     modes = stack.exec("node1", "stat", "--format", "%a %u", "/node/signer.key", "/node")
