@@ -93,4 +93,4 @@ async def test_javascript_has_channels(tmp_path):
             "PIDS_OF_1": pids,
         }
         await asyncio.to_thread(node, "--experimental-websocket", "channels.test.mjs", folder=folder, **given)
-        await until_served(f"{nodes.urls[0]}/v1/servers/3", lambda server: server["disputed"] == 1)
+        await until_served(f"{nodes.urls[0]}/v1/servers/3", lambda server: server["reputation"]["disputed"] == 1)

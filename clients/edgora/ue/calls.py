@@ -38,8 +38,7 @@ class _Orders(ProgramWork):
     def open(self, session: Session, _first: Order, /) -> Flow[None]:
         self._most_fuel = yield from most_fuel(session)
 
-    @property
-    def top(self) -> Rung:
+    def top_for(self, _unit: Unit, /) -> Rung:
         return Rung(self._most_fuel, MAX_PAGES, MAX_PACK_BYTES)
 
     def new_sizer(self) -> Sizer:
