@@ -1,6 +1,7 @@
 """The platform in containers: it comes up whole and hardened, pays, tells nobody, moves and survives restarts."""
 
 import asyncio
+import ctypes
 import json
 import os
 import re
@@ -131,8 +132,9 @@ async def test_numpy_runs_confined_and_as_a_user_without_keys(stack: Stack) -> N
     await stack.all_well()
     async with stack.client(0) as client:
         assert await client.call(lambda: (np.arange(100_000).sum(), os.getuid())) == (4_999_950_000, 10002)
-        with pytest.raises(PermissionError):
-            await client.limited(runtime="science").call(lambda: socket.socket().close())
+        # Through the C library, because the client refuses Python's sockets before it pays.
+        family, kind = int(socket.AF_INET), int(socket.SOCK_STREAM)
+        assert await client.call(lambda: ctypes.CDLL(None).socket(family, kind, 0)) == -1
 
 
 def test_a_node_mounts_its_own_secrets_only(stack: Stack) -> None:
