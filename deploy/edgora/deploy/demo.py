@@ -323,5 +323,7 @@ def run_serving(
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
     install_offered(progress)
-    with science_offered(progress, is_private=lan is None):
+    with science_offered(
+        progress, is_private=lan is None and not (loaded.chain.kind == "rpc" and loaded.chain.rpc_url)
+    ):
         return asyncio.run(serve(loaded, keep, progress, per_minute, lan))

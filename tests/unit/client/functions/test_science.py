@@ -173,6 +173,15 @@ def test_a_fitted_estimator_answers_here_as_it_does_there(call, estimator):
         (ensemble.RandomForestClassifier(2), "e.n_features_in_ = 1"),
         (ensemble.GradientBoostingClassifier(n_estimators=2), "e.init_.fit([[0], [1]], [0, 1])"),
         (ensemble.HistGradientBoostingRegressor(max_iter=1), "e._predictors[0][0].nodes['left'] = 99"),
+        (
+            ensemble.GradientBoostingRegressor(n_estimators=1),
+            "import sklearn.dummy as d; e.init_ = d.DummyClassifier().fit([[0], [1]], [0, 1])",
+        ),
+        (
+            ensemble.GradientBoostingRegressor(n_estimators=1),
+            "import types; e._loss = types.SimpleNamespace(link=e._loss.link)",
+        ),
+        (linear_model.Ridge(), "e.importance_getter = 'fit.__globals__'"),
         (svm.SVC(), "e._n_support[0] += 9"),
         (svm.SVC(), "e._intercept_ = e._intercept_[:1]"),
         (KMeans(2), "e.cluster_centers_ = e.cluster_centers_[:, :1]"),

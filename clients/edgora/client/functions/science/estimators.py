@@ -5,6 +5,7 @@ other. All raise ValueError, or whatever a wrong field causes.
 """
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from importlib import import_module
 from numbers import Integral
 from typing import Any
@@ -28,6 +29,12 @@ def checked_array(value: Any, *shape: int) -> Any:
 
 def _is_a(value: object, name: str) -> bool:
     return any(base.__name__ == name and base.__module__.startswith("sklearn.") for base in type(value).__mro__)
+
+
+def _is_plain(value: Any) -> bool:
+    """Whether its methods are safe to call. Those of a namespace could be any function that the caller sent."""
+    numpy = import_module("numpy")
+    return not value.dtype.hasobject if type(value) is numpy.ndarray else value is None or numpy.isscalar(value)
 
 
 def _width(fields: _Fields) -> int:
@@ -76,16 +83,19 @@ def _isolation(fields: _Fields) -> None:
     require(fields["_max_features"] <= _width(fields), "a tree for other features")
 
 
-def _boosting(fields: _Fields) -> None:
+def _boosting(fields: _Fields, *, classifies: bool) -> None:
     """Each stage adds to the columns of the first guess."""
     stages, first = checked_array(fields["estimators_"]), fields["init_"]
     _require_trees(stages.flat, _width(fields))
     require(stages.shape[1] == fields["n_trees_per_iteration_"], "stages of a wrong width")
     if type(first) is not str:
-        require(type(first).__name__ in {"DummyClassifier", "DummyRegressor"}, "boosting with an `init` of its own")
+        dummy, loss = import_module("sklearn.dummy"), fields["_loss"]
+        expected = dummy.DummyClassifier if classifies else dummy.DummyRegressor
+        require(type(first) is expected and all(map(_is_plain, vars(first).values())), "an `init` of its own")
+        require(_is_a(loss, "BaseLoss") and _is_a(loss.link, "BaseLink"), "a loss of its own")
         guess = import_module("sklearn.ensemble._gb")._init_raw_predictions  # noqa: SLF001 - no public way
         row = import_module("numpy").zeros((2, 1))
-        checked_array(guess(row, first, fields["_loss"], _is_a(first, "DummyClassifier")), 2, stages.shape[1])
+        checked_array(guess(row, first, loss, classifies), 2, stages.shape[1])
 
 
 def _histogram_boosting(fields: _Fields) -> None:
@@ -95,7 +105,7 @@ def _histogram_boosting(fields: _Fields) -> None:
         known = import_module("sklearn.ensemble._hist_gradient_boosting.common").PREDICTOR_RECORD_DTYPE
         require(_is_a(tree, "TreePredictor") and nodes.dtype == known and not nodes["is_categorical"].any(), "no tree")
         _checked_depth(nodes["is_leaf"] == 0, nodes["left"], nodes["right"], nodes["feature_idx"], _width(fields))
-    require(not fields["_bin_mapper"].is_categorical_.any(), "histogram boosting with categories")
+    require(not checked_array(fields["_bin_mapper"].is_categorical_).any(), "histogram boosting with categories")
 
 
 def _support_vectors(fields: _Fields) -> None:
@@ -126,7 +136,7 @@ def _support_vectors(fields: _Fields) -> None:
 def _neighbours(fields: _Fields) -> None:
     require(fields["_fit_X"].shape == (fields["n_samples_fit_"], _width(fields)), "points of a wrong shape")
     for options in filter(None, (fields["effective_metric_params_"], fields["metric_params"])):
-        require(all(isinstance(each, int | float | None) for each in options.values()), "a distance with arrays")
+        require(all(isinstance(each, int | float | None) for each in dict.values(options)), "a distance with arrays")
     if "classes_" in fields and not fields["outputs_2d_"]:
         labels = checked_array(fields["_y"], fields["n_samples_fit_"])
         found = import_module("numpy").unique(labels)
@@ -148,7 +158,8 @@ _CHECKS: Mapping[tuple[str, str], Callable[[_Fields], object]] = {
     ("BaseDecisionTree", "tree_"): _tree,
     ("BaseForest", "estimators_"): lambda fields: _require_trees(fields["estimators_"], _width(fields)),
     ("IsolationForest", "estimators_"): _isolation,
-    ("BaseGradientBoosting", "estimators_"): _boosting,
+    ("GradientBoostingClassifier", "estimators_"): partial(_boosting, classifies=True),
+    ("GradientBoostingRegressor", "estimators_"): partial(_boosting, classifies=False),
     ("BaseHistGradientBoosting", "_predictors"): _histogram_boosting,
     ("BaseLibSVM", "support_vectors_"): _support_vectors,
     ("BaseSVC", "support_vectors_"): lambda fields: checked_array(fields["classes_"], len(fields["_n_support"])),
@@ -167,6 +178,8 @@ def check_estimator(value: object) -> None:
     require(
         fields.get("memory") is None and fields.get("input", "content") == "content", "an estimator that opens files"
     )
+    if isinstance(path := fields.get("importance_getter"), str):
+        require("._" not in f".{path}", "importances from a private attribute")
     for name in fields.keys() & {"_response_method", "stack_method", "stack_method_"}:
         require(
             _RESPONSES.issuperset([fields[name]] if type(fields[name]) is str else fields[name]), "an unknown method"

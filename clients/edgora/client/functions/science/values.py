@@ -116,7 +116,7 @@ def _sparse(name: str, rows: int, columns: int, *parts: Any) -> Any:
 def _distribution(name: str, args: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
     stats = import_module("scipy.stats")
     require(isinstance(vars(stats)[name], stats.rv_continuous | stats.rv_discrete), "no distribution")
-    require(type(args) is tuple and all(map(_numpy().isscalar, (*args, *keywords.values()))), "no numbers")
+    require(type(args) is tuple and all(map(_numpy().isscalar, (*args, *dict.values(keywords)))), "no numbers")
     return vars(stats)[name](*args, **keywords)
 
 
@@ -235,7 +235,9 @@ BUILDERS: Mapping[str, Callable[..., Any]] = {
     "range": lambda name, start, stop, step: _pandas().RangeIndex(start, stop, step, name=name),
     "levels": _levels,
     "index": _index,
-    "categories": lambda codes, kind: _pandas().Categorical.from_codes(_values(codes), kind.categories, kind.ordered),
+    "categories": lambda codes, kind: _pandas().Categorical.from_codes(
+        _values(codes), _labels(kind.categories), kind.ordered
+    ),
     "category type": lambda names, ordered: _pandas().CategoricalDtype(_labels(names, may_be_range=False), ordered),
     "pandas type": _pandas_type,
     "texts": _texts,
