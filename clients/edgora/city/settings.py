@@ -101,7 +101,7 @@ class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     output_bytes: _Bytes | tuple[_Bytes, ...] | dict[str, Any] = 8
     deadline_ms: _Millis | tuple[_Millis, ...] | dict[str, Any] | None = None
     """The time from a task's arrival by which its phone needs the result. If unset, 10,000, but only a market or a
-    `policy` then gives a task up.
+    `policy` then gives a task up. A phone always stops a transfer 30 s after the deadline.
     """
     desired_ms: _Millis | None = None
     """How long a server should take; it affects the server's reputation. If unset, half the deadline."""
@@ -137,10 +137,10 @@ class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
 
     @property
     def least_deadline_ms(self) -> int:
-        """The shortest deadline, as far as it is known before the tasks are drawn."""
+        """The shortest possible deadline. A distribution may give any, unless it states its `least`."""
         if isinstance(self.deadline_ms, dict):
-            stated = self.deadline_ms.get("least", self.deadline_ms.get("mean"))
-            return stated if isinstance(stated, int) and stated > 0 else DEFAULT_DEADLINE_MS
+            least = self.deadline_ms.get("least")
+            return least if isinstance(least, int) and least > 0 else 1
         return span(self.deadline_ms or self.laxity_ms or DEFAULT_DEADLINE_MS)[0]
 
 

@@ -324,7 +324,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         if index < len(self.servers):
             return self.servers[index]
         if self.servers and index < _MIN_NODES:  # it has room for no task
-            return msgspec.structs.replace(self.servers[0], capacity=1, slots=1, radio=False)
+            fastest = max(self.servers, key=lambda server: server.speed or 0)  # so that it can audit every task
+            return msgspec.structs.replace(fastest, capacity=1, slots=1, radio=False)
         paced = _CITY_SERVERS[index % len(_CITY_SERVERS)]
         return paced if self.is_paced else paced.unpaced()
 
@@ -343,7 +344,7 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
                 server.radio,
                 server.delay_ms,
                 speed=server.speed or self.virtual.processor_speed,
-                slots=((server.slots or 1) if server.speed else 1) * (index < self.sellers),
+                slots=((server.slots or 1) if server.speed or self.platform == "ideal" else 1) * (index < self.sellers),
                 uplink=server.uplink,
             )
             for index, server in enumerate(map(self.server, ids))
@@ -415,7 +416,7 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         usual = MarketParams()
         margin_ms = min(usual.slack_ms, max(_LEAST_MARGIN_MS, self._least_deadline_ms // 10))
         defaults = {"slack_ms": margin_ms}
-        if self.policy and "proposal_ms" not in self.market:
+        if self.policy and not {"proposal_ms", "solve_ms"} & self.market.keys():
             defaults |= {"proposal_ms": margin_ms, "solve_ms": max(usual.solve_ms, 3 * margin_ms // 10)}
         if self.is_paced and "credit0" not in self.market:
             credit = max(usual.credit0, *(self.server(index).capacity or 0 for index in range(self.sellers)))

@@ -50,6 +50,7 @@ from edgora.ports.bus import (
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing
 from edgora.wire.encoding.codec import decode_with, encode
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
+from edgora.wire.market.instances import SOLE_NODE
 from edgora.wire.market.transactions import Allocation, Reason
 from edgora.wire.market.work import GrantsPayload
 
@@ -57,8 +58,6 @@ __all__ = ["SOLE_NODE", "AllocatorWorker", "Role", "WorkerStatus"]
 
 Role = Literal["compete", "sole", "grants"]
 """What a worker answers: everything, only rounds of tasks with a `SolePolicy`, or only work rounds."""
-SOLE_NODE = 0
-"""The node whose allocator runs a sole policy. With several, the best of their plans would win."""
 
 _log = logging.getLogger(__name__)
 _decoder: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = msgspec.msgpack.Decoder(

@@ -49,15 +49,13 @@ class ScenarioWork:
         self.default_figures: tuple[str, ...] = _STUDY_FIGURES if is_study else _PLATFORM_FIGURES
         if scenario.device.policy != "any" or any(key.startswith("device.policy") for key in keys):
             self.default_figures = _DEVICE_FIGURES
-        self._has_ideal = bool({"platform", "time"} & {*keys})
+        self._compares = bool({"platform", "time"} & {*keys})
 
     def checked_inputs(self, settings: Settings) -> object:
         """Return the complete scenario that `settings` result in, with a fixed seed, and how it is run."""
         scenario, time = self._run_of(settings, seed=0)
         self._say(scenario.build_city().reading)
         make_model(DEVICE_POLICIES, scenario.device.policy, "device.policy")
-        if time == "ideal" and self._time == "virtual" and not self._has_ideal:
-            self._say('platform is "ideal", so these runs have no market; --time ideal,virtual runs both')
         if scenario.workloads and scenario.is_paced and not scenario.enforce:
             self._say("without enforce = true, the market's servers and links are faster than the scenario states")
         if scenario.policy:
@@ -93,17 +91,20 @@ class ScenarioWork:
             Console(stderr=True).out(line, highlight=False)
 
     def _run_of(self, settings: Settings, seed: int) -> tuple[Scenario, str]:
-        """Return the scenario and its kind of time. Unless times are compared, virtual time follows `platform`."""
+        """Return the scenario and its kind of time. Compared kinds have the same servers and links."""
         scenario = self._scenario({name: value for name, value in settings.items() if name != "time"}, seed)
-        is_ideal = scenario.platform == "ideal" and self._time != "real"
-        time = str(settings.get("time", "ideal" if is_ideal else self._time or "real"))
+        if "platform" in settings and self._time in {None, "virtual"}:
+            usual = "ideal" if scenario.platform == "ideal" else "virtual"
+        else:
+            usual = self._time or ("ideal" if scenario.platform == "ideal" else "real")
+        time = str(settings.get("time", usual))
         if time not in get_args(Time):
             raise Refused(f"time is {time!r}", field="time", fix="say ideal, virtual or real")
         platform = "ideal" if time == "ideal" else "market"
         if settings.get("platform", platform) != platform:
             detail = f"platform is {settings['platform']}, and the time is {time}"
             raise Refused(detail, field="platform", fix="leave platform out, and say --time ideal,virtual")
-        return msgspec.structs.replace(scenario, platform=platform), time
+        return msgspec.structs.replace(scenario, platform=platform, enforce=scenario.enforce or self._compares), time
 
     def _scenario(self, settings: Settings, seed: int) -> Scenario:
         changes = [f"{name}={json.dumps(value)}" for name, value in {**settings, "seed": seed}.items()]

@@ -22,7 +22,7 @@ from edgora.market.model.records import RoundRecord, Task, Voter
 from edgora.market.tasks.lifecycle import assign
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import events
-from edgora.wire.market.instances import LongInstance, LongOpenTask
+from edgora.wire.market.instances import SOLE_NODE, LongInstance, LongOpenTask
 from edgora.wire.market.transactions import Allocation, Code, LiveServer, OpenTask, Reason, RoundInstance, TaskState
 from edgora.wire.reasons import worth_numbers
 from edgora.wire.units import Digest
@@ -293,11 +293,16 @@ def close_due(execution: Execution, round_cache: RoundCache) -> bool:
         return False
     if execution.now_ms >= round_.closes_ms or len(voters) >= execution.validators:
         return True
-    # Any validator can use the policy's name. If a plan that leaves servers idle closed the round, a faulty one could
-    # stop the market by answering first.
     return _has_sole_policy(execution) and any(
-        voter.policy == execution.params.prefer and _is_full(round_cache.table, voter.pairs or ()) for voter in voters
+        voter.policy == execution.params.prefer and _closes_round(voter, round_cache) for voter in voters
     )
+
+
+def _closes_round(voter: Voter, round_cache: RoundCache) -> bool:
+    """Any validator can use the policy's name. By answering first it must neither stop the market nor take the work."""
+    table, pairs = round_cache.table, voter.pairs or ()
+    is_credible = voter.server == SOLE_NODE or rules.plan_value(table, pairs) >= round_cache.greedy.value
+    return is_credible and _is_full(table, pairs)
 
 
 def _has_sole_policy(execution: Execution) -> bool:

@@ -14,6 +14,7 @@ from gymnasium.utils.env_checker import check_env
 
 from edgora.allocator.outcomes import STAGES, RunOutcome
 from edgora.allocator.registry import PolicyError
+from edgora.deploy.experiments.sweep import ScenarioWork
 from edgora.deploy.scenario import Scenario, load, parse
 from edgora.deploy.virtual import VirtualRun, run_virtual
 from edgora.deploy.virtual.device_env import DeviceAgent
@@ -192,6 +193,29 @@ def test_every_slot_of_any_number_of_servers_works(platform: str, servers: int, 
     scenario = study(tasks, servers=[{**EDGE, "slots": slots}] * servers, platform=platform)
     assert not any(task.missed for task in run_virtual(scenario).tasks)
     assert parse(msgspec.json.decode(msgspec.json.encode(scenario))) == scenario, "as a run folder keeps it"
+
+
+@pytest.mark.parametrize(
+    ("workload", "tables"),
+    [
+        (at_once(deadline_ms={"model": "choice", "values": [1_200]}), {"platform": "market", "policy": "deadline"}),
+        (at_once(fuel=2e10), {"platform": "market", "servers": [{**EDGE, "speed": 1e6}, {**EDGE, "speed": 5e10}]}),
+        (
+            at_once(8, input_bytes=8, deadline_ms=1_500),
+            {"servers": [{"slots": 8}], "virtual": {"processor_speed": 1e9}},
+        ),
+    ],
+)
+def test_no_default_stops_what_the_stated_servers_can_do(workload: Any, tables: Any) -> None:
+    assert {task.reason for task in run(workload, **tables).tasks} == {"IN_TIME"}
+
+
+def test_compared_kinds_of_time_have_the_same_servers(tmp_path: Path) -> None:
+    file = tmp_path / "slow.toml"
+    file.write_text('servers = [{ speed = "0.5 GHz", slots = 16 }]\ncity.seconds = 5\nworkloads = [{ fuel = 1e9 }]')
+    work = ScenarioWork(str(file), keys=["platform"])
+    rows = [work.run({"platform": platform}, 1).figures for platform in ("ideal", "market")]
+    assert [(row["time"], row["compute_ms"]) for row in rows] == [("ideal", 2_000), ("virtual", 2_000)]
 
 
 def test_a_phones_speed_can_be_set_under_either_name() -> None:
