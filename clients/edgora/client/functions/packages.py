@@ -18,11 +18,12 @@ from edgora.client.files import LocalFile
 from edgora.client.functions.imports import NeedsNative, check_name, origin_of, spec_of
 from edgora.client.programs.environments import Wanted
 from edgora.wire.errors import Refused
-from edgora.wire.tasks import imports
 
 __all__ = ["FOLDER", "Packages", "import_fuel"]
 
-FOLDER = imports.PACKAGES
+FOLDER = "site-packages"
+_FUEL_PER_SOURCE_BYTE, _MAX_IMPORT_FUEL = 4_000, 60 * 10**9
+"""What compiling and running a module takes. Of a large package only a part is imported: sympy takes half the maximum."""
 _BINARY = (*EXTENSION_SUFFIXES, ".so", ".pyd", ".dll", ".dylib")
 _MAX_UPLOADS = 16
 """Each package is an upload of its own, which other functions can use too. Beyond this many, the rest share one."""
@@ -64,8 +65,6 @@ class Packages:
 
     def __init__(self, named: str | Iterable[str] = (), *, is_native: bool = False) -> None:
         self.is_native = is_native
-        self.imported: set[str] = set()
-        """The modules of them that the code is seen to need."""
         self._required: set[str] = set()
         """Those that an environment must have, because they cannot travel."""
         self._provided: set[str] = set()
@@ -80,7 +79,6 @@ class Packages:
         other = Packages(is_native=self.is_native)
         other._required, other._provided = set(self._required), set(self._provided)
         other._packages, other.modules = dict(self._packages), set(self.modules)
-        other.imported = set(self.imported)
         return other
 
     def add_module(self, module: str, user: str, names: tuple[str, ...] = ()) -> None:
@@ -96,7 +94,6 @@ class Packages:
         known = [package for package in self._packages.values() if top in package.modules]
         for package in known or _providers(top):
             self._add(package, (module, *names), f"{user} uses")
-        self.imported.add(module)
 
     @contextmanager
     def optionally(self) -> Iterator[None]:
@@ -203,7 +200,8 @@ def _packed(files: Mapping[str, Path | bytes]) -> LocalFile:
 
 def import_fuel(uploads: Iterable[LocalFile]) -> int:
     """Return what a task may use to import these packages."""
-    return imports.import_fuel((entry.path, entry.size) for upload in uploads for entry in upload.entries)
+    size = sum(entry.size for upload in uploads for entry in upload.entries if entry.path.endswith(".py"))
+    return min(_FUEL_PER_SOURCE_BYTE * size, _MAX_IMPORT_FUEL)
 
 
 @cache
