@@ -325,7 +325,9 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
             return self.servers[index]
         if self.servers and index < _MIN_NODES:  # it has room for no task
             fastest = max(self.servers, key=lambda server: server.speed or 0)  # so that it can audit every task
-            return msgspec.structs.replace(fastest, capacity=1, slots=1, radio=False)
+            return msgspec.structs.replace(
+                self.servers[0], speed=self.servers[0].speed and fastest.speed, capacity=1, slots=1, radio=False
+            )
         paced = _CITY_SERVERS[index % len(_CITY_SERVERS)]
         return paced if self.is_paced else paced.unpaced()
 

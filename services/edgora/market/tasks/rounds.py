@@ -287,15 +287,15 @@ class _Candidate(NamedTuple):
     voter: Voter | None
 
 
-def close_due(execution: Execution, round_cache: RoundCache) -> bool:
+def close_due(execution: Execution, round_cache: RoundCache | None = None) -> bool:
     round_, voters = execution.state.round, _accepted_voters(execution)
     if round_ is None:
         return False
     if execution.now_ms >= round_.closes_ms or len(voters) >= execution.validators:
         return True
-    return _has_sole_policy(execution) and any(
-        voter.policy == execution.params.prefer and _closes_round(voter, round_cache) for voter in voters
-    )
+    if round_cache is None or not _has_sole_policy(execution):
+        return False
+    return any(voter.policy == execution.params.prefer and _closes_round(voter, round_cache) for voter in voters)
 
 
 def _closes_round(voter: Voter, round_cache: RoundCache) -> bool:

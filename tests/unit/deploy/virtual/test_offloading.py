@@ -198,7 +198,10 @@ def test_every_slot_of_any_number_of_servers_works(platform: str, servers: int, 
 @pytest.mark.parametrize(
     ("workload", "tables"),
     [
-        (at_once(deadline_ms={"model": "choice", "values": [1_200]}), {"platform": "market", "policy": "deadline"}),
+        (
+            at_once(deadline_ms={"model": "choice", "values": [1_000]}, input_bytes=8, output_bytes=8),
+            {"platform": "market", "policy": "deadline"},
+        ),
         (at_once(fuel=2e10), {"platform": "market", "servers": [{**EDGE, "speed": 1e6}, {**EDGE, "speed": 5e10}]}),
         (
             at_once(8, input_bytes=8, deadline_ms=1_500),

@@ -263,10 +263,10 @@ def test_the_full_plan_of_a_sole_policy_closes_its_round_and_the_next_does_not_w
     ue = w.funded_ue()
     first = w.submit(ue)
     assert propose(w, 1, [], policy="mine").code == 0  # a faulty validator is quickest
-    assert propose(w, 2, [(0, 1)], policy="mine").code == 0  # and another gives the task to its dear friend
+    assert propose(w, 2, [(0, 0)], policy="mine").code == 0  # and another gives the task to its dear friend
     assert w.task(first).state == TaskState.OPEN
-    assert propose(w, 3, [(0, 0)], policy="mine").code == 0
-    assert w.task(first).executor == (0 if version == 4 else None)
+    assert propose(w, 3, [(0, 1)], policy="mine").code == 0
+    assert w.task(first).executor == (1 if version == 4 else None)
     w.until_state(first, TaskState.ASSIGNED)
     w.submit(ue)
     assert (w.market.round_state() is not None) == (version == 4)
