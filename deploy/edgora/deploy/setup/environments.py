@@ -14,6 +14,7 @@ from rich.console import Console
 
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import Lock, read_lock
+from edgora.compute.runtimes.environments.warm import require_confinement
 from edgora.deploy.setup.runtimes import shown_steps, tell_missing
 from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.wire.errors import Unavailable
@@ -59,6 +60,7 @@ def _install_science(progress: Console, *, is_private: bool) -> bool:
         if not is_private:
             fix = "to offer it, see `edgora runtime serve`"
             raise Unavailable("it runs native code, and this platform reaches beyond this machine", fix=fix)
+        require_confinement()
         install_environment(SCIENCE, progress)
     except Unavailable as error:
         tell_missing(SCIENCE, error, progress)

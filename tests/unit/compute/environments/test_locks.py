@@ -54,6 +54,7 @@ def test_a_wheel_is_installed_only_with_its_hash_and_if_it_imports(lock, tmp_pat
         archive.writestr("own-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: own\nVersion: 1\n")
         archive.writestr("own-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\n")
         archive.writestr("own-1.dist-info/RECORD", "")
+    monkeypatch.setattr(f"{lack.__module__}.lack", lambda: "an image may be built on a kernel without Landlock")
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     monkeypatch.setenv("PIP_FIND_LINKS", str(tmp_path))
     folder = EnvironmentFolder(tmp_path / "runtimes")

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from edgora.compute.runtimes.environments.lock import Lock, read_lock
-from edgora.compute.runtimes.environments.warm import Warm, require_confinement
+from edgora.compute.runtimes.environments.warm import Warm
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.stop import Stop
 from edgora.outbound.environment import child_environment
@@ -50,7 +50,6 @@ class EnvironmentFolder:
 
     def install(self, lock: Lock, report: Callable[[str], None] = lambda _: None) -> None:
         """Raises Unavailable, and then leaves what was installed as it is."""
-        require_confinement()
         if lock in self.installed():
             return
         staging, pins = self.path / ".arriving", self.path / ".pins"
