@@ -22,6 +22,8 @@ from typing import TypeVar
 
 # Ray reads this variable on import. Without it, a cluster started here would listen on all network interfaces.
 os.environ.setdefault("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "0")
+# Ray would replace the signal handlers by which wasmtime catches traps, and the next trap would kill this process.
+os.environ.setdefault("RAY_DISABLE_FAILURE_SIGNAL_HANDLER", "1")
 
 import ray
 from ray import exceptions

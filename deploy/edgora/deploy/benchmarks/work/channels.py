@@ -162,6 +162,7 @@ async def _many_users(urls: Sequence[str], trivial: _Trivial, seconds: float) ->
 def _on_ray(trivial: _Trivial, calls: int) -> tuple[float, float]:
     """Return the median of a call in ms, and the calls a second if all are sent at once."""
     os.environ["RAY_USAGE_STATS_ENABLED"] = "0"
+    os.environ["RAY_DISABLE_FAILURE_SIGNAL_HANDLER"] = "1"  # wasmtime needs those signals
     ray = importlib.import_module("ray")
     with ray.init(address="local", include_dashboard=False, log_to_driver=False, logging_level="error"):
         remote = ray.remote(trivial).remote
