@@ -14,7 +14,8 @@ INSTALL = $(BIN)/uv pip install --quiet --python $(BIN)/python --constraint cons
 
 # A library's threads that spin while they wait would take the cores of the other tests.
 PYTEST  = OMP_NUM_THREADS=1 $(BIN)/pytest -q
-WORKERS = --dist loadfile --no-loadscope-reorder --ignore tests/browser -n
+# A run that replaces a crashed worker never ends.
+WORKERS = --max-worker-restart 0 --dist loadfile --no-loadscope-reorder --ignore tests/browser -n
 # `make test-full` empties this.
 IN_CI   = and not needs
 HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js

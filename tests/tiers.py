@@ -10,9 +10,9 @@ _TESTS = Path(__file__).parent
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    named = {mark.name for mark in item.iter_markers() if mark.name in TIERS}
     if item.get_closest_marker("ray"):
-        named.add("realtime")
+        item.add_marker("realtime")
+    named = {mark.name for mark in item.iter_markers() if mark.name in TIERS}
     if len(named) > 1:
         raise pytest.UsageError(f"{item.nodeid} is in several tiers: {', '.join(sorted(named))}")
     if not named:

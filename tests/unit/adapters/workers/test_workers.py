@@ -3,6 +3,8 @@
 import gzip
 import os
 import signal
+import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -83,6 +85,28 @@ def test_a_ray_of_our_own_is_out_of_reach_of_other_machines(ray: Workers) -> Non
     places = {socket.laddr.ip for socket in sockets if socket.status == psutil.CONN_LISTEN}
     assert places
     assert places <= {"127.0.0.1", "::ffff:127.0.0.1", "::1"}
+
+
+TRAPS_AFTER_RAY = """
+import wasmtime
+from edgora.adapters.workers.selection import open_workers
+
+store = wasmtime.Store()
+module = wasmtime.Module(store.engine, "(module (func unreachable) (start 0))")
+with open_workers("ray"):
+    pass
+try:
+    wasmtime.Instance(store, module, [])
+except wasmtime.Trap:
+    print("trapped")
+"""
+
+
+@pytest.mark.ray
+@pytest.mark.usefixtures("ray")  # for its folder
+def test_a_process_that_has_used_ray_survives_a_trap(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("RAY_DISABLE_FAILURE_SIGNAL_HANDLER", raising=False)
+    assert "trapped" in subprocess.check_output([sys.executable, "-c", TRAPS_AFTER_RAY], text=True)
 
 
 @pytest.mark.ray
