@@ -7,6 +7,7 @@ An item is one input of a task; for an experiment it is called a piece. Errors b
 line that selects the cluster.
 """
 
+import faulthandler
 import logging
 import os
 import pickle
@@ -49,6 +50,7 @@ _WORKER_ERRORS = (
 @contextmanager
 def ray_workers(address: str | None) -> Iterator[Workers]:
     """Yield the workers of the cluster at ray://HOST:PORT. None starts a local cluster for the `with` block."""
+    had_faulthandler = faulthandler.is_enabled()
     try:
         if address is None:
             ray.init("local", include_dashboard=False, logging_level=logging.WARNING)
@@ -58,6 +60,9 @@ def ray_workers(address: str | None) -> Iterator[Workers]:
         raise Unavailable(f"no Ray answers at {address}: {error}", field="--on") from None
     except Exception as error:  # Ray has no specific exception for a version mismatch of Ray or Python
         raise Refused(f"Ray cannot be used: {error}", field="--on") from error
+    finally:
+        if not had_faulthandler:  # Ray enables it, and it too would take wasmtime's signals
+            faulthandler.disable()
     try:
         with redirect_stdout(sys.stderr):  # Ray prints the workers' output, and notices of their exits, to stdout
             yield _Cluster()
