@@ -73,7 +73,12 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
         process.send_signal(signal.SIGINT)
         assert process.wait(150) == 0, "".join(said)
         log.seek(0)
-        assert re.search(r"(\d+) of \1 tasks settled or refunded", log.read())
+        # Ctrl-C waits for no task, and the fleet may just have sent one. None may have ended in another way.
+        counts = re.fullmatch(
+            r"(\d+) of (\d+) tasks settled or refunded in \d+ s(?:; (\d+) still under way)?\n", log.read()
+        )
+        ended, sent, under_way = map(int, counts.groups("0"))
+        assert ended + under_way == sent
     finally:
         for number in (signal.SIGINT, signal.SIGINT, signal.SIGKILL):  # it stops its chain itself, if it is let
             if process.poll() is None:
