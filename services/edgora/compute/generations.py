@@ -3,6 +3,7 @@
 1  the engines of all releases up to 8239cc09
 2  a program that was refused memory ends as MEMORY even if it exits with 0, so that a quorum certifies the refusal.
    The id has a digest of wasmtime's library: two builds of one version may overflow the stack at different depths.
+   A Python task that names its imports starts from a snapshot after them.
 
 A later generation's id is the first one's with more words, so a consortium's genesis document says which it began with.
 """

@@ -71,14 +71,21 @@ class Sandbox:
         self._clock, self._builds, self._classes = clock, builds, classes
         self._generation = generation
         self.snapshots = Snapshots()
-        """The models that are loaded."""
+        """The models that are loaded, and the imports that are made."""
 
     def _runtime(self, name: str) -> Runtime:
         with self._lock:
             if name not in self._runtimes:
                 is_trusted = (lambda _: True) if self._trusts_all else self._bundled.__contains__
                 self._runtimes[name] = open_runtime(
-                    name, self._folder, self._folder_bytes, is_trusted, self._builds, self.snapshots, self._classes
+                    name,
+                    self._folder,
+                    self._folder_bytes,
+                    is_trusted,
+                    self._builds,
+                    self.snapshots,
+                    self._classes,
+                    self._generation,
                 )
             return self._runtimes[name]
 

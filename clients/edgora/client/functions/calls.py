@@ -31,6 +31,7 @@ from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.imports import IMPORTS
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import ceil_div
 
@@ -298,7 +299,12 @@ class Function:
         return stage
 
     def _variables(self, last: _Stage) -> dict[str, str]:
-        return {"PYTHONPATH": f"/{FOLDER}"} if last.capture.packages.modules else {}
+        packages = last.capture.packages
+        variables = {"PYTHONPATH": f"/{FOLDER}"} if packages.modules else {}
+        # Imports that are made ahead would see no variable that the function sets.
+        if packages.imported and not (packages.is_native or last.capture.mentions.has_name("environ", "putenv")):
+            variables[IMPORTS] = " ".join(sorted(packages.imported))
+        return variables
 
     def batch(
         self,

@@ -18,10 +18,11 @@ from edgora.client.files import LocalFile
 from edgora.client.functions.imports import NeedsNative, check_name, origin_of, spec_of
 from edgora.client.programs.environments import Wanted
 from edgora.wire.errors import Refused
+from edgora.wire.tasks import imports
 
 __all__ = ["FOLDER", "Packages", "import_fuel"]
 
-FOLDER = "site-packages"
+FOLDER = imports.PACKAGES
 _FUEL_PER_SOURCE_BYTE, _MAX_IMPORT_FUEL = 4_000, 60 * 10**9
 """What compiling and running a module takes. Of a large package only a part is imported: sympy takes half the maximum."""
 _BINARY = (*EXTENSION_SUFFIXES, ".so", ".pyd", ".dll", ".dylib")
@@ -65,6 +66,8 @@ class Packages:
 
     def __init__(self, named: str | Iterable[str] = (), *, is_native: bool = False) -> None:
         self.is_native = is_native
+        self.imported: set[str] = set()
+        """The modules of them that the code is seen to need."""
         self._required: set[str] = set()
         """Those that an environment must have, because they cannot travel."""
         self._provided: set[str] = set()
@@ -79,6 +82,7 @@ class Packages:
         other = Packages(is_native=self.is_native)
         other._required, other._provided = set(self._required), set(self._provided)
         other._packages, other.modules = dict(self._packages), set(self.modules)
+        other.imported = set(self.imported)
         return other
 
     def add_module(self, module: str, user: str, names: tuple[str, ...] = ()) -> None:
@@ -94,6 +98,7 @@ class Packages:
         known = [package for package in self._packages.values() if top in package.modules]
         for package in known or _providers(top):
             self._add(package, (module, *names), f"{user} uses")
+        self.imported.add(module)
 
     @contextmanager
     def optionally(self) -> Iterator[None]:

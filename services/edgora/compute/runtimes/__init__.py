@@ -2,6 +2,7 @@
 
 classic/       kernels and small modules
 wasi/          ordinary programs
+python/        scripts and functions, in the engine of `wasi`
 onnx/          any model, in the engine of `wasi`
 own_models/    the operator's models, natively
 environments/  Python with C extensions, natively

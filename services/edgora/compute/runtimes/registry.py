@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from edgora.compute.generations import FIRST
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.compute.runtimes.wasi.snapshots import Snapshots
@@ -16,7 +17,7 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.classes import is_class
 from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.module import ModuleInfo
-from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, ONNX, WASI
+from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, ONNX, PYTHON, WASI
 from edgora.wire.units import ModuleDigest
 
 if TYPE_CHECKING:
@@ -78,12 +79,17 @@ def open_runtime(
     builds: "BuildsInUse | None" = None,
     snapshots: Snapshots | None = None,
     classes: "ClassesInUse | None" = None,
+    generation: int = FIRST,
 ) -> Runtime:
     """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
     if name == ONNX:
         from edgora.compute.runtimes.onnx.runtime import OnnxRuntime  # as below
 
         return OnnxRuntime(builds, snapshots or Snapshots())
+    if name == PYTHON and generation > FIRST:
+        from edgora.compute.runtimes.python.runtime import PythonRuntime  # as below
+
+        return PythonRuntime(builds, snapshots or Snapshots())
     if name in INSTALLED:
         from edgora.compute.runtimes.installed.in_use import InstalledRuntime  # as below
 

@@ -1,5 +1,6 @@
 """A native task does what Python does, keeps to its limits, and fails alone. All that it reaches for is the test's own."""
 
+import os
 import socket
 import subprocess
 import sys
@@ -129,6 +130,20 @@ def test_whatever_it_does_ends_in_a_paid_code_and_harms_no_other(science, text, 
 )
 def test_its_time_runs_out_whether_it_computes_or_waits(science, text):
     assert science.run(script(text), ms=150).code is ResultCode.OUT_OF_FUEL
+
+
+def test_short_naps_count_in_full(science):
+    """They fall between the looks of the service."""
+    slept = [science.run(script(f"for _ in range({naps}): time.sleep(0.001)")).cpu_ms for naps in (0, 1000)]
+    assert slept[0] < 800 < slept[1]
+
+
+def test_a_task_leaves_disk_space_to_the_others(science, monkeypatch):
+    real = os.statvfs
+    monkeypatch.setattr(os, "statvfs", lambda path: os.statvfs_result((*real(path)[:4], 256, *real(path)[5:])))
+    assert printed(science, "print(open('/tmp/small', 'w').write('x' * 9999))") == "9999"
+    result = science.run(script(FILL))
+    assert (result.code, "other tasks" in result.reason) == (ResultCode.TRAP, True)
 
 
 def test_it_can_be_cancelled(science):

@@ -10,6 +10,7 @@ messages   what the node and the service say to each other
 service    takes tasks from a socket
 warm       the warm process, as the service sees it
 child      watches one task's process, and keeps it to its limits
+sleep      how long that process sleeps
 scratch    a task's files
 guest/     what runs in the warm process and in its children
 """

@@ -31,6 +31,7 @@ from edgora.compute.runtimes.environments.messages import (
     tail_of,
 )
 from edgora.compute.runtimes.environments.scratch import ENTRY_BYTES, Scratch, ScratchSpace
+from edgora.compute.runtimes.environments.sleep import SleepMeter, state_of
 from edgora.compute.runtimes.environments.warm import Warm
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
@@ -55,6 +56,7 @@ class Child:
         self._pid = self._slept_us = self._cpu_us = self._before_us = self._counted_us = self._file_bytes = 0
         self._status: int | None = None
         self._free: object = None
+        self._given_bytes = size_of(files.tree)
 
     def answer(self, call: Call, node: socket.socket) -> End:
         """Let the program run until it has answered this call, or has ended."""
@@ -105,14 +107,15 @@ class Child:
         events = select.poll()
         for source in (self._handle, self._control, node):
             events.register(source, select.POLLIN)
-        looked_us = time.monotonic_ns() // 1000
+        sleep, slept_before_us = SleepMeter(self._pid), self._slept_us
         while True:
             ready = dict(events.poll(max(1, min(_LOOK_US, call.time_us - self._used_us()) // 1000)))
+            sleep.look()
+            self._slept_us = slept_before_us + sleep.slept_us
             if self._handle in ready:
                 return self._exited(call)
             if node.fileno() in ready:
                 return End(ResultCode.CANCELLED, "cancelled")
-            now_us = time.monotonic_ns() // 1000
             if ready:
                 word = self._word()
                 if not word:
@@ -123,14 +126,11 @@ class Child:
                 else:
                     send(node, Report(self._used_us(), min(size_of(self._files.stdout), call.output_bytes)))
                     self._resume()
-                    self._slept_us += min(now_us - looked_us, _LOOK_US)  # or it could sleep between two words unseen
-            elif self._state() in "ST":
-                self._slept_us += now_us - looked_us
-            looked_us = now_us
             if (used_us := self._used_us()) >= call.time_us:
                 return End(ResultCode.OUT_OF_FUEL, "it used all of its time")
-            if end := self._excess(call):
-                return end
+            with sleep.paused():
+                if end := self._excess(call):
+                    return end
             if used_us > 1000 * LONG_RUN_MS:
                 lower_process_priority(self._pid)
             send(node, Report(used_us))
@@ -140,9 +140,6 @@ class Child:
             return self._control.recv(1)
         except OSError:  # it has closed its end without reading
             return b""
-
-    def _state(self) -> str:
-        return Path(f"/proc/{self._pid}/stat").read_text().rpartition(") ")[2][0]
 
     def _used_us(self) -> int:
         if self._pid and self._status is None:
@@ -175,16 +172,18 @@ class Child:
                 return End(ResultCode.TRAP, f"its files cannot be read: {error.strerror}")
             if not stays_stopped:
                 self._signal(signal.SIGCONT)
+        if self._file_bytes - self._given_bytes > system.f_bavail * system.f_frsize:  # the others need room too
+            return End(ResultCode.TRAP, "its files take more than the server has left for those of other tasks")
         size = self._file_bytes + sum(map(size_of, (self._stderr, self._files.stdin, self._files.command)))
         return End(ResultCode.MEMORY, wanted_bytes=size) if size > self._start.memory_bytes else None
 
     def _count_files(self) -> int:
         """A file that is removed stays in memory while it is open or mapped."""
-        while self._status is None and self._state() not in "TZ":
+        while self._status is None and state_of(self._pid) not in "TZ":
             time.sleep(0.0002)
         files = {found.st_ino: found for _, found in self._scratch.entries()}
         hidden = set[int]()
-        if self._status is None and self._state() == "T":
+        if self._status is None and state_of(self._pid) == "T":
             device, own = self._scratch.path.stat().st_dev, bytes(self._scratch.path)
             opened = map(Path.stat, Path(f"/proc/{self._pid}/fd").iterdir())
             files |= {found.st_ino: found for found in opened if found.st_dev == device}

@@ -12,7 +12,7 @@ file_system  the tree of files that a program sees
 buffers      serves small reads and writes without a host call
 trace        the digest of what a run wrote
 snapshot     runs the steps that build an installed runtime
-snapshots    the snapshots of models that a server keeps
+snapshots    the snapshots of models and imports that a server keeps
 image        the memory of one, as a file that runs map
 speed        measures a core on ordinary code
 worker       the processes in which long runs go on

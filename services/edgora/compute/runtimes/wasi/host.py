@@ -133,6 +133,11 @@ class Host:
             self._add(_Descriptor(stream, _FILE_RIGHTS & ~(_READ | _SEEK | _TELL)))
         self._add(_Descriptor(self.files.root, _FOLDER_RIGHTS, is_preopen=True))
 
+    @property
+    def has_open_files(self) -> bool:
+        """Whether the program has other descriptors than those that it began with."""
+        return sorted(self._fds) != [0, 1, 2, 3]
+
     # ---- the program's memory
 
     def _at(self, address: int, size: int) -> memoryview:

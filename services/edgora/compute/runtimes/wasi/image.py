@@ -1,4 +1,4 @@
-"""The state of an instance that has loaded a model, as a file that lives in memory.
+"""The state of an instance that has loaded a model or made its imports, as a file that lives in memory.
 
 A run maps the file privately over its own memory. So its start copies nothing, all runs share the weights, and the
 system's page table tells the trace which pages the run has written.

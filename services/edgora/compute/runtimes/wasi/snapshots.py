@@ -1,4 +1,4 @@
-"""The snapshots that one server keeps, of loaded models. They are in memory, and never on a disk."""
+"""The snapshots that one server keeps, of loaded models and of Python after its imports. They are in memory, and never on a disk."""
 
 import hashlib
 import os

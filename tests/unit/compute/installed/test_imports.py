@@ -1,0 +1,108 @@
+"""A function starts from a snapshot after its imports, and nothing shows whether its server had that already."""
+
+import datetime as dt
+import importlib
+import sys
+from dataclasses import replace
+
+import pytest
+
+from edgora.client.functions.calls import single_call
+from edgora.compute.generations import FIRST, NEWEST
+from edgora.compute.limits import Limits
+from edgora.compute.sandbox import Sandbox
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.inputs import ProgramOutput
+from python_runtime import INSTALL_S, python_offered
+from unit.client.functions.native import Held, content
+
+pytestmark = pytest.mark.timeout(INSTALL_S)
+DEAR = "import datetime, os, random\nTABLE = [n * n for n in range(300_000)]\n"
+
+
+@pytest.fixture
+def call_of(tmp_path, monkeypatch):
+    def makes(text):
+        (tmp_path / "dear.py").write_text(DEAR + text)
+        dear = importlib.import_module("dear")
+        return lambda: single_call(dear.f, (), {"packages": ["dear"]})
+
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    with python_offered():
+        yield makes
+    del sys.modules["dear"]
+
+
+AMPLE = Limits(10**11, 2048, 2**20, 3_600_000)
+
+
+def result_of(sandbox, batch, limits=AMPLE):
+    program = batch.program
+    files = [Held(content(file)) for file in program.files]
+    plaintext = program.plaintext([bytes(32)] * len(files))
+    return sandbox.run(None, plaintext, limits, digest=program.info.digest, runtime="python", files=files)
+
+
+def run(sandbox, batch):
+    result = result_of(sandbox, batch)
+    assert not result.code, (result.reason, result.log.stderr)
+    return batch.read(ProgramOutput.unpack(result.output).stdout)[0].unwrap(), result.fuel_used, result.trace
+
+
+def test_warm_and_cold_servers_agree_and_tasks_share_no_state(call_of):
+    new_call = call_of(
+        "FREE, FIXED, DAY = random.Random(), random.Random(1), datetime.date.today()\n"
+        "def f(): return FREE.random(), FIXED.random(), TABLE.pop(), DAY"
+    )
+    warm, batch = Sandbox(generation=NEWEST), new_call()
+    (free, *rest), _, _ = run(warm, new_call())
+    value, fuel, _ = second = run(warm, batch)
+    assert second == run(Sandbox(generation=NEWEST), batch)
+    assert (value[0] != free, value[1:3]) == (True, tuple(rest[:2]))
+    assert value[3] == dt.datetime.fromtimestamp(batch.program.time_ms // 1000, dt.UTC).date()
+    assert warm.snapshots.kept_bytes
+    assert fuel == pytest.approx(run(Sandbox(generation=FIRST), batch)[1], rel=0.25)  # no work is free
+
+
+def test_warm_and_cold_servers_agree_wherever_a_limit_is_met(call_of):
+    batch = call_of("def f(): return sum(n * n for n in range(300_000))")()
+    warm = Sandbox(generation=NEWEST)
+    whole = result_of(warm, batch)
+    fuel, pages = whole.fuel_used, whole.memory_pages
+    for code, name, values in (
+        (ResultCode.OUT_OF_FUEL, "fuel", (fuel // 10, fuel * 9 // 10)),
+        (ResultCode.SLOW, "stop_fuel", (fuel // 10, fuel * 9 // 10)),
+        (ResultCode.MEMORY, "memory_pages", (pages - 80,)),
+    ):
+        for value in values:
+            limits = replace(AMPLE, **{name: value})
+            ends = [result_of(sandbox, batch, limits) for sandbox in (warm, Sandbox(generation=NEWEST))]
+            assert {(end.code, end.fuel_used, end.trace) for end in ends} == {(code, ends[0].fuel_used, ends[0].trace)}
+    assert result_of(warm, batch).trace == whole.trace
+
+
+def test_imports_that_outlast_the_tasks_time_are_paid_and_can_be_audited(call_of):
+    batch = call_of("import sys\nwhile sys.platform == 'wasi': pass\ndef f(): pass")()
+    stopped = result_of(Sandbox(generation=NEWEST), batch, replace(AMPLE, cpu_ms=100))
+    audit = result_of(Sandbox(generation=NEWEST), batch, replace(AMPLE, stop_fuel=stopped.fuel_used))
+    assert (stopped.code, stopped.fuel_used > 0) == (ResultCode.SLOW, True)
+    assert (audit.code, audit.fuel_used, audit.trace) == (stopped.code, stopped.fuel_used, stopped.trace)
+
+
+@pytest.mark.parametrize(
+    "effect",
+    [
+        "os.urandom(8)",
+        "random.random()",
+        "random.Random().random()",
+        "print(1)",
+        "os.mkdir('made')",
+        "os.open(__file__, os.O_RDONLY)",
+    ],
+)
+def test_imports_that_draw_or_leave_something_are_made_in_each_task(call_of, effect):
+    batch, sandbox = call_of(f"LEFT = {effect}\ndef f(): return LEFT")(), Sandbox(generation=NEWEST)
+    cold = run(sandbox, batch)
+    assert (cold, cold[0]) == (run(sandbox, batch), run(Sandbox(generation=FIRST), batch)[0])
+    assert not sandbox.snapshots.kept_bytes
