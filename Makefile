@@ -23,7 +23,7 @@ HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo vision pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart left-out check layers house \
+.PHONY: help demo up benchmarks vision pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart left-out check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -54,7 +54,7 @@ $(VENV)/.references: $(VENV)/.dev
 	@# torch first, and by pip: a resolver that may choose takes the newest build with gigabytes of CUDA.
 	$(PIP) torch==2.13.0
 	@# By their names: to install edgora again would take it away for a moment from what runs beside this.
-	$(INSTALL) stable-baselines3 sb3-contrib sentence-transformers ipython==9.19.1
+	$(INSTALL) stable-baselines3 sb3-contrib sentence-transformers ipython==9.19.1 ziglang
 	@touch $@
 
 node_modules/.ready: package.json package-lock.json
@@ -63,6 +63,9 @@ node_modules/.ready: package.json package-lock.json
 
 demo: $(VENV)/.lab ## four nodes, a fleet, >= 24 real tasks, in one process; about a minute
 	$(BIN)/edgora demo $(DEMO_ARGS)
+
+up: $(VENV)/.lab ## a platform on this machine, until Ctrl-C; it keeps its ledgers in run
+	$(BIN)/edgora up $(DEMO_ARGS)
 
 test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virtual time, without what is marked slow
 	@command -v redis-server >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
@@ -100,7 +103,6 @@ test-browser: $(VENV)/.dev node_modules/.ready ## of those, only the board in Ch
 	$(PYTEST) -m 'browser $(IN_CI)' --timeout 900 tests/browser
 
 test-full: $(VENV)/.tools run/kubernetes/bin/kube-apiserver ## all tiers with what CI leaves out, all seeds, and new examples: hours
-	$(INSTALL) ziglang
 	TEST_SIZE=full PYTEST_ADDOPTS=--hypothesis-profile=random $(MAKE) -j1 -k test test-slow test-realtime IN_CI=
 
 left-out: $(VENV)/.dev node_modules/.ready ## the tests that CI leaves out, and what each needs
@@ -157,7 +159,7 @@ layers: $(VENV)/.dev
 	  find $(CURDIR)/$$folder/edgora/* -maxdepth 0 ! -name __pycache__ -exec ln -s {} $(VENV)/layers/edgora/ \; ; done
 	PYTHONPATH=$(VENV)/layers $(BIN)/lint-imports --no-cache
 
-house: layers ## the picture of docs/house.md, drawn from the imports
+house: layers ## the picture of docs/contributing.md, drawn from the imports
 	$(HOUSE)
 
 artifacts: $(VENV)/.dev node_modules/.ready ## rebuild contract artifacts and kernels
@@ -171,6 +173,7 @@ $(VENV)/.docs: pyproject.toml constraints.txt | $(VENV)/.lab
 
 docs: $(VENV)/.docs ## the manual as a site with search, in run/manual/site
 	$(BIN)/python docs/reference.py
+	$(BIN)/python docs/size.py
 	$(BIN)/python docs/site.py
 
 release: $(VENV)/.dev ## wheel, source archive, bill of materials, manual, chart and images of the last commit, in dist
@@ -184,6 +187,9 @@ quick: $(VENV)/.references node_modules/.ready ## every table and figure of the 
 
 bench: $(VENV)/.dev node_modules/.ready ## what trust costs: end to end beside the direct call
 	$(BIN)/edgora bench spine
+
+benchmarks: $(VENV)/.tools ## measure all of docs/benchmarks.md and write its tables; needs etcd, and half an hour of an idle machine
+	$(BIN)/python docs/benchmarks.py
 
 mutants: mutants-ledger mutants-market mutants-contracts ## planted bugs: each must be caught
 

@@ -172,7 +172,7 @@ services:
     build: { <<: *build, target: allocator }
     command: ["allocators", "--scenario=/scenario.toml", "--redis=redis://redis:6379/0", "--host=0.0.0.0", "--jobs=/jobs"]
     environment: { <<: *trace }
-    volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro", "jobs:/jobs"] # long runs: docs/allocators/jobs.md
+    volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro", "jobs:/jobs"] # long runs: docs/papers.md
     depends_on:
       genesis: { condition: service_completed_successfully } # also so that its image is built on the node's layers
       redis: { condition: service_healthy }

@@ -135,7 +135,9 @@ def misfits() -> list[str]:
         files = sum(path.is_file() for path in entries)
         if len(entries) < FEWEST_FILES or files > MOST_FILES:
             folder = init.parent.relative_to(ROOT)
-            complaints.append(f"{folder} has {files} files; {FEWEST_FILES} to {MOST_FILES} are allowed (docs/house.md)")
+            complaints.append(
+                f"{folder} has {files} files; {FEWEST_FILES} to {MOST_FILES} are allowed (docs/contributing.md)"
+            )
     return complaints
 
 

@@ -102,7 +102,7 @@ OTHER_VARIABLES = {
 """Variables that processes other than nodes read, with default and meaning."""
 COMPOSE_VARIABLES = {
     "EDGORA_NODE_MEMORY": "Memory limit of each node. A node sells what fits into it, and into a quarter of the host.",
-    "EDGORA_NODE_ENVIRONMENTS": "sockets of the [environments](../environments.md) that the nodes offer",
+    "EDGORA_NODE_ENVIRONMENTS": "sockets of the [environments](../functions.md) that the nodes offer",
     "EDGORA_NODE_APPROVALS": "environments that the nodes approve; `deploy/science.env` sets both",
     "EDGORA_SCIENCE_MEMORY": "memory limit of all native tasks together",
     "EDGORA_SCENARIO": "scenario, a file of `deploy/scenarios` without its ending",
@@ -112,8 +112,8 @@ COMPOSE_VARIABLES = {
     "EDGORA_GATEWAY_PORT": "the [gateway](../gateway.md) on the host",
     "EDGORA_CHAIN_PORT": "JSON-RPC of the chain on the host",
     "EDGORA_CHAIN_BLOCK_S": "seconds between empty blocks, by default none; transactions are mined at once either way",
-    "EDGORA_CHAIN_KEPT_BLOCKS": "blocks that the chain keeps, by default 256: [retention](../retention.md)",
-    "EDGORA_LIMITS__HISTORY_BYTES": "disk for each node's past blocks and tasks: [retention](../retention.md)",
+    "EDGORA_CHAIN_KEPT_BLOCKS": "blocks that the chain keeps, by default 256: [retention](../observing.md)",
+    "EDGORA_LIMITS__HISTORY_BYTES": "disk for each node's past blocks and tasks: [retention](../observing.md)",
     "EDGORA_FLEET_MINUTES": "the fleet goes on for so long, up to a day",
     "EDGORA_FLEET_RATE": "tasks a minute, up to 600",
     "EDGORA_PROMETHEUS_PORT": "Prometheus on the host, with the profile `obs`",
@@ -405,7 +405,7 @@ def allocator_api_page() -> Iterator[str]:
     yield "# Allocators' interfaces"
     yield (
         "What a program uses to solve instances, run sweeps, or bring a policy or a paper of its own. It needs the "
-        "extra `solve`. [Allocators](../allocators.md) shows how; each problem's page defines its instance and plan."
+        "extra `solve`. [Allocators](../papers.md) shows how; each problem's page defines its instance and plan."
     )
     for module, names in ALLOCATOR_INTERFACES.items():
         yield f"## {module}"
@@ -413,7 +413,7 @@ def allocator_api_page() -> Iterator[str]:
             found = getattr(importlib.import_module(module), name)
             yield from class_section(found, "###") if inspect.isclass(found) else function_section(name, found)
     yield "## edgora.allocator.envs"
-    yield "Importing it registers these environments with Gymnasium ([own learner](../allocators/own_learner.md)):"
+    yield "Importing it registers these environments with Gymnasium ([own learner](../policies.md)):"
     yield ", ".join(f"`{name}`" for name in importlib.import_module("edgora.allocator.envs").ENV_CLASSES) + "."
 
 
@@ -493,7 +493,7 @@ def reasons_page() -> Iterator[str]:
     yield (
         "Every wait, end, choice and refusal is a code with numbers and one sentence, the same in REST, command line "
         "and board. `…` stands for a number or a time. What to do while a task waits: "
-        "[tasks and reasons](../tasks.md)."
+        "[why it waits or fails](troubles.md)."
     )
     yield "## Of tasks, rounds and batches"
     yield sentence_table(reasons.SENTENCES)

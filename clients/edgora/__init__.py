@@ -14,7 +14,7 @@ from edgora import compat
 
 __path__ = extend_path(__path__, __name__)
 compat.install()
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 __all__ = [
     "AsyncChannel",

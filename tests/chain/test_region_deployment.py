@@ -21,7 +21,7 @@ from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, NotFound, RuleRefused
 
-PAGE = (Path(__file__).parents[2] / "docs/regions.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/operating.md").read_text().partition("## Regions")[2]
 BRINGER = SigningKey.derived("brings the shared contract")
 SHARED = market_address(BRINGER.address)
 

@@ -1,4 +1,4 @@
-"""The program of docs/web3.md is executed as it stands."""
+"""The program of docs/money.md is executed as it stands."""
 
 import asyncio
 import re
@@ -16,7 +16,7 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.wire.chain.settlement import Line, Payload, Section, ServerRow, Voucher
 from edgora.wire.encoding.eip712 import Domain
 
-PAGE = Path(__file__).parents[2] / "docs/web3.md"
+PAGE = Path(__file__).parents[2] / "docs/money.md"
 
 
 async def test_a_program_with_only_the_abi_deposits_and_reads_settlements(

@@ -16,7 +16,7 @@ STATES = ("live", "estimated", "simulated", "missing")
 
 def rows(page: str) -> list[list[str]]:
     """The cells of a page's table of elements."""
-    table = (ROOT / "docs/allocators" / page).read_text().partition("Each element of the paper\n")[2]
+    table = (ROOT / "docs/reference/papers" / page).read_text().partition("Each element of the paper\n")[2]
     lines = [line for line in table.splitlines() if line.startswith("| ")]
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines[1:]]
 
@@ -53,7 +53,9 @@ def test_every_element_is_where_its_row_says(paper: str) -> None:
 def test_the_summary_counts_the_rows() -> None:
     summary = (ROOT / "docs/papers.md").read_text()
     counted = {paper: Counter(map(state, rows(f"{paper}.md"))) for paper in papers.names()}
-    told = re.findall(r"^\| \[(\w+)\]\(allocators/\w+\.md#.*\) \|" + r" (\d+) \|" * 4 + "$", summary, re.MULTILINE)
+    told = re.findall(
+        r"^\| \[(\w+)\]\(reference/papers/\w+\.md#.*\) \|" + r" (\d+) \|" * 4 + "$", summary, re.MULTILINE
+    )
     assert {paper: dict(zip(STATES, map(int, numbers), strict=True)) for paper, *numbers in told} == {
         paper: {name: counts[name] for name in STATES} for paper, counts in counted.items()
     }

@@ -54,7 +54,7 @@ def test_verbs_and_options_on_pages_are_there(reference: ModuleType) -> None:
 
 def test_the_least_tasks_of_the_manual_are_those_that_the_ledger_takes() -> None:
     """If this fails: `edgora gas --least-task`, and write its table into the page."""
-    page = (ROOT / "docs/money.md").read_text().splitlines()
+    page = (ROOT / "docs/reference/limits.md").read_text().splitlines()
     start = next(number for number, line in enumerate(page) if line.startswith("| gas costs"))
     told = [[cell.strip() for cell in line.split("|")[1:-1]] for line in takewhile(bool, page[start + 2 :])]
     pays = [[f"{row.gas_gwei:g} gwei", f"{row.pays_gwei:,} gwei"] for row in break_even_rows()]

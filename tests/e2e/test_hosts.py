@@ -1,4 +1,4 @@
-"""docs/hosts.md is executed as it stands, on hosts with networks of their own between which packets are late and get lost."""
+"""docs/operating.md is executed as it stands, on hosts with networks of their own between which packets are late and get lost."""
 
 import os
 import re
@@ -23,7 +23,7 @@ pytestmark = [
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
 
-PAGE = (Path(__file__).parents[2] / "docs/hosts.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/operating.md").read_text()
 HOSTS = ("north", "east", "south", "west", "fifth", "phone", "chain")
 
 

@@ -1,4 +1,4 @@
-"""A server whose container and volume are gone is replaced by the commands of docs/operating.md, while tasks run.
+"""A server whose container and volume are gone is replaced by the commands of docs/clusters.md, while tasks run.
 
 The last of the container tests: afterwards server 4 runs where server 2 did.
 """
@@ -26,7 +26,7 @@ MARK = "<!-- executed by tests/e2e/test_replaced_in_containers.py -->\n```sh\n"
 
 def commands(stack: Stack) -> str:
     """Those of the page; only project and port are this stack's."""
-    found = (ROOT / "docs" / "operating.md").read_text().partition(MARK)[2].partition("```")[0]
+    found = (ROOT / "docs" / "clusters.md").read_text().partition(MARK)[2].partition("```")[0]
     return found.replace("edgora_node2", f"{stack.project}_node2").replace("8120", str(stack.ports[LOST]))
 
 

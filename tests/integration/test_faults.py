@@ -33,7 +33,7 @@ from edgora.wire.market.transactions import Deposited, ResultCode
 from embedded import ECHO, Embedded, own_module, spin
 from waiting import until
 
-PAGE = Path(__file__).parents[2] / "docs" / "faults.md"
+PAGE = Path(__file__).parents[2] / "docs" / "board.md"
 TOO_LATE = {"NO_ROUND", "WRONG_ROUND"}
 """The refusals of a proposal that came after its round had closed."""
 HEADER = {"X-Edgora-Board": "1"}
@@ -270,7 +270,7 @@ async def money_of(platform: Embedded) -> Money:
 
 
 def test_the_commands_of_the_page(breakable: Embedded, monkeypatch: pytest.MonkeyPatch) -> None:
-    """docs/faults.md, as it stands: only addresses are this platform's."""
+    """docs/board.md, as it stands: only addresses are this platform's."""
     monkeypatch.setattr("edgora.cli.output.console.width", 400)
     block = PAGE.read_text().partition("<!-- executed by tests/integration/test_faults.py -->\n```sh\n")[2]
     lines = [shlex.split(line, comments=True) for line in block.partition("```")[0].splitlines()]

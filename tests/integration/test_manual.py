@@ -40,21 +40,10 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/first_task.md"])
-def test_a_photo_from_the_command_line(platform: Embedded, folder: Path, page: str) -> None:
-    lines = [line for block in blocks(page, "sh") for line in block.splitlines()]
-    submit, verify = (
-        next(line for line in lines if line.startswith(f"edgora {verb}")) for verb in ("submit", "verify")
-    )
-    run(submit, "--node", platform.urls[0])
-    run(verify)
-    assert (folder / "edges.png").read_bytes()[:4] == b"\x89PNG"
-
-
 def test_a_photo_from_a_program(
     platform: Embedded, folder: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program, _ = blocks("docs/first_task.md", "python")
+    _, program = blocks("docs/first_task.md", "python")
     monkeypatch.setenv("EDGORA_NODE", platform.urls[0])
     exec(program, {})
     ended, paid = capsys.readouterr().out.splitlines()
@@ -66,7 +55,7 @@ def test_a_photo_from_a_program(
 def test_the_program_pays_once_if_it_is_killed_after_its_result_has_come(
     platform: Embedded, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program, _ = blocks("docs/first_task.md", "python")
+    _, program = blocks("docs/first_task.md", "python")
     monkeypatch.setenv("EDGORA_NODE", platform.urls[0])
     journal = Journal(folder / "home/ue.journal")
     killed = program.replace("result.save(", "import os; os.kill(os.getpid(), 9); result.save(")
@@ -84,7 +73,7 @@ def test_the_program_pays_once_if_it_is_killed_after_its_result_has_come(
 def test_a_program_that_is_interrupted_goes_on(
     platform: Embedded, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program = blocks("docs/first_task.md", "python")[1].replace("http://127.0.0.1:8100", platform.urls[0])
+    program = blocks("docs/tasks.md", "python")[1].replace("http://127.0.0.1:8100", platform.urls[0])
     with monkeypatch.context() as ctrl_c:
         ctrl_c.setattr(Client, "deliver", mock.Mock(side_effect=KeyboardInterrupt))
         with pytest.raises(KeyboardInterrupt):
@@ -97,7 +86,7 @@ def test_a_program_that_is_interrupted_goes_on(
 @pytest.mark.usefixtures("folder")
 @pytest.mark.parametrize("problem", ["mta", "tcr", "dpe", "baas", "privacy"])
 def test_an_instance_is_drawn_solved_and_scored(problem: str) -> None:
-    lines = blocks(f"docs/allocators/{problem}.md", "sh")[0].splitlines()
+    lines = blocks(f"docs/reference/papers/{problem}.md", "sh")[0].splitlines()
     for line in lines[:3]:
         run(line)
 

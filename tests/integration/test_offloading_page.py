@@ -1,4 +1,4 @@
-"""docs/offloading.md is executed from an empty folder."""
+"""docs/city.md is executed from an empty folder."""
 
 import csv
 import re
@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
-PAGE = (Path(__file__).parents[2] / "docs/offloading.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/city.md").read_text().partition("## The device decides")[2]
 
 
 def blocks(kind: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""docs/allocators/own_learner.md is executed: PPO, a torch module and a changed copy of a paper's learner train, solve and play live."""
+"""docs/policies.md is executed: PPO, a torch module and a changed copy of a paper's learner train, solve and play live."""
 
 import os
 import re
@@ -19,7 +19,7 @@ from live_policies import unhurried
 # stable-baselines3 brings torch; `make test-slow` installs both and runs this file.
 pytestmark = [pytest.mark.unit, pytest.mark.slow, pytest.mark.timeout(600)]
 
-PAGE = (Path(__file__).parents[2] / "docs" / "allocators" / "own_learner.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "policies.md").read_text().partition("## A learner")[2]
 ROWS = re.findall(r"^\| `edgora/(\w+)-v0` \| `(.+?)` \|", PAGE, re.MULTILINE)
 PROBLEMS = {"MTA": "mta", "TCR": "tcr", "DPE": "dpe", "BaaSFlat": "baas", "Privacy": "privacy"}
 
@@ -28,7 +28,7 @@ def blocks(kind: str) -> list[str]:
     return re.findall(rf"^```{kind}\n(.*?)^```$", PAGE, re.DOTALL | re.MULTILINE)
 
 
-PROGRAM, SCORER = blocks("python")
+PROGRAM, SCORER, _ = blocks("python")
 
 
 def replaced(text: str, old: str, new: str) -> str:
@@ -83,7 +83,7 @@ def test_ppo_learns_and_solves(folder: Path, name: str, settings: str) -> None:
 def test_ppo_stands_in_the_table_and_plays_a_live_round(folder: Path) -> None:
     learn(folder, *ROWS[0], PROGRAM)
     (folder / "learnt.toml").write_text(blocks("toml")[0])
-    _, experiment, demo = (shlex.split(line)[1:] for line in blocks("sh")[1].splitlines())
+    _, experiment, demo = (shlex.split(line)[1:] for line in blocks("sh")[0].splitlines())
     table, report = run(*experiment, "--seeds", "0..2"), run(*demo, "--json", *unhurried("ppo:Learnt"))
     assert "ppo:Learnt" in table
     rounds = msgspec.json.decode(report)["rounds"]
@@ -101,14 +101,14 @@ def test_a_torch_module_learns_and_plays_a_live_round(folder: Path) -> None:
     assert learnt > greedy
 
     (folder / "learnt.toml").write_text(blocks("toml")[0].replace("ppo:Learnt", "scorer:Learnt"))
-    _, experiment, demo = (shlex.split(line)[1:] for line in blocks("sh")[2].splitlines())
+    _, experiment, demo = (shlex.split(line)[1:] for line in blocks("sh")[1].splitlines())
     assert "scorer:Learnt" in run(*experiment, "--seeds", "0..2")
     rounds = msgspec.json.decode(run(*demo, "--json", *unhurried("scorer:Learnt")))["rounds"]
     assert "scorer:Learnt" in {row["winner"] for row in rounds}, [row["why"] for row in rounds]
 
 
 def test_a_changed_copy_of_a_papers_learner_learns(folder: Path) -> None:
-    *commands, evaluate = blocks("sh")[3].splitlines()
+    *commands, evaluate = blocks("sh")[2].splitlines()
     path = os.pathsep.join((str(Path(sys.executable).parent), os.environ["PATH"]))
     subprocess.run(["sh", "-ec", "\n".join(commands)], check=True, env={**os.environ, "PATH": path})
     assert "nn.GELU()" in (folder / "my_dqn.py").read_text()

@@ -1,4 +1,4 @@
-"""docs/allocators/own_policy.md is executed as it stands: its policies solve files and act on the live platform."""
+"""docs/policies.md is executed as it stands: its policies solve files and act on the live platform."""
 
 import re
 import sys
@@ -13,11 +13,13 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from live_policies import unhurried
 
-PAGE = Path(__file__).parents[2] / "docs" / "allocators" / "own_policy.md"
+PAGE = Path(__file__).parents[2] / "docs" / "policies.md"
 
 
 def blocks(kind: str) -> list[str]:
-    return re.findall(rf"^```{kind}\n(.*?)^```$", PAGE.read_text(), re.DOTALL | re.MULTILINE)
+    return re.findall(
+        rf"^```{kind}\n(.*?)^```$", PAGE.read_text().partition("## A learner")[0], re.DOTALL | re.MULTILINE
+    )
 
 
 @pytest.fixture(scope="module")

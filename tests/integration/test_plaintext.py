@@ -1,4 +1,4 @@
-"""A task's plaintext is in memory while it is computed, and nowhere else (security.md).
+"""A task's plaintext is in memory while it is computed, and nowhere else (roles.md).
 
 A module that gives back what it gets is run and re-run by auditors with a marker in arguments and data. Then everything
 that the run left is searched: block stores with their write-ahead files, segments of the consensus log, blobs, the

@@ -1,4 +1,4 @@
-"""The nginx and Caddy files of docs/proxies.md are run as they stand; only addresses and certificates are the test's."""
+"""The nginx and Caddy files of docs/clusters.md are run as they stand; only addresses and certificates are the test's."""
 
 import asyncio
 import os
@@ -25,7 +25,7 @@ from edgora.wire.tasks.runtimes import RUNTIMES
 from embedded import Embedded, own_module
 from http_peers import Certificates
 
-PAGE = (Path(__file__).parents[2] / "docs" / "proxies.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "clusters.md").read_text()
 LARGEST_UPLOAD = max(limits.module_bytes for limits in RUNTIMES.values())
 IGNORES_INPUT = """
 (module

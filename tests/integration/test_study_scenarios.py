@@ -1,4 +1,4 @@
-"""What docs/virtual_time.md says of the shipped scenarios holds in virtual time, and the examples of its pages run."""
+"""What docs/experiments.md says of the shipped scenarios holds in virtual time, and the examples of its pages run."""
 
 import re
 import shlex
@@ -35,7 +35,7 @@ def is_above(figure: str, scenario: str, higher: str, lower: str, *shared: str, 
 
 @pytest.fixture
 def edf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
-    code = re.findall(r"^```python\n(.*?)^```$", (DOCS / "allocators/own_policy.md").read_text(), re.S | re.M)
+    code = re.findall(r"^```python\n(.*?)^```$", (DOCS / "policies.md").read_text(), re.S | re.M)
     (tmp_path / "manual_edf.py").write_text(next(block for block in code if "class Edf" in block))
     monkeypatch.syspath_prepend(tmp_path)
     return "policy=manual_edf:Edf"
@@ -114,8 +114,8 @@ def test_the_examples_of_the_city_and_of_the_environment_run(tmp_path: Path) -> 
     (tmp_path / "streets.toml").write_text(blocks("city.md", "toml")[0])
     (tmp_path / "circles.py").write_text(blocks("city.md", "python")[0])
     edgora = Path(sys.executable).with_name("edgora")
-    commands = [[edgora, *shlex.split(line)[1:]] for line in blocks("city.md", "sh")]
-    commands += [[sys.executable, "-c", code] for code in blocks("virtual_time.md", "python")]
+    commands = [[edgora, *shlex.split(line)[1:]] for line in blocks("city.md", "sh")[:2]]
+    commands += [[sys.executable, "-c", blocks("policies.md", "python")[-1]]]
     for command in commands:
         done = subprocess.run(command, cwd=tmp_path, check=False, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr

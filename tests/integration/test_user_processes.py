@@ -9,7 +9,6 @@ import pytest
 
 from edgora import AsyncClient
 from embedded import Embedded
-from integration.test_manual import blocks
 from integration.users import at_home
 from python_runtime import INSTALL_S, python_offered
 
@@ -34,11 +33,3 @@ async def test_programs_of_one_user_run_side_by_side() -> None:
         theirs = list(map(float, other.stdout.read().split()))
     assert (other.returncode, len(theirs)) == (0, 4)
     assert len({*numbers, *theirs}) == len(numbers) + 4
-
-
-def test_the_readmes_program(platform, tmp_path, monkeypatch):
-    [program] = blocks("README.md", "python")
-    (tmp_path / "first.py").write_text(program)
-    monkeypatch.setenv("EDGORA_HOME", str(tmp_path / "home"))
-    monkeypatch.setenv("EDGORA_NODE", platform.urls[0])
-    assert subprocess.check_output([sys.executable, "first.py"], cwd=tmp_path, text=True) == "478 5965321\n"

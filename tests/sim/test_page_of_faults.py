@@ -1,4 +1,4 @@
-"""docs/faults.md, "In a simulation": its commands are executed as they stand, but for fewer seeds of those that take long."""
+"""docs/contributing.md, "Simulated and real faults": its commands are executed as they stand, but for fewer seeds of those that take long."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from edgora.simulation.market.strategies import compare_strategies
 from edgora.simulation.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs" / "faults.md").read_text()
+PAGE = (ROOT / "docs" / "contributing.md").read_text()
 
 
 def commands() -> list[list[str]]:

@@ -2,7 +2,7 @@
 
 There are n servers (index i) and m tasks (index j, in order of arrival). On a platform, virtual or live, times are in
 seconds, work in fuel, sizes in bytes, positions in metres and energy in joules. A paper's instance keeps its own units.
-What nobody knows is NaN. A subclass adds `deadline`, `time`, `size`, `price`, `origin` and `speed` (own_policy.md).
+What nobody knows is NaN. A subclass adds `deadline`, `time`, `size`, `price`, `origin` and `speed` (policies.md).
 """
 
 from abc import ABC, abstractmethod
@@ -32,7 +32,7 @@ class Surroundings(NamedTuple):
 
 
 class RoundView(ABC):
-    """The base of everything that a policy for rounds is given. [Own policy](../allocators/own_policy.md) lists its fields."""
+    """The base of everything that a policy for rounds is given. [Own policy](../policies.md) lists its fields."""
 
     @property
     @abstractmethod

@@ -191,8 +191,7 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
             except OSError as error:
                 if error.filename is None and error.errno != errno.ENOSPC:  # neither a bad path nor a full disk
                     raise
-                prefix = "" if error.filename is None else f"{error.filename}: "
-                fail(Refused(f"{prefix}{error.strerror}", fix="name another path, or make room there"), as_json=as_json)
+                fail(_bad_path(error, kwargs), as_json=as_json)
             if result is not None:
                 result.emit(as_json=as_json)
 
@@ -202,6 +201,27 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
         return run
 
     return decorate
+
+
+def _bad_path(error: OSError, arguments: Mapping[str, object]) -> Refused:
+    """Name the path that cannot be used, and the option or variable that moves it."""
+    if error.filename is None:
+        return Refused(f"{error.strerror}", fix="free some disk space, or name another path")
+    path = Path(str(error.filename)).absolute()
+    places = {f"--{name.replace('_', '-')}": arguments.get(name) for name in (*_NEVER_STREAMS, "out", "proof")}
+    places |= {
+        "EDGORA_HOME": Path(os.environ.get("EDGORA_HOME", "~/.edgora")).expanduser(),
+        "XDG_CACHE_HOME": Path(os.environ.get("XDG_CACHE_HOME") or "~/.cache").expanduser(),
+    }
+    settings = (
+        f" with {setting}"
+        for setting, place in places.items()
+        if isinstance(place, Path) and (path.is_relative_to(place.absolute()) or place.absolute().is_relative_to(path))
+    )
+    fix = f"name another path{next(settings, '')}" + (
+        ", or free some disk space" if error.errno == errno.ENOSPC else ""
+    )
+    return Refused(f"{error.filename}: {error.strerror}", fix=fix)
 
 
 def _refuse_dashes(arguments: Mapping[str, object], names: Sequence[str]) -> None:

@@ -1,4 +1,4 @@
-"""A device policy: what it sees of a task, what it may answer, and the baselines (offloading.md)."""
+"""A device policy: what it sees of a task, what it may answer, and the baselines (city.md)."""
 
 from dataclasses import dataclass
 from typing import Literal, Protocol
@@ -21,7 +21,7 @@ Answer = Place | tuple[Place, float]
 
 @dataclass(slots=True, kw_only=True)
 class DeviceView:
-    """What a phone knows when a task is ready. [The device decides](../offloading.md) lists the fields."""
+    """What a phone knows when a task is ready. [The device decides](../city.md) lists the fields."""
 
     number: int
     ue: int

@@ -73,7 +73,7 @@ class CitySettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, fro
 
 
 class DeviceSettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """Each phone's processor, and [where it has its tasks computed](../offloading.md)."""
+    """Each phone's processor, and [where it has its tasks computed](../city.md)."""
 
     policy: Model = "any"
     """`any` leaves the server to the platform. The others are `here`, `edge`, `cloud`, `random` and `greedy`."""

@@ -151,7 +151,7 @@ class PlannedFault(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, fro
         "full_mid_upload",
         "kill_mid_run",
     ]
-    """The kind of fault. [Faults](../faults.md) describes each kind."""
+    """The kind of fault. [Faults](troubles.md#faults) describes each kind."""
     nodes: tuple[int, ...]
     """The affected nodes. Killing all nodes restarts the whole platform."""
     peers: tuple[int, ...] = ()
@@ -234,7 +234,7 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
 
 
 class Virtual(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """The model of the platform in [virtual time](../virtual_time.md). The times are those of a live platform."""
+    """The model of the platform in [virtual time](../experiments.md). The times are those of a live platform."""
 
     thinking: Literal["stated", "measured"] = "stated"
     """`stated`: a policy takes `think_ms`, its budget is counted in steps, and a seed always gives the same bits.
@@ -271,7 +271,7 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     paced: bool = False
     """Gives the servers of the built-in city stated speeds of 2 to 4 million fuel a second, and asks of 12 to 24."""
     models: tuple[str, ...] = ()
-    """The models that all servers install and run natively ([own models](../own_models.md)). Each is classify, embed
+    """The models that all servers install and run natively ([own models](../models.md)). Each is classify, embed
     or detect, a name on Hugging Face, or a file or folder, which is first looked for beside the scenario.
     """
     fleet: Fleet = Fleet()  # the simulated UEs

@@ -1,5 +1,5 @@
 #!/bin/bash
-# keep_anvil.sh STATE ANVIL ARGUMENTS…: anvil with a chain that survives a kill, and that stays small (docs/retention.md).
+# keep_anvil.sh STATE ANVIL ARGUMENTS…: anvil with a chain that survives a kill, and that stays small (docs/observing.md).
 #
 # anvil alone rewrites its whole state at an interval, refuses to start from half a file, and never forgets a block. Here its log says
 # when something has changed, and only then is the state fetched and saved. Old blocks are left out when it starts, and after

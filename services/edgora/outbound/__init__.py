@@ -1,4 +1,4 @@
-"""The one rule for all HTTP that Edgora sends (proxies.md).
+"""The one rule for all HTTP that Edgora sends (clusters.md).
 
 Proxies and private certificate authorities come from the environment, this machine is never reached through a proxy,
 a reply has a size limit, and a failure names its cause and cure. `wire.urls` keeps passwords and keys out of messages.

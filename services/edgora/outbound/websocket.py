@@ -55,7 +55,7 @@ class Socket:
             raise Unavailable(f"{request.url.host} is not reached: {failure_name(error)}") from None
         if response.status_code != 101:
             await response.aclose()
-            fix = "a proxy on the way must pass WebSockets on: see docs/proxies.md"
+            fix = "a proxy on the way must pass WebSockets on: see docs/clusters.md"
             raise Unavailable(f"{request.url.host} answers a WebSocket with HTTP {response.status_code}", fix=fix)
         return cls(response)
 

@@ -1,4 +1,4 @@
-"""`edgora jobs`: the commands of docs/allocators/jobs.md as they stand there, and what the verbs refuse."""
+"""`edgora jobs`: the commands of docs/papers.md as they stand there, and what the verbs refuse."""
 
 import json
 import re
@@ -20,7 +20,7 @@ from edgora.cli import app
 
 pytestmark = pytest.mark.slow
 
-PAGE = (Path(__file__).parents[3] / "docs" / "allocators" / "jobs.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs" / "papers.md").read_text().partition("## Long runs as jobs")[2]
 [BLOCK] = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
 COMMANDS = [shlex.split(line, comments=True)[1:] for line in BLOCK.splitlines()]
 SHOWN = "0123456789abcdef"

@@ -1,4 +1,4 @@
-"""docs/allocators.md names exactly the solvers that the registry has."""
+"""docs/papers.md names exactly the solvers that the registry has."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 
 from edgora.allocator import registry
 
-PAGE = (Path(__file__).parents[3] / "docs" / "allocators.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs" / "papers.md").read_text().partition("## Solvers")[2].partition("## ")[0]
 
 
 @pytest.mark.parametrize("problem", registry.PROBLEMS)

@@ -1,4 +1,4 @@
-"""Programs as compilers make them by default. docs/own_kernel.md has their sources and the commands.
+"""Programs as compilers make them by default. docs/programs.md has their sources and the commands.
 
 The binaries are what those commands gave, without debug data (`wire.tasks.module.strip_custom_sections`).
 """
@@ -12,12 +12,12 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.module import inspect, strip_custom_sections
 
 PROGRAMS = Path(__file__).parent / "programs"
-PAGE = Path(__file__).parents[3] / "docs" / "own_kernel.md"
+DOCS = Path(__file__).parents[3] / "docs"
 
 
-@pytest.mark.parametrize("name", ["shout.c", "shout.ts"])
-def test_a_compiled_program_runs_and_says_why_it_fails(run, name):
-    assert (PROGRAMS / name).read_text().strip() in PAGE.read_text(), "the page shows another program"
+@pytest.mark.parametrize(("name", "page"), [("shout.c", "programs.md"), ("shout.ts", "sandbox.md")])
+def test_a_compiled_program_runs_and_says_why_it_fails(run, name, page):
+    assert (PROGRAMS / name).read_text().strip() in (DOCS / page).read_text(), "the page shows another program"
     wasm = (PROGRAMS / f"{name}.wasm").read_bytes()
     pages = order_for_module(wasm, b"", {}, fuel_limit=1, output_octets=1).memory_pages
     good = run(wasm, b"Hello, wasm 42\n", pages=pages)

@@ -1,4 +1,4 @@
-"""docs/tasks.md explains every state, and says what to do about every reason to wait."""
+"""docs/reference/troubles.md explains every state, and says what to do about every reason to wait."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 from edgora.wire import reasons
 from edgora.wire.market.transactions import TaskState
 
-PAGE = (Path(__file__).resolve().parents[3] / "docs" / "tasks.md").read_text()
+PAGE = (Path(__file__).resolve().parents[3] / "docs" / "reference/troubles.md").read_text()
 WAITS = [
     line.strip("| ").split(" | ")
     for line in PAGE.partition("\n## While it waits\n")[2].partition("\n## ")[0].splitlines()

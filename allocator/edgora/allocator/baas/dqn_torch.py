@@ -1,4 +1,4 @@
-"""The BaaS paper's DQN and double DQN in torch, top to bottom. Copy this file and change it (own_learner.md).
+"""The BaaS paper's DQN and double DQN in torch, top to bottom. Copy this file and change it (policies.md).
 
     python dqn_torch.py --algo ddqn --device cpu --set slots=8000
     edgora evaluate baas --policy dqn_torch:Policy --seeds 2000..2015

@@ -14,7 +14,7 @@ server has no room left. The market's own rule (`live.propose`) assigns the rema
 
 A pair of task and server that the market refuses appears to the policy as a very slow link. The policies ignore prices
 in wei. For their plans to win, a scenario must set `prefer` to the policy's name and set `floor_bps` low enough
-(docs/allocators/live.md). `floor_bps` is the least value that a plan needs, relative to that of the greedy plan.
+(docs/reference/papers/tcr.md). `floor_bps` is the least value that a plan needs, relative to that of the greedy plan.
 
 A work round, the servers' race by proof of work (market.md 11), is one slot that only grants hash power:
 

@@ -1,4 +1,4 @@
-"""Measure the DPE (data processing efficiency) goals of benchmarks.md, here named G1 to G7. A size is users x servers.
+"""Measure the DPE (data processing efficiency) goals of `edgora bench allocator`, here named G1 to G7. A size is users x servers.
 
 Times are the CPU seconds that solutions report. A timed solver is the first to run on its instance, and uses default
 options unless the goal says otherwise. Only imports and compiled convex programs carry over between runs. All goals

@@ -1,4 +1,4 @@
-"""Measures the papers' goals, with one `Measured` for each goal in benchmarks.md.
+"""Measures the papers' goals, with one `Measured` for each goal in `edgora bench allocator`.
 
 `edgora bench allocator` prints every measured value next to its goal, whether or not the goal is met. Each paper
 provides a `Measure`, which yields the values one by one and calls `note` with progress messages. Times are CPU seconds

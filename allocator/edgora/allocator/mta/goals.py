@@ -1,4 +1,4 @@
-"""Measures the goals of benchmarks.md for multi-task allocation (mta), on one thread.
+"""Measures the goals of `edgora bench allocator` for multi-task allocation (mta), on one thread.
 
 The solvers are `exact`, the anytime heuristic `priced`, and the learner `qlearning`. The first two work on a `Table`,
 the value of each task on each server, and prove an upper bound. A plan's worth is the sum of its values. Instances are

@@ -1,4 +1,4 @@
-"""The privacy paper's DRLO (algorithm 2) in torch, top to bottom. Copy this file and change it (own_learner.md).
+"""The privacy paper's DRLO (algorithm 2) in torch, top to bottom. Copy this file and change it (policies.md).
 
     python drlo_torch.py --device cpu --set slots=10000
     edgora evaluate privacy --policy drlo_torch:Policy --seeds 0

@@ -27,7 +27,7 @@ dashf        dashf alternates both parts; aauco runs only part 1, gucro only par
 
 Measurements:
 
-goals        the goals of benchmarks.md
+goals        the goals of `edgora bench allocator`
 reproduction the paper's table and figures
 
 This package imports the allocator's shared modules, never another paper. A new solver is listed in `problem.SOLVERS`.

@@ -1,4 +1,4 @@
-"""Measure the goals that benchmarks.md sets for the TCR (trust-cost ratio) problem.
+"""Measure the goals that `edgora bench allocator` sets for the TCR (trust-cost ratio) problem.
 
 Instances use the profile `delegate` unless a goal says otherwise. A size is users x servers. Objective values come from
 the model's audit, which also checks the constraints. Times are CPU seconds of one thread, without imports.
@@ -68,7 +68,7 @@ _LOCAL_ONLY_OPTIMUM = 4.877042704904
 
 
 def measure(note: Note) -> Iterator[Measured]:
-    """Yield every measurement, in the order of benchmarks.md."""
+    """Yield every measurement, in the order of `edgora bench allocator`."""
     # The first solves in a process are slow, so two untimed ones warm it up.
     _solve("gucaa", draw(0))
     _solve("priced", _draw(4, 2))

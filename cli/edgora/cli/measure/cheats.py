@@ -1,4 +1,4 @@
-"""`edgora sim --cheats`: search for ways of cheating that pay, and print what was found (docs/faults.md)."""
+"""`edgora sim --cheats`: search for ways of cheating that pay, and print what was found (docs/protocol/threats.md)."""
 
 import time
 from collections.abc import Iterable, Sequence

@@ -212,6 +212,9 @@ def up(
     lan: Lan = False,
     address: LanAddress = None,
     as_json: Json = False,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", help="Print the logs, instead of keeping them in files.")
+    ] = False,
 ) -> None:
     """Run a platform on this machine until Ctrl-C.
 
@@ -223,7 +226,9 @@ def up(
     if not folder.parent.exists():
         raise Refused(f"{folder.parent} is not a folder", field="folder")
     on_ready = partial(announce_server, "", as_json=True) if as_json else None  # prints the JSON document
-    raise typer.Exit(run_platform(folder, scenario, settings or [], progress, on_ready, lan_address(lan, address)))
+    raise typer.Exit(
+        run_platform(folder, scenario, settings or [], progress, on_ready, lan_address(lan, address), verbose=verbose)
+    )
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -205,11 +205,12 @@ def _result_document(info: ModuleInfo, result: "RunResult", output: ProgramOutpu
 
 def _print_result(to: Console, file: Path, info: ModuleInfo, result: "RunResult", output: ProgramOutput) -> None:
     peak = max(result.log.peak_memory, result.memory_pages * PAGE)
+    has_exited = result.reason == f"exit status {result.log.exit_status}"  # to many programs a status is an answer
     rows = [
         ("form", "WASI command" if info.form.value == "wasi" else "library with alloc and run"),
         ("size", f"{info.octets:,} bytes"),
         ("memory", f"{format_bytes(info.memory_pages * PAGE)} at the start, {format_bytes(peak)} at most"),
-        ("trial run", f"{result.code.name} after {result.wall_ms / 1000:.2f} s"),
+        ("trial run", f"{result.reason if has_exited else result.code.name} after {result.wall_ms / 1000:.2f} s"),
         ("fuel", f"{result.fuel_used:,}"),
         ("output", f"{len(output.stdout):,} bytes"),
         *(("file", f"{made.path}: {len(made.content):,} bytes") for made in output.files[:_SHOWN_LINES]),
@@ -220,7 +221,7 @@ def _print_result(to: Console, file: Path, info: ModuleInfo, result: "RunResult"
     if to is console and b"\0" not in (tail := output.stdout[-_SHOWN_BYTES:]):
         for line in tail.decode(errors="replace").splitlines()[-_SHOWN_LINES:]:
             console.print(f"stdout: {line.expandtabs()}", highlight=False, soft_wrap=True)
-    print_log(result.reason, result.log.stderr.decode(errors="replace"), to)
+    print_log(None if has_exited else result.reason, result.log.stderr.decode(errors="replace"), to)
     if result.code is ResultCode.WALL:
         to.print("fix: give it more --seconds")
     elif result.log.memory_wanted and result.log.memory_wanted <= RUNTIMES[WASI].memory_pages * PAGE:

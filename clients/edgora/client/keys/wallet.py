@@ -45,7 +45,8 @@ def write_secret_file(path: Path, data: bytes) -> None:
     except OSError as error:
         exists = isinstance(error, FileExistsError) and path.exists()
         reason = "exists; it is not overwritten" if exists else f"cannot be made: {error.strerror}"
-        raise Refused(f"key file {path} {reason}", field="key", fix="name another file") from None
+        fix = "name another file" + ("" if exists else ", or another folder for the default one in EDGORA_HOME")
+        raise Refused(f"key file {path} {reason}", field="key", fix=fix) from None
 
 
 def _publish(draft: Path, path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Chooses the native environment, and the class of it, in which a program runs (environments.md)."""
+"""Chooses the native environment, and the class of it, in which a program runs (functions.md)."""
 
 import logging
 import sys

@@ -1,4 +1,4 @@
-"""`edgora bench retention`: whether a platform grows, in runs whose clocks are fast (retention.md).
+"""`edgora bench retention`: whether a platform grows, in runs whose clocks are fast (observing.md).
 
 The processes of `edgora up` idle with the one timer that makes them write, that of adverts, 60 times as fast. A month
 does not fit into that, so one node's stores also go through idle days and a load in ledger time (`history`).

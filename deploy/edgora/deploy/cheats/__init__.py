@@ -1,4 +1,4 @@
-"""Searches for ways of cheating that pay, or that cost an honest party money (docs/faults.md).
+"""Searches for ways of cheating that pay, or that cost an honest party money (docs/protocol/threats.md).
 
 A user runs one program on a simulated platform. Its faulty servers are the node's own code, with deviations at the
 places where they send something.

@@ -135,7 +135,7 @@ _TCR: _Figures = {
         columns=_objective_columns("TCR"),
         simulated_trend="rises",
         caveat=f"{_DELAY_CAVEAT} That doubles the longest delay of `priced`, whose plan has no time to spare "
-        "([why](allocators/live.md#where-a-run-differs-from-its-plan)).",
+        "([why](reference/papers/tcr.md#where-a-run-differs-from-its-plan)).",
     ),
     "tcr.fig7": FigureRuns(
         scenario="tcr",

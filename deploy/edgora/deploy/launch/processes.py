@@ -27,6 +27,7 @@ from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_grou
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
 from edgora.board.settings import CLIENT_HEADER, board_origins, ready_models
 from edgora.deploy.launch.folder_lock import FolderLock
+from edgora.deploy.launch.log_files import LogFiles
 from edgora.deploy.launch.phones import (
     choose_address,
     ensure_certificate,
@@ -273,12 +274,15 @@ def run_platform(
     progress: Console,
     ready: Callable[[Mapping[str, object]], None] | None = None,
     lan: str | None = None,
+    *,
+    verbose: bool = False,
 ) -> int:
     """Run the platform. Return 0 after Ctrl-C, or a nonzero status if a process keeps exiting.
 
     Once the platform is up, `ready` is called with its URLs and its folder. If `ready` is None, they are printed to
     `progress`. `settings` are the `--set` overrides of the scenario. `lan` is the address at which phones can open the
     board, the platform's web page. "" chooses an address automatically, and None disables phone access.
+    With `verbose`, the processes log to standard error and not to files.
     """
 
     def print_line(line: str) -> None:
@@ -327,7 +331,8 @@ def run_platform(
             certificate = ensure_certificate(folder, phone_address)
             phone_args = [*board_args, "--listen", f"{phone_address}:{board_port}", "--certificate", str(certificate)]
             parts["the page for phones"] = _single_process(Child("phones", "edgora.board.app", phone_args))
-        report(f"starting {len(node_urls)} nodes")
+        logs = None if verbose else LogFiles(folder / "logs")
+        report(f"starting {len(node_urls)} nodes" + (f", with their logs in {logs.folder}" if logs else ""))
         locations = {
             "nodes": node_urls,
             "allocator": services.allocator_url,
@@ -355,7 +360,10 @@ def run_platform(
             async with play_gateway(ports.gateway, node_urls, setup.genesis.id, report) as gateway_url:
                 supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
                 for name, factory in parts.items():
-                    supervisors.append(keep_running(name, partial(_run_fresh_children, factory, lock.group), report))
+                    supervisors.append(
+                        keep_running(name, partial(_run_fresh_children, factory, lock.group, logs, report), report)
+                    )
+                supervisors += [logs.keep_small()] if logs else []
                 announcer = asyncio.create_task(_announce_when_ready(node_urls, partial(announce, gateway_url)))
                 try:
                     return await until_signal(supervisors)
@@ -385,8 +393,13 @@ def _external_chain_url(scenario: Scenario) -> str:
     return scenario.chain.rpc_url if scenario.chain.kind == "rpc" else ""
 
 
-async def _run_fresh_children(factory: _ChildFactory, group: ChildGroup) -> tuple[str, int]:
-    return await run_until_one_ends(factory(), group)
+async def _run_fresh_children(
+    factory: _ChildFactory, group: ChildGroup, logs: LogFiles | None, report: Callable[[str], None]
+) -> tuple[str, int]:
+    name, status = await run_until_one_ends([*map(logs.logged, factory())] if logs else factory(), group)
+    if logs and status > 0:  # one that was killed has not said why
+        report(f"{logs.path(name)} ends with: {logs.last_line(name)}")
+    return name, status
 
 
 def _choose_port(wanted: int, service: str, report: Callable[[str], None]) -> int:

@@ -67,6 +67,8 @@ class Child:
     """How long the process may take to exit after SIGTERM."""
     stops_first: bool = False
     """Whether it needs the others while it stops: a node's API process files what it still owes."""
+    log: Path | None = None
+    """The file to which its standard error is appended."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -211,15 +213,16 @@ async def start_children(
     running: list[asyncio.subprocess.Process] = []
     try:
         for child in children:
-            process = await asyncio.create_subprocess_exec(
-                sys.executable,
-                "-m",
-                child.module,
-                *child.arguments,
-                env={**os.environ, **child.environment},
-                stderr=errors,
-                **options,
-            )
+            with child.log.open("ab") if child.log else contextlib.nullcontext(errors) as stderr:
+                process = await asyncio.create_subprocess_exec(
+                    sys.executable,
+                    "-m",
+                    child.module,
+                    *child.arguments,
+                    env={**os.environ, **child.environment},
+                    stderr=stderr,
+                    **options,
+                )
             running.append(process)
     except BaseException:
         await stop_children(running)

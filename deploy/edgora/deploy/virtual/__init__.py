@@ -1,7 +1,7 @@
 """Runs a scenario in virtual time: the real market and the real policies, in a model of everything that waits.
 
 What the market or a policy decides is never modelled here; it is called. What takes time on a live platform is an event
-on the timeline, and its constants are the scenario's table `[virtual]` (virtual_time.md).
+on the timeline, and its constants are the scenario's table `[virtual]` (experiments.md).
 
 run         joins the parts, and runs them: the entry point
 env         a run as a Gymnasium environment whose agent decides rounds

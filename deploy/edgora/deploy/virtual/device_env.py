@@ -1,4 +1,4 @@
-"""The phones' decisions as a Gymnasium environment, `edgora/Device-v0` (offloading.md).
+"""The phones' decisions as a Gymnasium environment, `edgora/Device-v0` (city.md).
 
 A step decides one task. Action 0 computes it on the phone; the others are each server with each share. The reward is
 minus the cost of the tasks that ended before the next decision.

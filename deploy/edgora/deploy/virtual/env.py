@@ -1,4 +1,4 @@
-"""A scenario in virtual time as a Gymnasium environment, `edgora/City-v0` (virtual_time.md).
+"""A scenario in virtual time as a Gymnasium environment, `edgora/City-v0` (experiments.md).
 
 A step places one task of a round, or lets it wait. After the round's last task, time runs on to the next round. The
 reward is the value of the results that reached their phones in time meanwhile, so it comes long after its cause, and a

@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -60,8 +61,13 @@ def install_anvil(report: Callable[[str], None]) -> None:
     if (npm := shutil.which("npm")) is not None:
         report(f"fetching anvil, the development chain, into {_cache_folder()}")
         quietly = ("--no-fund", "--no-audit", "--ignore-scripts", "--fetch-retries=1")
-        with suppress(OSError, subprocess.TimeoutExpired):
+        try:
             _cache_folder().mkdir(parents=True, exist_ok=True)
+            tempfile.TemporaryFile(dir=_cache_folder()).close()
+        except OSError as error:
+            detail = f"anvil cannot be fetched, because {_cache_folder()} cannot be written: {error.strerror}"
+            raise Unavailable(detail, fix="name another folder in XDG_CACHE_HOME") from None
+        with suppress(OSError, subprocess.TimeoutExpired):
             command = [npm, "install", "--prefix", str(_cache_folder()), "--no-save", *quietly, _PACKAGE]
             subprocess.run(command, capture_output=True, timeout=_INSTALL_S, check=False)
         problem = f"`npm install {_PACKAGE}` failed"

@@ -1,7 +1,7 @@
 """`ports.archive_store` in SQLite: the records of past tasks, rounds and batches. It is for one caller in one thread.
 
 Its content can be rebuilt from the blocks that are stored. Saves are therefore not fsynced, and a damaged file is
-recreated. Above its size limit, the oldest records go (retention.md).
+recreated. Above its size limit, the oldest records go (observing.md).
 """
 
 import logging

@@ -1,4 +1,4 @@
-"""Deletes old blocks from the block store, so that it does not grow without bound (retention.md).
+"""Deletes old blocks from the block store, so that it does not grow without bound (observing.md).
 
 Rule 1: while the store is larger than its limit, its oldest blocks go.
 Rule 2: a stretch of blocks that only renew adverts goes, whatever the size. An idle ledger makes no others.

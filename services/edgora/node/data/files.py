@@ -1,4 +1,4 @@
-"""The files that a node keeps: which chunks it has, who pays for the room, and when a file goes (docs/files.md).
+"""The files that a node keeps: which chunks it has, who pays for the room, and when a file goes (docs/programs.md).
 
 Rule 1: a chunk is checked against the manifest when it comes and when it goes. One that the disk has damaged counts as
         missing, so that it is uploaded or fetched again.

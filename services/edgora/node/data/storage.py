@@ -1,4 +1,4 @@
-"""Stores bulk data for others and enforces the disk quotas (security.md).
+"""Stores bulk data for others and enforces the disk quotas (limits.md).
 
 An account is authenticated by its signature on an upload, or by its task on the ledger. Every other uploader is a
 stranger. Each storage area (modules, inputs, results, logs) has a quota, and all strangers share a small part of it.

@@ -2,7 +2,7 @@
 
 A node accepts a task's input if the node is the source, the server that the offer names for the upload. It also accepts
 the input of a task that it must run, in case the source does not forward it. An upload is never decrypted: the node
-receives and stores only ciphertext (security.md).
+receives and stores only ciphertext (roles.md).
 """
 
 from collections.abc import Callable

@@ -139,7 +139,7 @@ class LimitSettings(BaseModel):
     """
     history_bytes: Annotated[ByteSize, Field(ge=256 * 2**20, lt=2**50)] = ByteSize(HISTORY_BYTES)
     """Disk for past blocks and the records of past tasks, such as "50GiB". Beyond it the oldest are deleted
-    (docs/retention.md).
+    (docs/observing.md).
     """
     traffic_octets: Annotated[int, Field(ge=192 * 2**20)] = 2**30
     """Most bytes that are buffered for requests and responses in transit. On disk, 1/2 is for large uploads of accounts
@@ -253,7 +253,7 @@ class NodeSettings(BaseSettings):
     """
     environments: str = "none"
     """The sockets of `edgora runtime serve`, with commas between them. The node approves and offers these native
-    environments, so strangers' code reaches this machine's kernel (security.md).
+    environments, so strangers' code reaches this machine's kernel (sandbox.md).
     """
     approved_environments: str = "none"
     """The environments that this validator approves without running them: `science` or lock files, with commas."""

@@ -1,4 +1,4 @@
-"""Keeps this server on the build of each installed runtime that its consortium converges on (runtimes.md).
+"""Keeps this server on the build of each installed runtime that its consortium converges on (engines.md).
 
 A build that is not on this machine is fetched from the validators that list it, checked against its digest, and
 compiled here. The server advertises it only then.

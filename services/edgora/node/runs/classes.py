@@ -1,4 +1,4 @@
-"""Keeps this server in a class for each model that its operator has installed (own_models.md).
+"""Keeps this server in a class for each model that its operator has installed (models.md).
 
 Nothing here comes from a peer or a task. A model is served only if it is in the operator's folder, and only by
 processes whose self-test gave the class's mark.

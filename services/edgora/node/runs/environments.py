@@ -1,4 +1,4 @@
-"""Lists the environments that this server's operator approves, and the classes of those that it runs (environments.md)."""
+"""Lists the environments that this server's operator approves, and the classes of those that it runs (functions.md)."""
 
 import asyncio
 import logging

@@ -165,7 +165,7 @@ class Archive:
             raise NotFound(
                 f"no task 0x{offer_id.hex()} up to height {self.height}",
                 field="id",
-                fix="check the id; a task is there once its TASK receipt has code 0, until it is too old (docs/retention.md)",
+                fix="check the id; a task is there once its TASK receipt has code 0, until it is too old (docs/observing.md)",
             )
         return record
 

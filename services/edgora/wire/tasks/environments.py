@@ -1,4 +1,4 @@
-"""Environments: native Python with the packages of one lock file (environments.md).
+"""Environments: native Python with the packages of one lock file (functions.md).
 
 Adverts list two things about them among their runtimes. A validator lists its approval, which counts like an engine:
 

@@ -1,4 +1,4 @@
-"""How a task of the runtime `python` names its packages and imports, of which servers keep a snapshot (sandbox.md)."""
+"""How a task of the runtime `python` names its packages and imports, of which servers keep a snapshot (engines.md)."""
 
 from typing import Final
 

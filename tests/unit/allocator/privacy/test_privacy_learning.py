@@ -300,7 +300,7 @@ class FailsLate:
 
 
 def test_the_policy_of_the_docs_runs(monkeypatch: pytest.MonkeyPatch) -> None:
-    page = (Path(__file__).parents[4] / "docs" / "allocators" / "privacy.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs" / "reference/papers" / "privacy.md").read_text(encoding="utf-8")
     module: Any = ModuleType("mine")
     exec(page.split("```python\n")[1].split("```")[0], module.__dict__)
     monkeypatch.setitem(sys.modules, "mine", module)

@@ -29,7 +29,7 @@ TRAIN = (
     "--set",
     "M=3",
 )
-PAGE = (Path(__file__).parents[4] / "docs" / "allocators" / "baas.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs" / "reference/papers" / "baas.md").read_text()
 
 
 def edgora(*arguments: object) -> click.testing.Result:

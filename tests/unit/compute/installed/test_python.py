@@ -28,7 +28,7 @@ BUILD = (1, "1a2e95fa214613dbce432059a1ccf86bce7cd174e1382f4d869178ab53b0670b")
 """The revision and the digest. A change of the digest after a release needs a higher revision."""
 LACKING = """bz2 ctypes curses ensurepip fcntl grp idlelib lzma mmap msvcrt nt pty pwd readline resource ssl syslog
 termios tkinter tty turtle turtledemo venv winreg winsound"""
-"""The modules that runtimes.md lists, and those of other systems."""
+"""The modules that limits.md lists, and those of other systems."""
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""A class of a model is a runtime of its own (own_models.md)."""
+"""A class of a model is a runtime of its own (models.md)."""
 
 from msgspec.structs import replace
 

@@ -1,4 +1,4 @@
-"""Which records the journal forgets (retention.md, "A client").
+"""Which records the journal forgets (limits.md#what-a-client-keeps).
 
 The attempts of a map or a run go together or not at all: a part of them would look like work that was interrupted.
 """

@@ -1,4 +1,4 @@
-"""Runs strangers' Python natively, with the packages of a lock file (environments.md).
+"""Runs strangers' Python natively, with the packages of a lock file (functions.md).
 
 A node holds keys, so it only talks to a service of another user. That service has one warm process, which has imported
 the packages and never sees a task. The warm process forks a child for each task.

@@ -108,7 +108,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             raise NotFound(
                 f"block {height} is not stored here; the newest is {follower.height}",
                 field="height",
-                fix="wait for newer blocks; for older ones, ask a node that keeps more history (docs/retention.md)",
+                fix="wait for newer blocks; for older ones, ask a node that keeps more history (docs/observing.md)",
             )
         return resources.block(stored, certified=store.certificate_from(height) is not None)
 

@@ -1,7 +1,7 @@
 // Decides whether to compute a task on this device or to send it, by weighing privacy from a curious server against
 // cost.
 //
-// The model is that of docs/allocators/privacy.md, for one UE with one task and no backlog. Sending over a good
+// The model is that of docs/reference/papers/privacy.md, for one UE with one task and no backlog. Sending over a good
 // connection reveals the user's usage pattern. Staying silent over a bad connection reveals the user's location.
 
 // A reference task's size, and its energy (mJ) and time on the device. Sizes and costs are measured in these units.

@@ -1,0 +1,184 @@
+"""Measures all that benchmarks.md shows, and writes its tables: `make benchmarks`.
+
+The page has a comment with a command before each group of tables, and `<!-- end -->` after it. Arguments such as `calls`
+choose among the commands. What they printed stays in run/benchmarks, from which `--again` writes the page without measuring.
+"""
+
+import argparse
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+import psutil
+from matplotlib.figure import Figure
+
+from edgora import __version__
+
+DOCS = Path(__file__).parent
+PAGE, KEPT = DOCS / "benchmarks.md", DOCS.parent / "run/benchmarks"
+SECTION = re.compile(r"<!-- (\w+): edgora (.+?) -->\n.*?<!-- end -->", re.DOTALL)
+MOST_ROWS = 8
+BUSY_PERCENT = 15
+
+
+def cell(value: object) -> str:
+    match value:
+        case None:
+            return ""
+        case bool():
+            return "yes" if value else "**no**"
+        case int() | float():
+            return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+    return str(value)
+
+
+def table(head: str, rows: Iterable[Iterable[object]]) -> str:
+    lines = [" | ".join(map(cell, row)) for row in rows]
+    if len(lines) > MOST_ROWS:
+        sys.exit(f"the table `{head}` has {len(lines)} rows: draw a plot")
+    return "\n".join(f"| {line} |" for line in (head, " | ".join("---" for _ in head.split("|")), *lines))
+
+
+def columns(rows: Iterable[Any], keys: str) -> list[list[Any]]:
+    return [[row[key] for key in keys.split()] for row in rows]
+
+
+def bars(name: str, unit: str, values: dict[str, int]) -> str:
+    figure = Figure(figsize=(8, 0.8 + 0.22 * len(values)), layout="constrained")
+    axes = figure.subplots()
+    axes.bar_label(axes.barh(list(values), list(values.values()), log=True), fmt="{:,.0f}", padding=3, fontsize=8)
+    axes.set(xlabel=unit, xlim=(None, 4 * max(values.values())), ylim=(len(values), -1))
+    axes.tick_params(labelsize=8)
+    figure.savefig(DOCS / f"images/{name}.png", dpi=100, metadata={"Software": None})
+    return f"![{unit}](images/{name}.png)"
+
+
+def calls(found: Any) -> Iterator[str]:
+    yield table(
+        "in a channel | channel | plain calls | Dask | Ray | bound | met",
+        columns(found["channels"], "what channel plain dask ray bound holds"),
+    )
+    yield table("as tasks | Edgora | Dask | goal met", columns(found["rows"], "what edgora dask holds"))
+
+
+def packages(found: Any) -> Iterator[str]:
+    rows = columns(found["packages"], "what edgora_s joblib_s dask_s goal_s")
+    yield table(
+        "median seconds | Edgora | joblib | Dask | goal | met", ([*row, row[4] and row[1] <= row[4]] for row in rows)
+    )
+
+
+def models(found: Any) -> Iterator[str]:
+    head = "median ms | runtime | onnxruntime | channel | task | a task's goal | met"
+    yield table(head, columns(found["rows"], "model runtime alone_ms channel_ms ms goal_ms holds"))
+    yield table(
+        "sentences to `embed` | onnxruntime, s | Edgora, s | goal | met",
+        columns([found["bulk"]], "sentences alone_s seconds goal_s holds"),
+    )
+    head = " | ".join(["a task pays for a device so many times slower | runtime", *found["rows"][0]["pays_from"]])
+    yield table(head, ([row["model"], row["runtime"], *row["pays_from"].values()] for row in found["rows"]))
+
+
+def programs(found: Any) -> Iterator[str]:
+    yield table(
+        "seconds | native | sandbox alone | first time | again",
+        columns(found["programs"], "program native_s sandbox_s first_s again_s"),
+    )
+    yield table(
+        "a file's bytes | `sha256sum`, s | upload, s | upload and run, s | again, s",
+        columns([found["file"]], "bytes sha256sum_s upload_s first_s again_s"),
+    )
+    idle, busy = columns([found["small_idle"], found["small_busy"]], "p50_ms p99_ms")
+    yield table("a small task, ms | median | p99", [["alone", *idle], ["beside two long runs and an upload", *busy]])
+
+
+def tasks(found: Any) -> Iterator[str]:
+    head = " | ".join(["results a second", *(f"{part}, processor ms" for part in found["cpu_ms"])])
+    yield table(head, [[found["delivered_per_s"], *found["cpu_ms"].values()]])
+
+
+def ledger(found: Any) -> Iterator[str]:
+    yield table(
+        "writes | a second | goal | p99 at half that rate, ms | goal",
+        columns(found["rates"], "what per_s goal_per_s half_p99_ms goal_p99_ms"),
+    )
+
+
+def recovery(found: Any) -> Iterator[str]:
+    yield table("no commit after a kill | median ms | longest", columns(found["gaps"], "what median_ms longest_ms"))
+
+
+def virtual(found: Any) -> Iterator[str]:
+    yield table(
+        "case | servers | phones | tasks | tasks a second | MiB",
+        columns(found, "case servers phones tasks tasks_per_s peak_mib"),
+    )
+
+
+def agreement(found: Any) -> Iterator[str]:
+    rows = [
+        [row["scenario"], time, 100 * row[time]["missed_share"], row[time]["utility"], row[time]["latency_p50_ms"]]
+        for row in found["rows"]
+        for time in ("virtual", "real")
+    ]
+    yield table("scenario | time | missed deadlines, % | utility, gwei | median ms", rows)
+    yield "\n".join(f"- {problem}" for problem in found["problems"]) or "All agree within the limits."
+
+
+def gas(found: Any) -> Iterator[str]:
+    yield bars("gas", "gas of each function", {name.replace("_", " "): used for name, used in found.items()})
+
+
+def trades(found: Any) -> Iterator[str]:
+    yield bars("trades", "gas of one trade", {f"{row['system']}: {row['way']}": row["gas"] for row in found})
+
+
+TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
+    each.__name__: each
+    for each in (calls, packages, models, programs, tasks, ledger, recovery, virtual, agreement, gas, trades)
+}
+
+
+def measure(name: str, command: str) -> None:
+    if all(psutil.cpu_percent(2) > BUSY_PERCENT for _ in range(10)):
+        sys.exit(f"the machine is busy; end other work, and go on with `python docs/benchmarks.py {name}`")
+    print(f"edgora {command}", flush=True)
+    with (KEPT / f"{name}.log").open("w") as log:
+        words = [str(Path(sys.executable).with_name("edgora")), *command.split(), "--json"]
+        printed = subprocess.run(
+            words, stdout=subprocess.PIPE, stderr=log, check=False
+        ).stdout  # a miss may exit with 1
+    if not printed or "error" in json.loads(printed):
+        sys.exit(f"it failed: see {log.name}")
+    (KEPT / f"{name}.json").write_bytes(printed)
+
+
+def section(name: str, command: str) -> str:
+    found = json.loads((KEPT / f"{name}.json").read_bytes())
+    source = f"`edgora {command}`, version {__version__}"
+    if "machine" in found:
+        source += ", on {what}, where a signature check took {check_us:.0f} us".format_map(found["machine"])
+    return "\n\n".join([f"<!-- {name}: edgora {command} -->\n{source}:", *TABLES[name](found), "<!-- end -->"])
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("names", nargs="*", default=list(TABLES))
+    parser.add_argument("--again", action="store_true")
+    options = parser.parse_args()
+    if unknown := set(options.names) - TABLES.keys():
+        parser.error(f"{', '.join(sorted(unknown))} is not among {', '.join(TABLES)}")
+    KEPT.mkdir(parents=True, exist_ok=True)
+    for old in SECTION.finditer(PAGE.read_text()):
+        if old[1] in options.names:
+            if not options.again:
+                measure(*old.groups())
+            PAGE.write_text(PAGE.read_text().replace(old[0], section(*old.groups())))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,89 @@
+"""Every block of code in the pages for users runs on `edgora up` as it comes; only the ports are this test's.
+
+A block that needs more has a comment before it, which names the file that runs it.
+"""
+
+import os
+import re
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from e2e.local_platform import platform
+from edgora.kernels.images import photo
+from integration.test_js_tasks import install_package
+from python_runtime import FOLDER
+from science import MARKS
+
+pytestmark = MARKS
+ROOT = Path(__file__).parents[2]
+BLOCK = re.compile(r"^(?:<!-- executed by ([\w./]+)[^\n]*-->\n)?```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+PARTS = {
+    title: pages
+    for part in tomllib.loads((ROOT / "docs/zensical.toml").read_text())["project"]["nav"]
+    for title, pages in part.items()
+}
+PAGES = [*PARTS["Start"], *PARTS["Use"], *PARTS["Understand"]]
+RUNNERS = {
+    "sh": ("block.sh", "bash -eo pipefail"),
+    "python": ("block.py", "python"),
+    "js": ("block.mjs", "node --experimental-websocket"),
+    "c": ("shout.c", None),  # the next block compiles it
+}
+PRINTED = {
+    "index.md": ["[0.5 0.5]\n5965321\n478\n"],
+    "first_task.md": ["478\n", "SETTLED"],
+    "functions.md": ["111\n{274177: 1, 67280421310721: 1}\n{'C': 10}\n3\n"],
+    "maps.md": ["278\n", "126410606437752\n2432902008176640000\n285\n"],
+    "programs.md": ["HELLO, WASM 42", "FROM PYTHON"],
+    "tasks.md": ["126410606437752\n", "OK SETTLED"],
+    "javascript.md": ["64\n64\n64\n"],
+    "sandbox.md": ["'tmp'", "2000"],
+}
+
+
+@pytest.fixture(scope="module")
+def addresses(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("up")
+    said = folder / "said"
+    with mock.patch.dict(os.environ, EDGORA_RUNTIMES_DIR=str(FOLDER)):
+        del os.environ["EDGORA_RUNTIMES"]
+        with platform(folder / "run", said) as (_, urls):
+            gateway = re.search(r"^gateway: (http://[\d.:]+)", said.read_text(), re.MULTILINE)[1]
+            yield {"http://127.0.0.1:8100": urls[0], "http://127.0.0.1:8070": gateway}
+    assert '"level"' not in said.read_text(), "the nodes' logs would scroll the addresses away"
+    assert '"level"' in (folder / "run/logs/node0.api.log").read_text()
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_every_block_runs(addresses, tmp_path, page):
+    (tmp_path / "photo.png").write_bytes(photo())
+    (tmp_path / "tests").symlink_to(ROOT / "tests")
+    env = os.environ | {
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "EDGORA_HOME": str(tmp_path / "home"),
+        "EDGORA_NODE": addresses["http://127.0.0.1:8100"],
+    }
+    printed = ""
+    for elsewhere, language, text in BLOCK.findall(
+        (ROOT / ("README.md" if page == "index.md" else f"docs/{page}")).read_text()
+    ):
+        if elsewhere:
+            assert (ROOT / elsewhere).exists()
+            continue
+        name, command = RUNNERS[language]
+        (tmp_path / name).write_text(re.sub("|".join(addresses), lambda url: addresses[url[0]], text))
+        if language == "js":
+            install_package(tmp_path)
+        if command:
+            done = subprocess.run(
+                [*command.split(), name], cwd=tmp_path, env=env, capture_output=True, text=True, check=False
+            )
+            assert done.returncode == 0, text + done.stdout + done.stderr
+            printed += done.stdout
+    for expected in PRINTED.get(page, ()):
+        assert expected in printed
