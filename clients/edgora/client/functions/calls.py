@@ -394,7 +394,7 @@ def fix_shown() -> Iterator[None]:
     try:
         yield
     except EdgoraError as error:
-        if error.fix and error.fix not in str(error):
+        if error.fix and not any(error.fix in text for text in (str(error), *getattr(error, "__notes__", ()))):
             error.add_note(f"fix: {error.fix}")
         raise
 

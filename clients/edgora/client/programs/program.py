@@ -134,6 +134,7 @@ class Program:
         self.time_ms: int | None = None
         """The Unix time to which a function sets its clock. It gives no other `fingerprint` either."""
         self.start_fuel = 0
+        self._checked: object = None
         """What the first attempt gets besides its usual fuel."""
         self.stdin = _open_stdin(stdin)
         mentioned = "\0".join((*self.args, *self.env))
@@ -221,7 +222,9 @@ class Program:
         paths = [path for index, (names, file) in enumerate(self._named) for path in _placed(index, tuple(names), file)]
         stdin = self.stdin if isinstance(self.stdin, bytes) else Extent(len(self._named), 0, self.stdin.size)
         given = ProgramInput((self.name, *self._script, *self.args), env, stdin, tuple(paths), tuple(keys))
-        given.check([file.size for file in self.files])
+        if (parts := (given.argv, self.env, given.files)) != self._checked:  # a package has thousands of files
+            given.check([file.size for file in self.files])
+            self._checked = parts
         return given.pack()
 
     def fingerprint(self) -> str:

@@ -121,12 +121,13 @@ class ProgramInput(WireStruct, frozen=True):
         ) not in _trees:
             _check_tree(paths)
             _trees.append(tree)
-        extents = [("standard input", self.stdin), *((repr(file.path), file.extent) for file in self.files)]
-        for name, extent in extents:
-            if isinstance(extent, Extent) and (
+        for path, extent in [("", self.stdin), *[(file.path, file.extent) for file in self.files]]:
+            if type(extent) is Extent and (
                 extent.file >= len(file_sizes) or extent.offset + extent.size > file_sizes[extent.file]
             ):
-                raise Refused(f"{name} lies outside the task's files", field="files")
+                raise Refused(
+                    f"{repr(path) if path else 'standard input'} lies outside the task's files", field="files"
+                )
 
     def __repr__(self) -> str:
         return f"ProgramInput({len(self.files)} files, hidden)"
