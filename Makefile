@@ -64,7 +64,7 @@ node_modules/.ready: package.json package-lock.json
 demo: $(VENV)/.lab ## four nodes, a fleet, >= 24 real tasks, in one process; about a minute
 	$(BIN)/edgora demo $(DEMO_ARGS)
 
-up: $(VENV)/.lab ## a platform on this machine, until Ctrl-C; it keeps its ledgers in run
+up: $(VENV)/.vision ## a platform on this machine, until Ctrl-C; it keeps its ledgers in run
 	$(BIN)/edgora up $(DEMO_ARGS)
 
 test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virtual time, without what is marked slow

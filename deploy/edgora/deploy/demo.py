@@ -29,7 +29,7 @@ from edgora.deploy.reports.ledger_events import read_events
 from edgora.deploy.reports.outcome import outcome_of
 from edgora.deploy.reports.run import CallLine, Report, report_run
 from edgora.deploy.scenario import Scenario, load
-from edgora.deploy.setup.environments import science_offered
+from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.runtimes import install_offered
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.ue.fleet import run_fleet
@@ -260,6 +260,7 @@ async def serve(
         play_gateway(scenario.ports.gateway, [*cluster.urls.values()], cluster.setup.genesis.id, progress.print) as url,
     ):
         await _announce_when_live(cluster, progress)
+        await await_environments([*cluster.urls.values()])
         interrupted = _on_interrupt()
         for line in describe_gateway(url):
             progress.print(line, highlight=False, soft_wrap=True)

@@ -48,7 +48,7 @@ from edgora.deploy.launch.supervise import (
 from edgora.deploy.launch.web_server import bind_socket
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
-from edgora.deploy.setup.environments import science_offered
+from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.own_models import install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
 from edgora.deploy.setup.runtimes import install_offered
@@ -385,6 +385,7 @@ async def _announce_when_ready(nodes: Sequence[str], announce: Callable[[], None
 
         while sum(await asyncio.gather(*map(is_ready, nodes))) < quorum(len(nodes)):  # noqa: ASYNC110 - other processes
             await asyncio.sleep(_POLL_S)
+    await await_environments(nodes)
     announce()
 
 

@@ -1,27 +1,32 @@
 """Installs environments with progress on the terminal, and serves `science` to the nodes of a local platform."""
 
+import asyncio
 import os
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from rich.console import Console
 
+from edgora.client import AsyncClient
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import Lock, read_lock
 from edgora.compute.runtimes.environments.warm import require_confinement
 from edgora.deploy.setup.runtimes import shown_steps, tell_missing
 from edgora.node.host.core_dumps import forbid_core_dumps
-from edgora.wire.errors import Unavailable
-from edgora.wire.tasks.environments import SCIENCE
+from edgora.wire import rest
+from edgora.wire.errors import EdgoraError, Unavailable
+from edgora.wire.ledger.blocks import quorum
+from edgora.wire.tasks.environments import SCIENCE, approved_environments
 
-__all__ = ["install_environment", "science_offered"]
+__all__ = ["await_environments", "install_environment", "science_offered"]
 
+_STARTING_S, _POLL_S = 120, 0.25
 _CHOICES = ("EDGORA_RUNTIMES", "EDGORA_ENVIRONMENTS", "EDGORA_APPROVED_ENVIRONMENTS")
 
 
@@ -53,6 +58,30 @@ def science_offered(progress: Console, *, is_private: bool = True) -> Iterator[N
             finally:
                 for name in variables:
                     del os.environ[name]
+
+
+async def await_environments(urls: Sequence[str]) -> None:
+    """Wait until a quorum of local nodes runs what they were given, so that a first call with numpy is not refused."""
+    socket = Path(os.environ.get("EDGORA_ENVIRONMENTS", ""))
+    if socket.name != SCIENCE:
+        return
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_STARTING_S), AsyncClient(list(urls)) as edge:
+            while socket.parent.exists():  # a service that fails removes its folder
+                with suppress(EdgoraError):
+                    if sum(map(_has_started, await edge.servers())) >= quorum(len(urls)):
+                        return
+                await asyncio.sleep(_POLL_S)
+
+
+def _has_started(server: rest.Server) -> bool:
+    """A first advert has the approvals. Paced servers, and those under earlier rules, will never list a class."""
+    if not (server.live and server.advert):
+        return False
+    if server.advert.terms is None or not (terms := rest.terms_of(server.advert.terms)).cores:
+        return True
+    engines = dict(terms.runtimes)
+    return all(any(map(approved.has_class, engines)) for approved in approved_environments(engines))
 
 
 def _install_science(progress: Console, *, is_private: bool) -> bool:
