@@ -55,6 +55,9 @@ $(VENV)/.references: $(VENV)/.dev
 	$(PIP) torch==2.13.0
 	@# By their names: to install edgora again would take it away for a moment from what runs beside this.
 	$(INSTALL) stable-baselines3 sb3-contrib sentence-transformers ipython==9.19.1 ziglang
+	$(INSTALL) onnxscript skl2onnx
+	@# Apart, for one test: beside a torch for the CPU, the index's torchvision would keep transformers from importing.
+	$(INSTALL) --no-deps --target $(VENV)/timm timm==1.0.32 torchvision==0.28.0
 	@touch $@
 
 node_modules/.ready: package.json package-lock.json

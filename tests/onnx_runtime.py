@@ -8,6 +8,7 @@ The first use on a machine compiles it, so give such tests `@pytest.mark.timeout
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from unittest import mock
 
 from edgora.compute.runtimes.installed.builds import Build
@@ -25,3 +26,15 @@ def onnx_offered() -> Iterator[Build]:
     """Nodes and commands that start meanwhile offer it, and a plain `Sandbox()` runs it."""
     with mock.patch.dict(os.environ, EDGORA_RUNTIMES=ONNX, EDGORA_RUNTIMES_DIR=str(FOLDER)):
         yield install(ONNX)
+
+
+@contextmanager
+def onnx_on_request(folder: Path) -> Iterator[None]:
+    """Nodes that start meanwhile lack it, and build it when asked. They find its machine code, which would take a minute."""
+    install(ONNX, FOLDER)
+    folder.mkdir(mode=0o700)
+    (folder / "code").symlink_to(FOLDER / "code")
+    with mock.patch.dict(
+        os.environ, EDGORA_RUNTIMES=ONNX, EDGORA_RUNTIMES_DIR=str(folder), EDGORA_INSTALL_ON_REQUEST="1"
+    ):
+        yield

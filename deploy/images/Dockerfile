@@ -41,6 +41,7 @@ RUN sh /lists/install.sh node
 # The runtimes `python` and `onnx`, compiled, so that a node starts with them and needs no network. Every build gives
 # the same bytes. Only what the build imports is copied, so a change elsewhere leaves this layer as it is.
 FROM node-packages AS runtimes
+RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends npm >/dev/null
 COPY services/edgora/fsync.py services/edgora/user_files.py /src/edgora/
 COPY services/edgora/wire /src/edgora/wire
 COPY services/edgora/outbound /src/edgora/outbound

@@ -463,6 +463,7 @@ async def test_openapi_names_every_route(platform: Platform) -> None:
         "/v1/positions",
         "/v1/dev/positions",
         "/v1/dev/faucet",
+        "/v1/dev/runtimes/{name}",
         "/healthz",
         "/readyz",
         "/metrics",

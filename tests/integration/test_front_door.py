@@ -21,6 +21,7 @@ import tritonclient.http as triton
 from PIL import Image
 from tritonclient.utils import InferenceServerException, np_to_triton_dtype
 
+import saved_models
 import small_models
 from edgora.client.models.cards import DEFAULTS, folder_for
 from first_curl import URL_IN_THE_MANUAL, assert_edges, jpeg
@@ -105,7 +106,7 @@ def test_an_uploaded_model_cannot_name_files_of_this_machine(http, owned):
         refused = http.put("/v1/programs/theirs.onnx", content=model.SerializeToString())
         assert (refused.status_code, refused.json()["field"]) == (400, "model")
         assert "edgora-gateway" not in refused.text
-    for name in (str(owned / "tokens"), str(folder_for(*DEFAULTS["embed"][:2])), DEFAULTS["embed"].name):
+    for name in (str(owned / "tokens"), str(folder_for(*DEFAULTS["embed"][:2])), "intfloat/e5-small-v2"):
         assert http.post("/v1/embeddings", json={"model": name, "input": "red"}).status_code == 404
 
 
@@ -260,3 +261,110 @@ def test_models_answer_in_a_channel_what_they_answer_as_tasks(http):
         assert [(one.status_code, one.json()) for one in answers] == [(200, answers[0].json())] * 3
         task, first, second = (http.get(f"/v1/jobs/{one.headers['Edgora-Job']}").json()["tasks"] for one in answers)
         assert task != first == second
+
+
+def test_a_limit_is_obeyed_or_refused_wherever_it_stands(http):
+    x = {"name": "x", "shape": [1, 8], "datatype": "FP32", "data": [0] * 8}
+    for path, body in (("/v2/models/dense.onnx/infer", {"inputs": [x]}), ("/v1/embeddings", {"input": "red"})):
+        for query, more, said in (
+            ("max-cost=1wei", {}, "write max_cost"),
+            ("dedline=1", {}, "write deadline"),
+            ("max_cost=1wei&max_cost=1ether", {}, "give it once"),
+            ("max_cost=1ether", {"max_cost": "1wei"}, "give it once"),
+            ("", {"maxCost": "1wei"}, "write max_cost"),
+            ("", {"budget": 1}, "looks like a limit"),
+            ("", {"max_cost": "1wei"}, "1 wei"),
+            ("", {"parameters": {"max_cost": "1wei"}}, "1 wei"),
+        ):
+            answer = http.post(f"{path}?{query}", json=body | more)
+            assert (answer.status_code, answer.headers["edgora-cost-wei"]) == (400, "0")
+            assert said in answer.text
+        answer = http.post(f"{path}?api-version=1", json=body | {"user": "me", "parameters": {"größe": 1}})
+        assert (answer.status_code, answer.headers["edgora-ignored"]) == (
+            200,
+            "api-version, user, parameters.gr%C3%B6%C3%9Fe",
+        )
+    assert http.post("/v1/run/embed?max_cost=1wei&max_cost=1ether", content="red").status_code == 400
+
+
+def test_embeddings_take_other_servers_fields_and_tell_what_is_cut(http):
+    body = {"model": DEFAULTS["embed"].name, "input": ["red", "blue " * 17], "dimensions": 4}
+    answer = http.post("/v1/embeddings", json=body | {"prompt": "green "})
+    assert [(one["embedding"], "truncated" in one) for one in answer.json()["data"]] == [
+        ([0, 1, 1, 0], False),
+        ([0, 0, 1, 15], True),
+    ]
+    assert answer.headers["edgora-truncated"] == "1"
+    assert http.post("/v1/embeddings", json=body | {"normalize": True}).json()["data"][1]["embedding"] == [0, 0, 0, 1]
+    for name, value in (
+        ("truncate", False),
+        ("truncate", "NONE"),
+        ("dimensions", 2),
+        ("output_dtype", "int8"),
+        ("prompt_name", "query"),
+    ):
+        refused = http.post("/v1/embeddings", json=body | {name: value})
+        assert (refused.json()["error"]["param"], refused.headers["edgora-cost-wei"]) == (name, "0")
+    assert "no such path" in http.post("/v1/images/generations").json()["error"]["message"]
+
+
+def test_json_is_never_embedded_as_a_text(http):
+    assert http.post("/v1/run/embed", content='["red", "blue\\nblue"]').json() == [[0, 1, 0, 0], [0, 0, 0, 2]]
+    assert http.post("/v1/run/embed", content="[1] red").json() == [[3, 1, 0, 0]]
+    for body in ('{"input": "red"}', '["red", 1]', '["red",', "[]"):
+        assert http.post("/v1/run/embed", content=body).status_code == 400, body
+
+
+def test_numbers_that_json_lacks_are_told_apart(http, server):
+    tensors = ([(name, small_models.FLOAT, ["batch"])] for name in "xy")
+    model = small_models.model_of([onnx.helper.make_node("Log", ["x"], ["y"])], *tensors)
+    http.put("/v1/programs/log.onnx", content=model.SerializeToString()).raise_for_status()
+    assert http.post("/v1/run/log.onnx", json={"x": [0, -1, "Infinity", 1]}).json() == {
+        "y": ["-Infinity", "NaN", "Infinity", 0]
+    }
+    assert "too large for float32" in http.post("/v1/run/log.onnx", json={"x": [1e39]}).text
+    x = triton.InferInput("x", [3], "FP32").set_data_from_numpy(np.array([0, -1, 1], "f"))
+    answer = server.infer("log.onnx", [x], outputs=[triton.InferRequestedOutput("y", False)])
+    np.testing.assert_array_equal(answer.as_numpy("y"), [-np.inf, np.nan, 0])
+
+
+def test_tritons_client_gets_a_configuration_and_an_index(server):
+    assert server.get_model_config("dense.onnx")["output"] == [{"name": "y", "data_type": "TYPE_FP32", "dims": [-1, 4]}]
+    assert {"name": "tokens", "version": "1", "state": "READY"} in server.get_model_repository_index()
+    with pytest.raises(InferenceServerException, match="DELETE /v1/programs"):
+        server.unload_model("dense.onnx")
+
+
+def test_a_model_of_two_files_never_runs_with_the_weights_of_another_upload(http, tmp_path):
+    x = np.ones((1, 8), "f")
+    for seed, meanwhile in ((1, 404), (2, 409)):
+        path = small_models.save(small_models.dense(seed=seed), tmp_path / f"{seed}/two.onnx", external=True)
+        assert "upload that first" in http.put("/v1/programs/two.onnx", content=path.read_bytes()).text
+        http.put("/v1/programs/two.onnx.data", content=Path(f"{path}.data").read_bytes()).raise_for_status()
+        assert http.post("/v1/run/two.onnx", json={"x": x.tolist()}).status_code == meanwhile
+        http.put("/v1/programs/two.onnx", content=path.read_bytes()).raise_for_status()
+        answer = http.post("/v1/run/two.onnx", json={"x": x.tolist()}).json()
+        np.testing.assert_allclose(answer["y"], small_models.reference(path, {"x": x})["y"], atol=1e-4)
+
+
+def test_offered_folders_answer_an_app_for_texts_and_photos_with_their_newest_weights(platform, owned, tmp_path):
+    mine, dense, app = saved_models.embedder(tmp_path / "mine"), tmp_path / "dense.onnx", "app://notes.example"
+    offered = {"mine": mine, "embed": mine, "light": saved_models.classifier(tmp_path / "light")}
+    with platform.gateway(
+        offered=offered | {"dense": small_models.save(small_models.dense(), dense)}, origins=(app,)
+    ) as http:
+        for seed in (1, 2):
+            saved_models.embedder(mine, seed=seed)
+            answer = http.post("/v1/embeddings", json={"model": "mine", "input": "red"}, headers={"Origin": app})
+            np.testing.assert_allclose(
+                answer.json()["data"][0]["embedding"], saved_models.embed(mine, "red"), atol=1e-4
+            )
+            small_models.save(small_models.dense(seed=seed), dense)
+            expected = small_models.reference(dense, {"x": np.ones((1, 8), "f")})["y"]
+            np.testing.assert_allclose(
+                http.post("/v1/run/dense", json={"x": [[1] * 8]}).json()["y"], expected, atol=1e-4
+            )
+        assert "Inference-Header-Content-Length" in answer.headers["access-control-expose-headers"]
+        assert http.post("/v1/run/light", content=picture("white")).json()[0]["label"] == "LABEL_0"
+        assert http.get("/v2/models/mine").json()["outputs"][0]["name"] == "last_hidden_state"
+        assert http.post("/v1/embeddings", json={"model": DEFAULTS["embed"].name, "input": "red"}).status_code == 404

@@ -10,7 +10,7 @@ from board_platform import BoardPlatform
 from edgora.client.models.cards import DEFAULTS, folder_for
 from integration.test_js_tasks import install_package, node
 from integration.test_manual import blocks
-from onnx_runtime import INSTALL_S, onnx_offered
+from onnx_runtime import INSTALL_S, onnx_on_request
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 
@@ -24,12 +24,14 @@ console.log(JSON.stringify({ uploaded, fuelUsed, expected: again.expectedFuel, l
 """
 
 
-def test_the_manuals_example_runs_in_the_sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_manuals_example_runs_in_a_sandbox_that_is_installed_for_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("EDGORA_MODEL_CACHE", str(tmp_path / "cache"))
     for task in ("classify", "embed"):
         small_models.ready(task, folder_for(*DEFAULTS[task][:2]))
     program = next(block for block in blocks("docs/javascript.md", "js") if "ue.model(" in block)
-    with onnx_offered(), BoardPlatform("market.prefer=", paced=False) as platform:
+    with onnx_on_request(tmp_path / "runtimes"), BoardPlatform("market.prefer=", paced=False) as platform:
         program = program.replace("http://127.0.0.1:8100", platform.urls[0])
         (tmp_path / "models.mjs").write_text(program.replace("http://127.0.0.1:8080", platform.url) + MORE)
         label, vectors, more = node("models.mjs", folder=install_package(tmp_path)).splitlines()

@@ -13,11 +13,14 @@ from PIL import Image
 from rich.console import Console
 from typer.testing import CliRunner
 
+import saved_models
 import small_models
 from edgora import AsyncClient, Client, ProgramFailed, Refused
 from edgora.cli import app
+from edgora.client.models.cards import DEFAULTS, folder_for
 from edgora.compute.runtimes.own_models.folder import ModelFolder
 from edgora.deploy.setup.own_models import install_model
+from integration.test_manual import blocks
 from integration.users import at_home
 from onnx_runtime import INSTALL_S, onnx_offered
 from small_models import FLOAT, model_of, reference, sample, save
@@ -30,11 +33,28 @@ MANUAL = re.findall(
 )
 
 
+def row_filter():
+    """It gives a kilobyte for each row above 2, which no made-up input has."""
+    nodes = [
+        helper.make_node("MatMul", ["x", "w"], ["wide"]),
+        helper.make_node("Tanh", ["wide"], ["rows"]),
+        helper.make_node("ReduceMax", ["x"], ["best"], axes=[1], keepdims=0),
+        helper.make_node("Greater", ["best", "two"], ["keep"]),
+        helper.make_node("Compress", ["rows", "keep"], ["y"], axis=0),
+    ]
+    constants = [small_models.weights("w", 1, 256), onnx.numpy_helper.from_array(np.float32(2), "two")]
+    return model_of(nodes, [("x", FLOAT, ["rows", 1])], [("y", FLOAT, ["kept", 256])], constants)
+
+
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory):
     folder = tmp_path_factory.mktemp("installed")
     tokens = save(small_models.tokens(), folder / "tokens.onnx", external=True)
-    return {"tokens": tokens, "embed": small_models.ready("embed", folder / "embed")}
+    return {
+        "tokens": tokens,
+        "filter": save(row_filter(), folder / "filter.onnx"),
+        "embed": small_models.ready("embed", folder / "embed"),
+    }
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +93,7 @@ def assert_equal(outputs, path, inputs):
 
 def test_the_manuals_programs(edge, capsys):
     save(small_models.convolutional(), "resnet50.onnx")
-    Path("first.py").write_text(MANUAL[0])
+    Path("first.py").write_text(MANUAL[1])
     runpy.run_path("first.py", run_name="__main__")
     assert capsys.readouterr().out.startswith("(1, 5) sandbox ")
     Path("many.py").write_text(MANUAL[2])
@@ -195,7 +215,7 @@ def test_the_ready_models_on_the_asynchronous_client(edge, platform, installed):
     assert [(box.label, *box[2:]) for box in boxes] == [("blue", 0, 0, 300, 200)]
     assert vectors.tolist() == [[0, n % 7, 0, n % 11] for n in range(600)]
     assert (vectors.runtime, vectors.tokens, counts) == ("native", vectors.sum(), [[3], [4]])
-    assert edge.embed("green " * 20, model=installed["embed"]).tolist() == [0, 0, 16, 0]
+    assert edge.embed("green " * 20, truncate=True, model=installed["embed"]).tolist() == [0, 0, 16, 0]
 
 
 def test_the_command_line(edge, platform, installed):
@@ -239,3 +259,52 @@ def test_check_reports_the_fuel_that_servers_count(edge):
     assert "pixel_values[1, 3, 9, 224]" in edgora("model", "check", path, "--axis", "height=9")
     model.graph.node[0].input[1] = "nowhere"
     assert "nowhere" in edgora("model", "check", save(model, "broken.onnx"), status=1)
+
+
+def test_the_manuals_commands(edge, tmp_path, monkeypatch):
+    """With small models in place of the real ones. test_ready_models.py runs `model save`."""
+    monkeypatch.setenv("EDGORA_MODEL_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setenv("EDGORA_OWN_MODELS_DIR", str(tmp_path / "own"))
+    for task, default in DEFAULTS.items():
+        small_models.ready(task, folder_for(default.name, default.revision))
+    save(small_models.convolutional(), "resnet50.onnx")
+    Image.new("RGB", (90, 60), "red").save("photo.jpg")
+    Path("sentences.txt").write_text("red\n" + "blue " * 17)
+    lines = "".join(blocks("docs/models.md", "sh")).splitlines()
+    said = "".join(edgora(*line.split()[1:]) for line in lines if "model save" not in line)
+    assert "1 too long and cut, first text 2" in said
+    assert "resnet50.onnx is removed" in said
+
+
+def test_a_folder_that_is_saved_anew_answers_with_its_new_weights(edge, tmp_path, monkeypatch):
+    monkeypatch.setenv("EDGORA_MODEL_CACHE", str(tmp_path / "cache"))
+    for epoch in range(2):
+        folder, copy = (saved_models.embedder(tmp_path / name, seed=epoch) for name in ("trained", str(epoch)))
+        np.testing.assert_allclose(edge.embed("red", model=folder), saved_models.embed(copy, "red"), atol=1e-4)
+
+
+def test_axes_of_one_name_may_differ_as_in_onnxruntime(edge, installed):
+    model = edge.model(installed["tokens"])
+    items = [{"ids": np.full((1 + n % 2, 7), n), "mask": np.full((2 - n % 2, 2), n)} for n in range(20)]
+    for answer, item in zip([model.run(items[0]), *model.map(items[1:])], items, strict=True):
+        assert_equal(answer, installed["tokens"], item)
+
+
+def test_rows_cost_the_same_whatever_their_axis_is_called(edge):
+    def cost(axis, node, **how):
+        model = model_of([node], [("x", FLOAT, [axis, 2])], [("y", FLOAT, [axis, 2])])
+        answers = list(edge.model(save(model, f"{axis}.onnx")).map([{"x": [[n, 1]]} for n in range(150)], **how))
+        assert [answer["y"].tolist() for answer in answers] == [[[n, 1]] for n in range(150)]
+        return sum(answer.cost for answer in answers)
+
+    plain, opaque = helper.make_node("Abs", ["x"], ["y"]), helper.make_node("Einsum", ["x"], ["y"], equation="ij->ij")
+    assert max(cost(None, plain), cost("s31", opaque, batches="join")) < 3 * cost("batch", plain)
+
+
+def test_an_output_that_depends_on_the_values_is_not_paid_twice_again(edge, installed):
+    model = edge.model(installed["filter"], runtime="native")
+    runs = [(3_000, 5), (17_000, 5), (17_000, 0), (17_000, 5)]
+    assert [model.run({"x": np.full((n, 1), x, "f")}).result.attempts for n, x in runs] == [1, 2, 1, 1]
+    before = len(edge.journal.tasks())
+    assert len(list(model.map([{"x": np.full((3_000, 1), x, "f")} for x in (3, 4, 5)]))) == 3
+    assert len(edge.journal.tasks()) == before + 3

@@ -41,7 +41,7 @@ def run(program):
 def test_resnet_from_a_file_matches_onnxruntime(servers):
     line = re.search(r"^edgora (model save .*)$", PAGE, re.MULTILINE)[1]
     assert CliRunner().invoke(app, shlex.split(line), catch_exceptions=False).exit_code == 0
-    names = run(PROGRAMS[0])
+    names = run(PROGRAMS[1])
     expected = small_models.reference("resnet50.onnx", {"pixel_values": names["batch"]})
     np.testing.assert_allclose(names["scores"]["logits"], expected["logits"], atol=1e-4)
     assert names["scores"].result.attempts == 1
@@ -49,7 +49,7 @@ def test_resnet_from_a_file_matches_onnxruntime(servers):
 
 def test_the_ready_models_see_an_espresso_and_a_paraphrase(servers, capsys):
     shutil.copy(Path(small_models.__file__).parent / "photos/espresso.jpg", "photo.jpg")
-    run(PROGRAMS[1])
+    run(PROGRAMS[0])
     best, _, _, *boxes, similarity = capsys.readouterr().out.splitlines()
     assert best.startswith("espresso 0.9")
     assert {"cup", "spoon"} <= {box.split()[0] for box in boxes}

@@ -2,7 +2,18 @@
 
 from edgora.client.models.arrays import Arrays, checked, pack, unpack
 from edgora.client.models.asynchronous import AsyncModel
-from edgora.client.models.graphs import ModelFile
+from edgora.client.models.graphs import ModelFile, external_files, without_zipmap
 from edgora.client.models.ready import Vectors, open_photo
 
-__all__ = ["Arrays", "AsyncModel", "ModelFile", "Vectors", "checked", "open_photo", "pack", "unpack"]
+__all__ = [
+    "Arrays",
+    "AsyncModel",
+    "ModelFile",
+    "Vectors",
+    "checked",
+    "external_files",
+    "open_photo",
+    "pack",
+    "unpack",
+    "without_zipmap",
+]

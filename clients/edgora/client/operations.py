@@ -335,6 +335,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         """Return a vector for a text, or a row for each of many. See `classify`; the default is all-MiniLM-L6-v2.
 
         Here `max_cost` and `progress` are for all texts together, and `proof` names a file for their proof.
+        `prompt` stands before each text, and `prompt_name` chooses one of the model's; without them its default does.
+        A text that is too long is cut with a warning. `truncate=True` cuts it without one, and False refuses it.
         """
         return await self._models().embed(texts, model, options)
 

@@ -210,6 +210,8 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
                 return self.journal.entries()
             case Tell() if self._on_progress is not None:
                 self._on_progress(step)
+            case Tell(stage="installing") if sys.stderr is not None:  # minutes of silence would look like a fault
+                sys.stderr.write(f"edgora: {''.join(filter(str.isprintable, step.sentence))}\n")
             case Done() if self._on_done is not None:
                 self._on_done(step)
         return None

@@ -15,7 +15,7 @@ from edgora.client.maps.kernels import KernelInput, KernelWork, check_file, larg
 from edgora.client.maps.memory import is_dropped
 from edgora.client.maps.proof import Header, Part, check_map_proof, is_map_proof, outputs_of
 from edgora.client.models import require_libraries
-from edgora.client.models.cards import CARD, DEFAULTS, read_card
+from edgora.client.models.cards import CARD, DEFAULTS, purpose_of, read_card
 from edgora.client.models.results import Found, Photo
 from edgora.client.models.sources import locate, ready_folder
 from edgora.client.network.steps import OpenLock
@@ -73,6 +73,7 @@ __all__ = [
     "outputs_of",
     "parse_bytes",
     "pin_name",
+    "purpose_of",
     "read_card",
     "read_documents",
     "read_file",

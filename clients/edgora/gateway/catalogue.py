@@ -1,23 +1,27 @@
 """The names that callers can run. A name is only ever looked up here: the SDK would take it for a path or a download."""
 
+import json
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
 from edgora import kernels
-from edgora.client.tools import CARD, read_card
+from edgora.client.tools import CARD, DEFAULTS, purpose_of, read_card
 from edgora.gateway.spool import Folder
 from edgora.wire.errors import Conflict, NotFound, Refused
 
 __all__ = ["READY_MODELS", "Catalogue", "Entry", "Kind"]
 
-Kind = Literal["kernel", "module", "script", "model", "classify", "detect", "embed"]
+Kind = Literal["kernel", "module", "script", "model", "classify", "detect", "embed", "weights"]
 
 READY_MODELS: tuple[Kind, ...] = ("classify", "detect", "embed")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 _KINDS: Mapping[str, Kind] = {".wasm": "module", ".py": "script", ".pyz": "script", ".onnx": "model"}
+_WEIGHTS = (".data", ".onnx_data")
+"""How torch and optimum end the name of a model's second file."""
 _MOST_UPLOADS = 256
 
 
@@ -31,6 +35,21 @@ class Entry:
     """Set if a caller sent it. Jobs refer to their entry, so the file outlasts one that is replaced meanwhile."""
     opened: dict[str, Any] = field(default_factory=dict)
     """The SDK's models, by their limits."""
+    ready: "Entry | None" = None
+    """The same folder for photos or texts, if it says how to prepare them."""
+    weights: tuple[str, ...] = ()
+    """The uploads that an uploaded model has taken as its weights."""
+    is_outdated: bool = False
+    """Whether other weights were uploaded since."""
+
+
+def _as_ready(name: str, folder: Path) -> Entry | None:
+    if (folder / "modules.json").is_file():
+        return Entry(name, "embed", folder)
+    with suppress(OSError, ValueError, AttributeError):
+        if (kind := purpose_of(json.loads((folder / "config.json").read_bytes()))) != "embed":
+            return Entry(name, kind, folder)
+    return None
 
 
 def _kind_of(name: str) -> Kind | None:
@@ -55,7 +74,7 @@ class Catalogue:
             elif name in self.entries or not _NAME.fullmatch(name):
                 raise Refused(f"{name!r} cannot be its name", field="offer", fix=f"give another: --offer mine={path}")
             else:
-                self.entries[name] = Entry(name, kind, path)
+                self.entries[name] = Entry(name, kind, path, ready=_as_ready(name, path) if kind == "model" else None)
         self._built_in = len(self.entries)
 
     def get(self, name: str) -> Entry:
@@ -64,9 +83,17 @@ class Catalogue:
             raise NotFound(f"nothing here is called {name[:100]!r}", field="name", fix=fix)
         return self.entries[name]
 
+    def of_kinds(self, *kinds: Kind) -> dict[str, Entry]:
+        both = (one for entry in self.entries.values() for one in (entry.ready, entry))
+        return {entry.name: entry for entry in both if entry is not None and entry.kind in kinds}
+
     def among(self, *kinds: Kind, name: str) -> Entry:
         """Like `get`, for a protocol that has only models."""
-        found = {entry.name: entry for entry in self.entries.values() if entry.kind in kinds}
+        found = self.of_kinds(*kinds)
+        for task, default in DEFAULTS.items():  # unless the owner has put another model in its place
+            is_meant = name.lower() in {default.name.lower(), default.name.lower().partition("/")[2]}
+            if is_meant and name not in found and task in found and found[task].path is None:
+                return found[task]
         if name not in found:
             fix = f"name one of {', '.join(list(found)[:30])}"
             raise NotFound(f"there is no model {name[:100]!r} for this request", field="model", fix=fix)
@@ -74,8 +101,9 @@ class Catalogue:
 
     def check_upload(self, name: str) -> Kind:
         """Return what a file of this name is. Raises Refused if it may not be uploaded."""
-        if not _NAME.fullmatch(name) or (kind := _kind_of(name)) is None:
-            fix = f"use letters, digits, '.', '_' and '-', and end it with one of {', '.join(_KINDS)}"
+        kind = "weights" if name.endswith(_WEIGHTS) else _kind_of(name)
+        if not _NAME.fullmatch(name) or kind is None:
+            fix = f"use letters, digits, '.', '_' and '-', and end it with one of {', '.join((*_KINDS, *_WEIGHTS))}"
             raise Refused(f"{name[:100]!r} cannot be the name of a program", field="name", fix=fix)
         if name in self.entries:
             self._check_uploaded(name)
@@ -86,6 +114,10 @@ class Catalogue:
     def add(self, entry: Entry) -> None:
         self.check_upload(entry.name)
         self.entries[entry.name] = entry
+        for name in entry.weights:  # so that a later model never gets an earlier one's
+            self.entries.pop(name, None)
+        for other in self.entries.values():
+            other.is_outdated |= entry.name in other.weights
 
     def delete(self, name: str) -> None:
         self._check_uploaded(name)

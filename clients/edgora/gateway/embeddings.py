@@ -6,12 +6,13 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 from fastapi import APIRouter, Query, Request, Response
-from pydantic import BaseModel
+from pydantic import AliasChoices, Field
 
 from edgora.gateway.answers import answer_when_done
 from edgora.gateway.catalogue import Catalogue
+from edgora.gateway.fields import sort_fields
 from edgora.gateway.jobs import Jobs, Output, Work
-from edgora.gateway.models import Models, keep_json
+from edgora.gateway.models import Models, TextOptions, keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
 from edgora.gateway.spool import MAX_JSON_BYTES
@@ -20,13 +21,22 @@ from edgora.wire.errors import Refused
 __all__ = ["router"]
 
 _EXAMPLE = {"schema": {"type": "object"}, "example": {"model": "embed", "input": ["a text", "another"]}}
+_ONLY: dict[str, object] = {
+    **dict.fromkeys(("instruction", "truncate_prompt_tokens", "truncation_direction", "truncation_side", "pooling")),
+    **dict.fromkeys(("output_dtype", "embedding_type"), "float"),
+    "embed_dtype": "float32",
+    "add_special_tokens": True,
+    "late_chunking": False,
+}
+"""Fields of other servers that ask for other vectors, and the value with which they do not."""
 
 
-class _Embedding(BaseModel):
+class _Embedding(TextOptions, extra="allow"):
     model: str = "embed"
     input: Any
     encoding_format: Literal["float", "base64"] | None = None
-    dimensions: int | None = None
+    dimensions: int | None = Field(None, validation_alias=AliasChoices("dimensions", "output_dimension"))
+    normalize: bool | None = Field(None, validation_alias=AliasChoices("normalize", "normalized"))
 
 
 def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
@@ -38,7 +48,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
     @routes.get("/models")
     async def list_models() -> dict[str, Any]:
         """The models for embeddings."""
-        names = [entry.name for entry in catalogue.entries.values() if entry.kind == "embed"]
+        names = list(catalogue.of_kinds("embed"))
         return {"object": "list", "data": list(map(described, names))}
 
     @routes.get("/models/{name:path}")
@@ -54,7 +64,17 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
 
             async def run(_: Jobs, output: Output) -> None:
                 asked = await asyncio.to_thread(_read_request, file)
-                vectors = await models.embed(catalogue.among("embed", name=asked.model), limits, asked.input, output)
+                entry, others = catalogue.among("embed", name=asked.model), dict(asked.model_extra or {})
+                prompts = (await models.card(entry)).prompts
+                for key in ("input_type", "task"):  # what other servers call a prompt's name
+                    if others.get(key) and any(prompts.values()) and asked.prompt is asked.prompt_name is None:
+                        asked.prompt_name = str(others.pop(key))
+                if asked.normalize is False:  # a model that normalises does so within its graph
+                    others["normalize"] = False
+                given = sort_fields(limits, request.query_params, others.items(), output)
+                if asked.dimensions is not None:
+                    _check_dimensions(asked.dimensions, await models.open(entry, Limits()))
+                vectors = await models.embed(entry, given, asked.input, output, asked)
                 await asyncio.to_thread(_keep_response, output, asked, vectors)
 
             work = Work(run, MEMORY_PER_JSON_BYTE * body.size)
@@ -72,14 +92,28 @@ def _read_request(file: Path) -> _Embedding:
             "send texts: OpenAI's tokens mean nothing to this model. In LangChain, set check_embedding_ctx_length=False"
         )
         raise Refused("the input is neither a text nor a list of texts", field="input", fix=fix)
-    if asked.dimensions is not None:
-        raise Refused("this model's vectors cannot be shortened", field="dimensions", fix="leave `dimensions` out")
+    for key, value in (asked.model_extra or {}).items():
+        if value is not None and _ONLY.get(key, value) != value:
+            fix = "leave it out; there are prompt, prompt_name, truncate and normalize"
+            raise Refused(f"{key} = {value!r:.80} asks for vectors that this gateway does not make", field=key, fix=fix)
     return asked
 
 
+def _check_dimensions(asked: int, model: Any) -> None:
+    size = next((info.shape[-1] for info in model.outputs if info.name == "vectors" and info.shape), None)
+    if asked != size:
+        detail = f"this model's vectors have {size or 'their own number of'} dimensions, and cannot have {asked}"
+        raise Refused(detail, field="dimensions", fix="leave `dimensions` out")
+
+
 def _keep_response(output: Output, asked: _Embedding, vectors: Any) -> None:
+    from edgora.gateway.tensors import to_json
+
+    scaled = (row / max(float(row @ row) ** 0.5, 1e-12) for row in vectors) if asked.normalize else vectors
     is_packed = asked.encoding_format == "base64"
-    rows = (b64encode(row.astype("<f4").tobytes()).decode() if is_packed else row.tolist() for row in vectors)
+    rows = (b64encode(row.astype("<f4").tobytes()).decode() if is_packed else to_json(row) for row in scaled)
     data = [{"object": "embedding", "index": index, "embedding": row} for index, row in enumerate(rows)]
+    for index in vectors.truncated:
+        data[index]["truncated"] = True
     usage = {"prompt_tokens": vectors.tokens, "total_tokens": vectors.tokens}
     keep_json(output, {"object": "list", "data": data, "model": asked.model, "usage": usage})

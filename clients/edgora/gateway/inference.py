@@ -2,7 +2,7 @@
 
 import asyncio
 import importlib.metadata
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -12,6 +12,7 @@ from pydantic import BaseModel, Field
 
 from edgora.gateway.answers import answer_when_done
 from edgora.gateway.catalogue import READY_MODELS, Catalogue, Entry
+from edgora.gateway.fields import sort_fields
 from edgora.gateway.jobs import Jobs, Output, Work
 from edgora.gateway.models import Models, keep_answer, keep_json
 from edgora.gateway.options import Limits
@@ -19,7 +20,7 @@ from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
 from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-__all__ = ["router"]
+__all__ = ["JSON_LENGTH", "router"]
 
 _DTYPES = {
     **{f"{sign}INT{bits}": f"{sign.lower()}int{bits}" for sign in ("", "U") for bits in (8, 16, 32, 64)},
@@ -30,14 +31,14 @@ _DTYPES = {
 """The protocol's names of types, and the SDK's."""
 _DATATYPES = {dtype: name for name, dtype in _DTYPES.items()} | {"object": "BYTES"}
 _VERSION = "1"
-_JSON_LENGTH = "Inference-Header-Content-Length"
+JSON_LENGTH = "Inference-Header-Content-Length"
 _MEMORY_PER_BINARY_BYTE = 6
 """Tensors exist as they came, as arrays, packed, and sealed."""
 _Count = Annotated[int, Field(ge=0, lt=2**48)]
 _JSON_BODY: dict[str, Any] = {"requestBody": {"content": {"application/json": {"schema": {"type": "object"}}}}}
 
 
-class _Parameters(BaseModel):
+class _Parameters(BaseModel, extra="allow"):
     binary_data_size: _Count | None = None
     binary_data: bool | None = None
     binary_data_output: bool = False
@@ -46,7 +47,7 @@ class _Parameters(BaseModel):
     """These two extensions are refused, because ignoring them would give another answer than was asked for."""
 
 
-class _Output(BaseModel):
+class _Output(BaseModel, extra="allow"):
     name: str
     parameters: _Parameters = _Parameters()
 
@@ -57,11 +58,18 @@ class _Input(_Output):
     data: Any = None
 
 
-class _Inference(BaseModel):
+class _Inference(BaseModel, extra="allow"):
     id: str | None = None
     parameters: _Parameters = _Parameters()
     inputs: list[_Input]
     outputs: list[_Output] = []
+
+    def others(self) -> Iterator[tuple[str, Any]]:
+        """Yield the fields that the protocol does not have."""
+        parts: list[_Inference | _Output] = [self, *self.inputs, *self.outputs]
+        for part in parts:
+            yield from (part.model_extra or {}).items()
+            yield from ((f"parameters.{name}", value) for name, value in (part.parameters.model_extra or {}).items())
 
 
 def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
@@ -75,7 +83,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
     @routes.get("")
     async def server_metadata() -> dict[str, Any]:
         version = importlib.metadata.version("edgora")
-        return {"name": "edgora", "version": version, "extensions": ["binary_tensor_data"]}
+        return {"name": "edgora", "version": version, "extensions": ["binary_tensor_data", "model_configuration"]}
 
     @routes.get("/health/live")
     async def server_live() -> dict[str, bool]:
@@ -83,10 +91,42 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
 
     @routes.get("/health/ready")
     async def server_ready() -> dict[str, bool]:
-        """Whether a server of the platform is live."""
+        """Whether a server of the platform is live, and the models that the owner offers can be opened."""
         if not any(server.live for server in await jobs.client.servers()):
             raise Unavailable("no server is live", fix="see `edgora doctor`")
-        return {"ready": True}
+        for entry in list(catalogue.entries.values()):
+            if entry.kind == "model" and entry.upload is None:
+                await models.open(entry, Limits())
+        return {"ready": True, "live": True}  # the protocol's text has the second
+
+    @routes.post("/repository/index")
+    async def repository_index() -> list[dict[str, str]]:
+        """The models. Each is loaded at its first request."""
+        entries = (entry for entry in catalogue.entries.values() if entry.kind in {"model", *READY_MODELS})
+        return [
+            {"name": entry.name, "version": _VERSION, "state": "UNAVAILABLE" if entry.is_outdated else "READY"}
+            for entry in entries
+        ]
+
+    @routes.post("/repository/models/{name}/{action}", include_in_schema=False)
+    async def load_or_unload(name: str, action: str) -> None:
+        raise Refused(
+            f"{name[:100]} needs no {action[:20]}: a model is loaded by its first request",
+            fix="add or remove one by PUT or DELETE /v1/programs/NAME",
+        )
+
+    @routes.get("/models/{name}/stats", include_in_schema=False)
+    async def statistics(name: str) -> None:
+        raise NotFound(f"there are no statistics of {name[:100]}", fix="GET /v1/jobs has each request's time and cost")
+
+    @routes.get("/models/{name}/config")
+    @routes.get("/models/{name}/versions/{version}/config", include_in_schema=False)
+    async def model_config(name: str, request: Request) -> dict[str, Any]:
+        """As Triton has it. `max_batch_size` is 0, which means that `dims` are the whole shape."""
+        model = await models.open(entry_of(request, name), Limits())
+        inputs = [_configured(info) | {"optional": info.is_optional, "format": "FORMAT_NONE"} for info in model.inputs]
+        tensors = {"input": inputs, "output": list(map(_configured, model.outputs))}
+        return {"name": name, "platform": "onnxruntime_onnx", "backend": "onnxruntime", "max_batch_size": 0, **tensors}
 
     @routes.get("/models/{name}")
     @routes.get("/models/{name}/versions/{version}", include_in_schema=False)
@@ -107,7 +147,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
         name: str,
         request: Request,
         limits: Annotated[Limits, Query()],
-        json_bytes: Annotated[int | None, Header(alias=_JSON_LENGTH, ge=0, le=MAX_JSON_BYTES)] = None,
+        json_bytes: Annotated[int | None, Header(alias=JSON_LENGTH, ge=0, le=MAX_JSON_BYTES)] = None,
     ) -> Response:
         """Run a model on `inputs`, each with `name`, `shape`, `datatype` and `data`."""
         entry = entry_of(request, name)
@@ -117,9 +157,10 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
             head = body.size if json_bytes is None else json_bytes
 
             async def run(_: Jobs, output: Output) -> None:
-                model = await models.open(entry, limits)
                 asked, arrays = await asyncio.to_thread(_read_request, file, head)
-                outputs = await models.run(model, limits, output, arrays, [wanted.name for wanted in asked.outputs])
+                given = sort_fields(limits, request.query_params, asked.others(), output)
+                model = await models.open(entry, given)
+                outputs = await models.run(model, given, output, arrays, [wanted.name for wanted in asked.outputs])
                 await asyncio.to_thread(_keep_response, output, name, asked, outputs)
                 await asyncio.to_thread(keep_answer, output, outputs)
 
@@ -132,7 +173,17 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
 def _metadata(info: Any) -> Mapping[str, Any]:
     axes: Sequence[object] = [-1] if info.shape is None else info.shape
     shape = [axis if isinstance(axis, int) else -1 for axis in axes]
-    return {"name": info.name, "datatype": _DATATYPES.get(info.dtype, info.dtype), "shape": shape}
+    unknown = {"parameters": {"rank": "unknown"}} if info.shape is None else {}  # the protocol has no shape for it
+    return {"name": info.name, "datatype": _DATATYPES.get(info.dtype, info.dtype), "shape": shape, **unknown}
+
+
+def _configured(info: Any) -> dict[str, Any]:
+    tensor = _metadata(info)
+    return {
+        "name": info.name,
+        "data_type": f"TYPE_{tensor['datatype']}".replace("BYTES", "STRING"),
+        "dims": tensor["shape"],
+    }
 
 
 def _read_request(path: Path, json_bytes: int) -> tuple[_Inference, Mapping[str, Any]]:
@@ -149,6 +200,8 @@ def _read_request(path: Path, json_bytes: int) -> tuple[_Inference, Mapping[str,
                 raise Refused(f"{name!r} has the datatype {given.datatype[:20]!r}", field="inputs", fix=fix)
             if name in arrays:
                 raise Refused(f"{name!r} is given twice", field="inputs")
+            if size is not None and given.data:
+                raise Refused(f"{name!r} has both data and binary_data_size", field="inputs", fix="leave one out")
             if size is None:
                 arrays[name] = from_json(name, given.data, _DTYPES[given.datatype], given.shape)
             elif size > left:
@@ -162,7 +215,7 @@ def _read_request(path: Path, json_bytes: int) -> tuple[_Inference, Mapping[str,
 
 
 def _keep_response(output: Output, model: str, asked: _Inference, arrays: Mapping[str, Any]) -> None:
-    from edgora.gateway.tensors import to_bytes
+    from edgora.gateway.tensors import to_bytes, to_json
 
     chosen = {wanted.name: wanted.parameters.binary_data for wanted in asked.outputs}
     tensors, raw = [], []
@@ -172,11 +225,11 @@ def _keep_response(output: Output, model: str, asked: _Inference, arrays: Mappin
             raw.append(to_bytes(array))
             tensors.append({**tensor, "parameters": {"binary_data_size": len(raw[-1])}})
         else:
-            tensors.append({**tensor, "data": array.reshape(-1).tolist()})
+            tensors.append({**tensor, "data": to_json(array.reshape(-1))})
     document = {"model_name": model, "model_version": _VERSION, "outputs": tensors}
     document |= asked.model_dump(include={"id"}, exclude_none=True)
     if raw:
         head = msgspec.json.encode(document)
-        output.content, output.headers[_JSON_LENGTH] = output.folder.write(b"".join((head, *raw))), str(len(head))
+        output.content, output.headers[JSON_LENGTH] = output.folder.write(b"".join((head, *raw))), str(len(head))
     else:
         keep_json(output, document)

@@ -1,6 +1,8 @@
 """The work of models. Their libraries are imported at the first request for one, and need not be installed."""
 
 import asyncio
+import re
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import partial
 from importlib import import_module
@@ -8,28 +10,30 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
-from pydantic import BaseModel, ConfigDict
+from pydantic import AliasChoices, BaseModel, ConfigDict, Field, field_validator
 
 from edgora.client import AsyncClient
-from edgora.client.tools import require_libraries
+from edgora.client.tools import read_card, require_libraries
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.channels import Channels
+from edgora.gateway.fields import TRUNCATED_HEADER, listed
 from edgora.gateway.jobs import Jobs, Output, Work
 from edgora.gateway.options import Limits, RunOptions
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_memory
 from edgora.gateway.spool import Part
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Conflict, Refused
 from edgora.wire.text import decode_text, parse_json
 
 if TYPE_CHECKING:
     from edgora.client.model_tools import AsyncModel, Vectors
 
-__all__ = ["MAX_TEXTS", "RUNTIME_HEADER", "Models", "keep_answer", "keep_json"]
+__all__ = ["MAX_TEXTS", "RUNTIME_HEADER", "Models", "TextOptions", "keep_answer", "keep_json"]
 
 RUNTIME_HEADER = "Edgora-Runtime"
 MAX_TEXTS = 2_048
 """As at OpenAI. Their vectors are megabytes of JSON."""
 _KEPT_LIMITS = 4
+_LIKE_JSON = re.compile(r'\s*(\[\s*["{\[]|\{\s*"|\[\s*\]\s*$)')
 
 
 class _Classify(BaseModel):
@@ -42,19 +46,38 @@ class _Detect(BaseModel):
     threshold: float | None = None
 
 
+class TextOptions(BaseModel, extra="forbid"):
+    """Those of the SDK's `embed`."""
+
+    prompt: str | None = None
+    prompt_name: str | None = None
+    truncate: bool = Field(default=True, validation_alias=AliasChoices("truncate", "truncation"))
+
+    @field_validator("truncate", mode="before")
+    @classmethod
+    def _in_words(cls, value: object) -> object:
+        """As Cohere's and NVIDIA's clients say it."""
+        return True if value is None else {"NONE": False, "END": True}.get(str(value), value)
+
+
 class Models:
     def __init__(self, client: AsyncClient, channels: Channels) -> None:
         self._client, self._channels = client, channels
         self._opening = asyncio.Lock()  # that has the whole model in memory
+        self._converting = defaultdict[str, asyncio.Lock](asyncio.Lock)
         self._has_libraries = False
         self._folders: dict[str, Path] = {}
         """Of the ready models that are downloaded and converted."""
 
     async def open(self, entry: Entry, limits: Limits) -> "AsyncModel":
         """Raises Refused."""
-        given = _given(limits)
-        if (key := repr(given)) not in entry.opened:
-            source = await self._source(entry)
+        if entry.is_outdated:
+            raise Conflict(f"{entry.name} has got new weights", field="model", fix=f"upload {entry.name} again too")
+        given, source = _given(limits), await self._source(entry)
+        key = repr((source, given))
+        if key in entry.opened and entry.path and not entry.upload and entry.opened[key].has_changed():
+            entry.opened.clear()
+        if key not in entry.opened:
             async with self._opening:
                 opened = entry.opened.get(key) or await self._client.model(source, progress=False, **given)
                 if len(entry.opened) >= _KEPT_LIMITS:
@@ -62,6 +85,25 @@ class Models:
                 entry.opened[key] = opened
         model: AsyncModel = entry.opened[key]
         return model
+
+    async def check_upload(self, entry: Entry, weights: Mapping[str, Entry]) -> None:
+        """Put the uploaded weights that a model names beside it, and open it. Raises Refused."""
+        assert entry.upload is not None
+        path = await self._source(entry)
+        from edgora.client.model_tools import external_files, without_zipmap
+
+        entry.weights = tuple(await asyncio.to_thread(external_files, path))
+        for name in entry.weights:
+            if name not in weights or (file := weights[name].path) is None:
+                fix = "upload that first, or export the model with its weights inside (torch: external_data=False)"
+                raise Refused(f"{entry.name} keeps its weights in {name[:100]}", field="model", fix=fix)
+            await asyncio.to_thread(entry.upload.copy, file)
+        if graph := await asyncio.to_thread(without_zipmap, path):  # the SDK would keep a copy in the owner's cache
+            await asyncio.to_thread(path.write_bytes, graph)
+        await self.open(entry, Limits())
+
+    async def card(self, entry: Entry) -> Any:
+        return read_card(await self._source(entry))
 
     async def run(
         self, model: "AsyncModel", limits: Limits, output: Output, inputs: Mapping[str, Any], wanted: Sequence[str] = ()
@@ -76,11 +118,16 @@ class Models:
             return {"channel": partial(self.run, await self.open(entry, limits), limits, output)}
         return {**_given(limits), **of_a_task}
 
-    async def embed(self, entry: Entry, limits: Limits, texts: Sequence[str], output: Output) -> "Vectors":
+    async def embed(
+        self, entry: Entry, limits: Limits, texts: Sequence[str], output: Output, how: TextOptions
+    ) -> "Vectors":
         if not 0 < len(texts) <= MAX_TEXTS:
             raise Refused(f"there are {len(texts):,} texts; 1 to {MAX_TEXTS:,} are allowed", field="input")
         source, way = await self._source(entry), await self._way(entry, limits, output, proof=output.folder.new_path())
-        vectors = await self._client.embed(texts, model=source, progress=False, **way)
+        reading = how.model_dump(include=set(TextOptions.model_fields))
+        vectors = await self._client.embed(texts, model=source, progress=False, **reading, **way)
+        if vectors.truncated:
+            output.headers[TRUNCATED_HEADER] = listed(vectors.truncated)
         output.proof, output.headers[RUNTIME_HEADER] = way.get("proof"), str(vectors.runtime)
         return vectors
 
@@ -88,6 +135,8 @@ class Models:
         """The work of POST /v1/run."""
         options.refuse(entry.name, "arg", "env", "output")
         file, extra = only_file(entry.name, parts), options.model_extra or {}
+        if entry.ready is not None and not _is_json_object(file):
+            entry = entry.ready
         if entry.kind in {"classify", "detect"}:
             own = (_Classify if entry.kind == "classify" else _Detect)(**extra).model_dump(exclude_none=True)
 
@@ -99,18 +148,19 @@ class Models:
                 await asyncio.to_thread(keep_answer, output, found)
 
             return Work(look, picture_memory(file))
-        options.refuse(entry.name, *extra)
+        options.refuse(
+            entry.name, *(name for name in extra if entry.kind != "embed" or name not in TextOptions.model_fields)
+        )
+        how = TextOptions(**extra)
 
         async def embed(_: Jobs, output: Output) -> None:
-            text = await asyncio.to_thread(lambda: decode_text(file.read_bytes(), "the body", "body"))
-            lines = text.replace("\r\n", "\n").replace("\r", "\n").removesuffix("\n").split("\n") if text else []
-            vectors = await self.embed(entry, options, lines, output)
-            await asyncio.to_thread(lambda: keep_json(output, vectors.tolist()))
+            vectors = await self.embed(entry, options, await asyncio.to_thread(_read_texts, file), output, how)
+            await asyncio.to_thread(_keep_arrays, output, vectors)
 
         async def run(_: Jobs, output: Output) -> None:
             model = await self.open(entry, options)
             outputs = await self.run(model, options, output, await asyncio.to_thread(_read_arrays, file, model))
-            await asyncio.to_thread(lambda: keep_json(output, {name: one.tolist() for name, one in outputs.items()}))
+            await asyncio.to_thread(_keep_arrays, output, outputs)
             await asyncio.to_thread(keep_answer, output, outputs)
 
         return Work(embed if entry.kind == "embed" else run, MEMORY_PER_JSON_BYTE * file.stat().st_size)
@@ -124,17 +174,43 @@ class Models:
         if entry.kind == "model":
             assert entry.path is not None
             return entry.path
-        if entry.name not in self._folders:
-            from edgora.client.tools import ready_folder
+        from edgora.client.tools import ready_folder
 
-            async with self._opening:
-                source = entry.path or entry.kind
-                self._folders[entry.name] = await asyncio.to_thread(ready_folder, source, progress=False)
+        if entry.path is not None or entry.name not in self._folders:  # the owner may have saved a folder anew
+            async with self._converting[entry.name]:
+                self._folders[entry.name] = await asyncio.to_thread(
+                    ready_folder, entry.path or entry.kind, progress=False
+                )
         return self._folders[entry.name]
 
 
 def _given(limits: Limits) -> Mapping[str, Any]:
     return limits.model_dump(include=set(Limits.model_fields) - {"channel"}, exclude_defaults=True)
+
+
+def _is_json_object(file: Path) -> bool:
+    with file.open("rb") as content:
+        return content.read(4096).lstrip(b"\xef\xbb\xbf\xff\xfe\0 \t\r\n").startswith(b"{")  # in UTF-8 or UTF-16
+
+
+def _read_texts(file: Path) -> list[str]:
+    """The body itself shows whether it is JSON, because curl and fetch each send that under another Content-Type."""
+    text = decode_text(file.read_bytes(), "the body", "body")
+    if not _LIKE_JSON.match(text):
+        return text.replace("\r\n", "\n").replace("\r", "\n").removesuffix("\n").split("\n") if text else []
+    try:
+        return msgspec.json.decode(text, type=list[str])
+    except msgspec.DecodeError as error:
+        fix = 'send ["a text", "another"], or a text on each line; /v1/embeddings takes {"input": ...}'
+        raise Refused(f"the body looks like JSON, and is no list of texts: {error}", field="body", fix=fix) from None
+
+
+def _keep_arrays(output: Output, arrays: Any) -> None:
+    from edgora.gateway.tensors import to_json
+
+    keep_json(
+        output, {name: to_json(one) for name, one in arrays.items()} if isinstance(arrays, dict) else to_json(arrays)
+    )
 
 
 def _read_arrays(file: Path, model: "AsyncModel") -> Mapping[str, Any]:

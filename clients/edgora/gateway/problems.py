@@ -18,6 +18,7 @@ from edgora.wire.rest import Problem
 __all__ = ["NoToken", "OverLimit", "RunFailed", "problem_of", "problem_response"]
 
 _log = logging.getLogger("edgora.gateway")
+_OWN_PATHS = ("/v1/run", "/v1/programs", "/v1/jobs", "/v1/budget")
 _FIELD_NAMES = dict.fromkeys(("FILE", "stdin", "photo"), "body") | {"budget": "limit"}
 """What the SDK's inputs are called in a request."""
 
@@ -91,4 +92,7 @@ def problem_response(problem: Problem, path: str) -> Response:
         if problem.status >= 500:  # OpenAI's clients would send it again, and it may have been paid
             headers["X-Should-Retry"] = "false"
         return JSONResponse({"error": error}, problem.status, headers)
-    return JSONResponse(asdict(problem), problem.status, headers, "application/problem+json")
+    document = asdict(problem)
+    if path.startswith("/v1/") and not path.startswith(_OWN_PATHS):  # most likely, a client of OpenAI asks
+        document["error"] = {"message": message, "type": "invalid_request_error", "param": None, "code": problem.code}
+    return JSONResponse(document, problem.status, headers, "application/problem+json")

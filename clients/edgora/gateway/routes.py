@@ -13,12 +13,13 @@ from edgora.client import Program
 from edgora.client.tools import MAX_MODULE_FILE, format_money, largest_file
 from edgora.gateway.answers import JobBody, answer_when_done, describe, event_stream, file_response
 from edgora.gateway.catalogue import Catalogue, Entry, Kind
+from edgora.gateway.fields import refuse_repeats
 from edgora.gateway.jobs import Job, Jobs
 from edgora.gateway.models import Models
-from edgora.gateway.options import Limits, RunOptions
+from edgora.gateway.options import RunOptions
 from edgora.gateway.programs import kernel_work, program_work
 from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE
-from edgora.wire.errors import Conflict, NotFound
+from edgora.wire.errors import Conflict, NotFound, Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
 __all__ = ["router"]
@@ -64,6 +65,11 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
         files.
         """
         entry = catalogue.get(name)
+        if entry.kind == "weights":
+            raise Refused(
+                f"{name} holds only weights", field="name", fix="upload the model that names it, and run that"
+            )
+        refuse_repeats(request.query_params)
         jobs.check_room()
         with jobs.spool.incoming() as body:
             if entry.kind == "kernel":
@@ -85,14 +91,22 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
 
     @routes.put("/programs/{name:path}", tags=["programs"], status_code=201, openapi_extra=_FILE_BODY)
     async def upload_program(name: str, request: Request) -> ProgramBody:
-        """Keep a module (`.wasm`), script (`.py`, `.pyz`) or model (`.onnx`) under this name, until the gateway ends."""
+        """Keep a module (`.wasm`), script (`.py`, `.pyz`) or model (`.onnx`) under this name, until the gateway ends.
+
+        Upload a model's external weights (`.data`, `.onnx_data`) before it.
+        """
         kind = catalogue.check_upload(name)
         with jobs.spool.incoming() as folder:
-            # It is alone in its folder, so a model can name no other file as its weights.
-            path = await folder.receive(request, _MAX_MODEL_BYTES if kind == "model" else MAX_MODULE_FILE, name)
+            # It is alone in its folder, so a model can name only uploads as its weights.
+            path = await folder.receive(
+                request, _MAX_MODEL_BYTES if kind in {"model", "weights"} else MAX_MODULE_FILE, name
+            )
             entry = Entry(name, kind, path, folder)
             async with checking:  # both raise Refused
-                await (models.open(entry, Limits()) if kind == "model" else asyncio.to_thread(Program, path))
+                if kind == "model":
+                    await models.check_upload(entry, catalogue.of_kinds("weights"))
+                elif kind != "weights":
+                    await asyncio.to_thread(Program, path)
             catalogue.add(entry)
         return _program_body(entry)
 
@@ -129,7 +143,9 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
     async def get_result(id: str) -> Response:
         """The result, once the job has ended. For a program that failed, what it has printed."""
         job = await _ended(jobs, id)
-        return file_response(_present(job, job.output.content, "result"), job.output.media_type)
+        response = file_response(_present(job, job.output.content, "result"), job.output.media_type)
+        response.headers.update(job.output.headers)
+        return response
 
     @routes.get("/jobs/{id}/proof", tags=["jobs"], response_class=Response, responses=_FILE_ANSWER)
     async def get_proof(id: str) -> Response:

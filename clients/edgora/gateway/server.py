@@ -24,6 +24,7 @@ from edgora.gateway import embeddings, inference, routes
 from edgora.gateway.access import AccessMiddleware
 from edgora.gateway.answers import JOB_HEADERS
 from edgora.gateway.catalogue import Catalogue
+from edgora.gateway.fields import IGNORED_HEADER, TRUNCATED_HEADER
 from edgora.gateway.jobs import Jobs
 from edgora.gateway.models import RUNTIME_HEADER, Models
 from edgora.gateway.problems import problem_response
@@ -141,6 +142,15 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
             allow_origins=settings.origins,
             allow_methods=["*"],
             allow_headers=["*"],
-            expose_headers=[*JOB_HEADERS, RUNTIME_HEADER, "Location"],
+            expose_headers=[
+                *JOB_HEADERS,
+                RUNTIME_HEADER,
+                IGNORED_HEADER,
+                TRUNCATED_HEADER,
+                inference.JSON_LENGTH,
+                "Location",
+                "Retry-After",
+                "X-Should-Retry",
+            ],
         )
     return app

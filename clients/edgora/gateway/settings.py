@@ -1,5 +1,6 @@
 """What the owner of a gateway decides. Importing this loads no server."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_address
@@ -75,7 +76,6 @@ class GatewaySettings:
         if self.names and not self.token:
             raise Refused(f"callers of {self.names[0]} need a token", field="name", fix=make_one)
         for origin in self.origins:
-            scheme, _, rest = origin.partition("://")
-            if scheme not in {"http", "https"} or not rest or {"/", "*"} & set(rest):
-                fix = "write it as http://localhost:3000, without a path"
-                raise Refused(f"{origin!r} is not the origin of a web page", field="origin", fix=fix)
+            if not re.fullmatch(r"(?!file:)[a-z][a-z0-9+.-]*://[^/*]+", origin):
+                fix = "write it as http://localhost:3000 or chrome-extension://ID, without a path"
+                raise Refused(f"{origin!r} is not the origin of a web page or app", field="origin", fix=fix)

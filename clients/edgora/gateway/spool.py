@@ -81,6 +81,12 @@ class Folder:
         self._count(len(content))
         return path
 
+    def copy(self, path: Path) -> None:
+        """Have another folder's file here too, under its name. A link would count as changed when the other one goes."""
+        with _disk_errors():
+            shutil.copyfile(path, self.path / path.name)
+        self._count(path.stat().st_size)
+
     def new_path(self) -> Path:
         return self.path / str(next(self._numbers))
 

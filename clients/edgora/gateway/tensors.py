@@ -9,10 +9,12 @@ from numpy.typing import NDArray
 
 from edgora.wire.errors import Refused
 
-__all__ = ["from_bytes", "from_json", "to_bytes"]
+__all__ = ["from_bytes", "from_json", "to_bytes", "to_json"]
 
 _JSON_TYPES: Mapping[str, set[type]] = {"f": {int, float}, "i": {int}, "u": {int}, "b": {bool}, "O": {str}}
 """By numpy's kind of type."""
+_NOT_FINITE: Mapping[str, Any] = {"Infinity": np.isposinf, "-Infinity": np.isneginf, "NaN": np.isnan}
+"""JSON has no such numbers. These texts are those of protobuf's JSON, and numpy and JavaScript read them."""
 _LENGTH_BYTES = 4
 
 
@@ -21,11 +23,26 @@ def from_json(name: str, data: Any, dtype: str, shape: Sequence[int] | None = No
     wanted = np.dtype(object if dtype == "str" else dtype)
     try:
         objects = np.array(data, object)  # left to guess, numpy pads every text to the longest
-        if set(map(type, objects.reshape(-1))) <= _JSON_TYPES[wanted.kind]:
-            return _shaped(name, objects.astype(wanted), shape)
+        types = set(map(type, flat := objects.reshape(-1)))
+        if wanted.kind == "f" and str in types and all(one in _NOT_FINITE for one in flat if isinstance(one, str)):
+            types.remove(str)
+        if types <= _JSON_TYPES[wanted.kind]:
+            with np.errstate(over="raise"):
+                return _shaped(name, (objects.astype(float) if wanted.kind == "f" else objects).astype(wanted), shape)
+    except FloatingPointError:
+        raise Refused(f"{name!r} has a number that is too large for {dtype}", field="inputs") from None
     except (ValueError, OverflowError):
         pass
     raise Refused(f"{name!r} is not an array of {dtype}", field="inputs", fix="send rows of equal length and that type")
+
+
+def to_json(array: NDArray[Any]) -> Any:
+    if array.dtype.kind != "f" or np.isfinite(array).all():
+        return array.tolist()
+    objects = array.astype(object)
+    for text, is_it in _NOT_FINITE.items():
+        objects[is_it(array)] = text
+    return objects.tolist()
 
 
 def from_bytes(name: str, raw: bytes, dtype: str, shape: Sequence[int]) -> NDArray[Any]:
@@ -43,7 +60,11 @@ def from_bytes(name: str, raw: bytes, dtype: str, shape: Sequence[int]) -> NDArr
         try:
             texts.append(raw[start:end].decode())
         except UnicodeDecodeError:
-            raise Refused(f"text {len(texts):,} of {name!r} is not UTF-8", field="inputs") from None
+            raise Refused(
+                f"text {len(texts):,} of {name!r} is not UTF-8",
+                field="inputs",
+                fix="ONNX has only texts; send other bytes as UINT8",
+            ) from None
     return _shaped(name, np.array(texts, object), shape)
 
 

@@ -71,7 +71,7 @@ class UE {
     checkOptions(options);
     const model = await openModel(kernel.url);
     const tensors = await model.tensorsOf(file, this.readPicture);
-    return this.session.retryUnavailable(() => modelProgram(this.session, model, tensors, options), QUOTE_WAIT_MS, this.report);
+    return this.session.retryUnavailable(() => modelProgram(this.session, model, tensors, options, this.report), QUOTE_WAIT_MS, this.report);
   }
 
   /** @param {Runnable} kernel @param {InputFile} [file] @param {Options} [options] */

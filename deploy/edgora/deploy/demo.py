@@ -30,7 +30,7 @@ from edgora.deploy.reports.outcome import outcome_of
 from edgora.deploy.reports.run import CallLine, Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.environments import await_environments, science_offered
-from edgora.deploy.setup.runtimes import install_offered
+from edgora.deploy.setup.runtimes import install_offered, runtimes_offered
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES
@@ -232,7 +232,7 @@ def run_demo(
     loaded = load_demo_scenario(scenario, settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
-    install_offered(progress, lasts=False)
+    install_offered(progress)
     return asyncio.run(run_scenario(loaded, keep, progress, with_call=scenario is None, verbose=verbose))
 
 
@@ -323,8 +323,8 @@ def run_serving(
     loaded = load(scenario, settings if scenario is not None else [*DEMO_SETTINGS, "faults.allowed=true", *settings])
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
-    install_offered(progress)
-    with science_offered(
-        progress, is_private=lan is None and not (loaded.chain.kind == "rpc" and loaded.chain.rpc_url)
+    with (
+        runtimes_offered(progress),
+        science_offered(progress, is_private=lan is None and not (loaded.chain.kind == "rpc" and loaded.chain.rpc_url)),
     ):
         return asyncio.run(serve(loaded, keep, progress, per_minute, lan))

@@ -1,41 +1,46 @@
-"""Downloads a package from the npm registry that this machine uses. It needs neither npm nor Node."""
+"""Has npm download a package. So the registry, login and proxy are those of npm's own settings, wherever they stand."""
 
-import os
-import re
-from contextlib import suppress
+import shutil
+import subprocess
 from pathlib import Path
 from typing import Final
 
-import httpx2
-
-from edgora.outbound.clients import describe, http_client
+from edgora.outbound.environment import CA_VARIABLES, child_environment
 from edgora.wire.errors import Unavailable
 
 __all__ = ["download_package"]
 
-_PUBLIC_REGISTRY: Final = "https://registry.npmjs.org"
-_MAX_BYTES: Final = 2**27
-_TIMEOUT: Final = httpx2.Timeout(60, connect=10)
-_REGISTRY_LINE: Final = re.compile(r"""^\s*registry\s*=\s*["']?([^\s"']+)""", re.MULTILINE)
+_OPTIONS: Final = "--ignore-scripts --no-update-notifier --no-color --loglevel=error --fetch-retries=0"
+"""Without a network, npm then gives up within seconds."""
 
 
-def download_package(name: str, version: str) -> bytes:
-    """Return a package's archive, unchecked. Raises Unavailable."""
-    url = f"{_registry().rstrip('/')}/{name}/-/{name}-{version}.tgz"
-    try:
-        with http_client(max_reply_bytes=_MAX_BYTES, timeout=_TIMEOUT, follow_redirects=True) as client:
-            response = client.get(url)
-    except (httpx2.HTTPError, httpx2.InvalidURL) as error:
-        raise Unavailable(f"{name} {version} cannot be downloaded: {describe(error, url)}") from None
-    if not response.is_success:
-        raise Unavailable(f"{name} {version} cannot be downloaded: the registry answers HTTP {response.status_code}")
-    return response.content
-
-
-def _registry() -> str:
-    if named := os.environ.get("npm_config_registry") or os.environ.get("NPM_CONFIG_REGISTRY"):  # noqa: SIM112 - npm's name
-        return named
-    with suppress(OSError, RuntimeError):
-        if lines := _REGISTRY_LINE.findall((Path.home() / ".npmrc").read_text("utf-8-sig", errors="replace")):
-            return str(lines[-1])
-    return _PUBLIC_REGISTRY
+def download_package(name: str, version: str, folder: Path) -> Path:
+    """Put a package's archive into an empty folder, unchecked. Nothing of it is run. Raises Unavailable."""
+    if (npm := shutil.which("npm")) is None:
+        raise Unavailable(
+            f"npm, which would download {name} {version}, is not installed", fix="install Node.js with npm"
+        )
+    environment = child_environment()
+    environment["no_proxy"] = (
+        f"{environment.get('no_proxy') or environment.get('NO_PROXY', '')},127.0.0.1"  # it knows no ranges
+    )
+    for variable in CA_VARIABLES:  # Node reads none of them
+        if Path(authorities := environment.get(variable, "")).is_file():
+            environment.setdefault("NODE_EXTRA_CA_CERTS", authorities)
+    command = [npm, "pack", f"{name}@{version}", f"--pack-destination={folder}", *_OPTIONS.split()]
+    ended = subprocess.run(
+        command,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        errors="replace",
+        check=False,
+        env=environment,
+    )
+    archive = next(folder.glob("*.tgz"), None)
+    if ended.returncode or archive is None:
+        # Only its code: npm's sentences name the registry, and a node passes this on to its users.
+        code = next((line.split()[-1] for line in ended.stderr.splitlines() if " code " in line), "no archive")
+        fix = f"see what `npm pack --dry-run {name}@{version}` says"
+        raise Unavailable(f"npm cannot download {name} {version}: {code}", fix=fix)
+    return archive

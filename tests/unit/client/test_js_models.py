@@ -18,10 +18,10 @@ import {{ pictureTensor }} from "{MODELS.as_uri()}/pictures.js";
 import {{ packTensors }} from "{MODELS.as_uri()}/tensors.js";
 import {{ textReader }} from "{MODELS.as_uri()}/texts.js";
 
-for (const {{ rule, width, height, data, tokenizer, maxTokens, texts }} of JSON.parse(readFileSync(0, "utf8"))) {{
+for (const {{ rule, width, height, data, tokenizer, maxTokens, card, texts }} of JSON.parse(readFileSync(0, "utf8"))) {{
   try {{
     const tensors = rule ? {{ pixels: pictureTensor(rule, {{ width, height, data: Buffer.from(data, "hex") }}) }}
-      : (await textReader(tokenizer, maxTokens))(texts);
+      : (await textReader(tokenizer, maxTokens, card))(texts);
     console.log(Buffer.from(packTensors(tensors)).toString("hex"));
   }} catch (error) {{
     console.log(error.detail);
@@ -52,6 +52,8 @@ def test_pictures_are_scaled_and_cropped_as_by_pillow() -> None:
     cases = [  # the rule, the picture's shape, its size after scaling, and what is kept of that
         (square, (90, 131, 3), (46, 32), (9, 2, 37, 30)),
         (square, (21, 9), (32, 74), (2, 23, 30, 51)),
+        (square | {"squeeze": True}, (90, 131, 3), (32, 32), (2, 2, 30, 30)),
+        (square | {"crop": 29, "margin": "even"}, (90, 131, 3), (46, 32), (8, 2, 37, 31)),
         (whole, (60, 80, 3), (40, 30), (0, 0, 40, 30)),
         (whole, (200, 40, 3), (10, 50), (0, 0, 10, 50)),
     ]
@@ -87,3 +89,6 @@ def test_texts_become_the_same_tokens_and_are_cut_alike() -> None:
     tokenizer.normalizer, tokenizer.pre_tokenizer = normalizers.BertNormalizer(), pre_tokenizers.BertPreTokenizer()
     tokenizer.post_processor = processors.BertProcessing(("[SEP]", 3), ("[CLS]", 2))
     check_tokens(tokenizer, 12)
+    case = {"tokenizer": json.loads(tokenizer.to_str()), "maxTokens": 4, "texts": ["red", "red wagons"]}
+    [[ids, _]] = prepared([case | {"card": {"prompt": ", ", "truncation_side": "left"}}])
+    assert ids.tolist() == [[2, 7, 4, 3], [2, 5, 6, 3]]

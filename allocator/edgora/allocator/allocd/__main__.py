@@ -19,6 +19,7 @@ from typing import Any
 import uvicorn
 from fastapi import FastAPI
 
+from edgora.adapters.net.http_connections import HttpConnection
 from edgora.allocator.allocd.app import Metrics, create_app
 from edgora.allocator.allocd.engine import ProcessEngine
 from edgora.allocator.allocd.jobs import Jobs, Limits
@@ -127,7 +128,9 @@ async def _serve_until_signal(
     settings: argparse.Namespace, app: FastAPI, jobs: Jobs | None, *work: Coroutine[Any, Any, object]
 ) -> None:
     """Serve `app` and run the `work` coroutines until a signal arrives or one of them ends. Re-raises its exception."""
-    server = uvicorn.Server(uvicorn.Config(app, host=settings.host, port=settings.port, log_level="warning"))
+    server = uvicorn.Server(
+        uvicorn.Config(app, http=HttpConnection, host=settings.host, port=settings.port, log_level="warning")
+    )
     serving = asyncio.create_task(_listen(server))
     others = [asyncio.create_task(coroutine) for coroutine in (stop_on_signal().wait(), *work)]
     done, _ = await asyncio.wait((serving, *others), return_when=asyncio.FIRST_COMPLETED)

@@ -83,6 +83,7 @@ def faults(
     import uvicorn
 
     from edgora.adapters.faults.docker_faults import DockerFaults
+    from edgora.adapters.net.http_connections import HttpConnection
     from edgora.adapters.system_clock import SystemClock
     from edgora.board.app import parse_listen_address
     from edgora.board.faults import fault_service
@@ -95,6 +96,7 @@ def faults(
         injector = DockerFaults(socket, project, SystemClock())
         config = uvicorn.Config(
             fault_service(injector, name or ["127.0.0.1", "localhost"]),
+            http=HttpConnection,
             host=host,
             port=port,
             log_level="warning",

@@ -133,6 +133,9 @@ def embed(
     genesis_id: GenesisId = None,
     yes: Yes = False,
     as_json: Json = False,
+    prompt: Annotated[str | None, typer.Option(help="What stands before each text. Default: the model's.")] = None,
+    prompt_name: Annotated[str | None, typer.Option(help="One of the model's prompts, such as query.")] = None,
+    truncate: Annotated[bool, typer.Option(help="Cut a text that is too long and say so, or refuse it.")] = True,
 ) -> CommandResult:
     """Turn texts into vectors, for search and clustering. The model is downloaded at first use."""
     require_libraries()
@@ -147,12 +150,22 @@ def embed(
     lines = texts if file is None else _lines(file)
     with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
         limits = {"runtime": runtime and runtime.value, "max_cost": max_cost, "verify": verify}
-        vectors = edge.embed(lines or (), model=model, proof=proof, **limits)
+        vectors = edge.embed(
+            lines or (), model=model, proof=proof, prompt=prompt, prompt_name=prompt_name, truncate=truncate, **limits
+        )
     count, size = vectors.shape
-    document = {"texts": count, "size": size, "runtime": vectors.runtime, "cost_wei": str(vectors.cost)}
+    document = {
+        "texts": count,
+        "size": size,
+        "runtime": vectors.runtime,
+        "cost_wei": str(vectors.cost),
+        "truncated": vectors.truncated,
+    }
     summary = (
         f"{count:,} x {size} numbers, computed {_WHERE[vectors.runtime or 'sandbox']} for {format_money(vectors.cost)}"
     )
+    if cut := vectors.truncated:
+        summary += f" ({len(cut):,} too long and cut, first text {cut[0] + 1:,})"
     if out is not None:
         _save_vectors(vectors, out)
         return CommandResult({**document, "out": str(out)}, f"{summary}, in {out}")

@@ -188,7 +188,7 @@ def _compare(file: "ModelFile", arrays: "Arrays", ours: "Arrays", rows: list[tup
 @model_app.command("save")
 @cli_command(needs_extra="models")
 def model_save(source: Source, out: Annotated[Path, typer.Argument(metavar="FILE.onnx")]) -> CommandResult:
-    """Save a model as an ONNX file. ResNet, BERT and DETR are converted if their makers publish none.
+    """Save a model as an ONNX file. If its makers publish none, it is converted, or exported by torch.
 
     edgora model save microsoft/resnet-50 resnet50.onnx
     """

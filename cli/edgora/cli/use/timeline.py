@@ -12,7 +12,7 @@ __all__ = ["Timeline", "end_progress"]
 
 _KEPT_STAGES = frozenset(("trust", "resumed", "raised", "repeated", "lost", "stranded", "disputed", "interrupted"))
 """What bears on the user's money or trust. It stays on the screen."""
-_LOGGED_STAGES = frozenset(("task", "waiting", "cancelling", "exit"))
+_LOGGED_STAGES = frozenset(("task", "waiting", "installing", "cancelling", "exit"))
 """A log has these too: the id that cancels a task, and why nothing happens."""
 _COUNTING_STAGES = frozenset(("uploading", "running", "downloading"))
 _COUNTED_EVERY_S = 30

@@ -49,7 +49,7 @@ __all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdraw
 
 _PROBE_MS = 5_000
 _SUBMIT_PATIENCE_MS = 120_000
-_MAP_STAGES = frozenset(("trust", "runtime", "deposit", "waiting", "disputed", "uploading", "uploaded"))
+_MAP_STAGES = frozenset(("trust", "runtime", "installing", "deposit", "waiting", "disputed", "uploading", "uploaded"))
 """The progress that concerns a whole map. The steps of each of its tasks would bury that."""
 
 

@@ -1,5 +1,6 @@
 """Check numpy arrays against a model's inputs, and turn them into the tensors of a task and back."""
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -10,10 +11,11 @@ from edgora.client.models.graphs import TensorInfo
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.models import ELEMENT_TYPES, STRING, Tensor, pack_tensors, unpack_tensors
 
-__all__ = ["Arrays", "checked", "pack", "unpack"]
+__all__ = ["Arrays", "checked", "pack", "uneven_axis", "unpack"]
 
 Arrays = Mapping[str, NDArray[Any]]
 
+_NO_TEXT = re.compile(r"[\x00\ud800-\udfff]")
 _NUMBERS = {kind.name: number for number, kind in ELEMENT_TYPES.items()}
 
 
@@ -29,11 +31,10 @@ def checked(given: object, inputs: Sequence[TensorInfo]) -> Arrays:
         if name not in names:
             raise Refused(f"the model has no input {name!r}", field="inputs", fix=takes)
     arrays: dict[str, NDArray[Any]] = {}
-    lengths: dict[str, tuple[int, str]] = {}
     for info in inputs:
         if info.name in given:
             arrays[info.name] = _typed(given[info.name], info)
-            _check_shape(arrays[info.name].shape, info, lengths)
+            _check_shape(arrays[info.name].shape, info)
         elif not info.is_optional:
             raise Refused(f"the input {info.name!r} is missing", field="inputs", fix=takes)
     return arrays
@@ -49,12 +50,14 @@ def _typed(value: Any, info: TensorInfo) -> NDArray[Any]:
         ) from None
     if info.dtype == "str":
         array = np.asarray(value, object)
-        if all(isinstance(text, str) and "\0" not in text for text in array.flat):
+        if all(isinstance(text, str) and not _NO_TEXT.search(text) for text in array.flat):
             return array
         raise Refused(f"{info.name!r} is not all text, or has a NUL", field="inputs", fix=f"the model takes {info}")
     if isinstance(value, list | tuple | int | float) and array.dtype.kind in "biuf":
         with np.errstate(all="ignore"):
             converted = array.astype(info.dtype)
+        if (lost := array[np.isinf(converted) & np.isfinite(array)]).size:
+            raise Refused(f"{info.name!r} has {lost[0]}, which is too large for {info.dtype}", field="inputs")
         if converted.dtype.kind == "f" or np.array_equal(converted, array):
             return converted
     if array.dtype.name != info.dtype:
@@ -63,18 +66,23 @@ def _typed(value: Any, info: TensorInfo) -> NDArray[Any]:
     return array
 
 
-def _check_shape(shape: tuple[int, ...], info: TensorInfo, lengths: dict[str, tuple[int, str]]) -> None:
-    """`lengths` has the length of each named axis, and the input that gave it."""
+def _check_shape(shape: tuple[int, ...], info: TensorInfo) -> None:
     if info.shape is None:
         return
     pairs = list(zip(info.shape, shape, strict=False))
     if len(shape) != len(info.shape) or any(isinstance(axis, int) and axis != length for axis, length in pairs):
         fix = "for a batch of one, add an axis with array[None]" if len(shape) + 1 == len(info.shape) else None
         raise Refused(f"{info.name!r} has the shape {list(shape)}, and the model takes {info}", field="inputs", fix=fix)
-    for axis, length in pairs:
-        if isinstance(axis, str) and (first := lengths.setdefault(axis, (length, info.name)))[0] != length:
-            detail = f"the axis {axis!r} has the length {first[0]} in {first[1]!r}, and {length} in {info.name!r}"
-            raise Refused(detail, field="inputs", fix="give them the same")
+
+
+def uneven_axis(given: Mapping[str, Any], inputs: Sequence[TensorInfo]) -> str:
+    """Say which named axis has two lengths, if one has. Exporters reuse names, and onnxruntime allows it."""
+    lengths: dict[str, tuple[int, str]] = {}
+    for info in inputs:
+        for axis, length in zip(info.shape or (), getattr(given.get(info.name), "shape", ()), strict=False):
+            if isinstance(axis, str) and (first := lengths.setdefault(axis, (length, info.name)))[0] != length:
+                return f"{axis!r} has the length {first[0]} in {first[1]!r}, and {length} in {info.name!r}"
+    return ""
 
 
 def pack(arrays: Arrays) -> bytes:
@@ -83,7 +91,7 @@ def pack(arrays: Arrays) -> bytes:
 
 def _tensor(name: str, array: NDArray[Any]) -> Tensor:
     if array.dtype.kind == "O":
-        return Tensor(name, STRING, array.shape, "".join(f"{text}\0" for text in array.flat).encode(errors="replace"))
+        return Tensor(name, STRING, array.shape, "".join(f"{text}\0" for text in array.flat).encode())
     data = array.astype(array.dtype.newbyteorder("<"), copy=False).tobytes()
     return Tensor(name, _NUMBERS[array.dtype.name], array.shape, data)
 

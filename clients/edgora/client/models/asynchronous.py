@@ -8,6 +8,7 @@ from edgora.client.models.blocking import ModelBase
 from edgora.client.models.calls import Caller
 from edgora.client.models.operations import Models
 from edgora.client.models.results import Outputs
+from edgora.client.models.work import Batching
 
 __all__ = ["AsyncModel"]
 
@@ -28,7 +29,7 @@ class AsyncModel(ModelBase):
         items: Iterable[Mapping[str, Any]] | AsyncIterable[Mapping[str, Any]],
         outputs: Sequence[str] = (),
         *,
-        batches: bool = True,
+        batches: Batching = True,
         **options: Any,
     ) -> AsyncMap[Outputs]:
         """Like `Model.map`, for `async for`."""

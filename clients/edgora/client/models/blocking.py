@@ -10,7 +10,7 @@ from edgora.client.models.calls import Caller
 from edgora.client.models.graphs import TensorInfo
 from edgora.client.models.operations import Models
 from edgora.client.models.results import Outputs, Where
-from edgora.client.models.work import ModelWork
+from edgora.client.models.work import Batching, ModelWork
 from edgora.wire.errors import Refused
 
 __all__ = ["Model", "ModelBase"]
@@ -36,6 +36,10 @@ class ModelBase:
     def runtime(self) -> Where | None:
         """Where its latest task went: "native" or "sandbox". None before the first."""
         return self._caller.used
+
+    def has_changed(self) -> bool:
+        """Whether its files were saved anew since it was opened. Open it again to run the new ones."""
+        return self._caller.has_changed()
 
     def channel_work(self, options: Mapping[str, Any]) -> tuple[Work, int | str | None]:
         for name in sorted(options.keys() - {"outputs"}):
@@ -67,11 +71,16 @@ class Model(ModelBase):
         return to_its_end(self._models.run(self._caller, inputs, outputs))
 
     def map(
-        self, items: Iterable[Mapping[str, Any]], outputs: Sequence[str] = (), *, batches: bool = True, **options: Any
+        self,
+        items: Iterable[Mapping[str, Any]],
+        outputs: Sequence[str] = (),
+        *,
+        batches: Batching = True,
+        **options: Any,
     ) -> Map[Outputs]:
         """Like `run` for each item, in batches and on many servers at once.
 
-        batches: With False, each item is a task of its own.
+        batches: With False, each item is a task of its own. "join" says that the first axis is a batch, where the graph does not show it.
         options: `ordered`, `return_exceptions`, `max_cost`, `progress` and `proof`, as for `Client.map`.
         """
         return self._models.map(self._caller, items, outputs, options, batches=batches)

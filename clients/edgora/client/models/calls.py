@@ -13,14 +13,14 @@ from edgora.client.files import LocalFile
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import Trust, hex0x
 from edgora.client.limits import refuse_unknown
-from edgora.client.models.arrays import Arrays, checked, pack, unpack
+from edgora.client.models.arrays import Arrays, checked, pack, uneven_axis, unpack
 from edgora.client.models.graphs import ModelFile
 from edgora.client.models.limits import FirstOffer, first_offer
 from edgora.client.models.results import ModelSource, Outputs, Where, where_of
-from edgora.client.models.sources import ShowsDownload, locate
+from edgora.client.models.sources import ShowsDownload, locate, version_of
 from edgora.client.network.steps import Flow, Tell
-from edgora.client.programs.history import Entries, Known, known_needs
-from edgora.client.programs.ladder import Needs
+from edgora.client.programs.history import Entries, Known, known_needs, largest_output
+from edgora.client.programs.ladder import LONG_OUTPUT, Needs
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import AnyPath, Program
 from edgora.client.programs.results import Result
@@ -34,6 +34,7 @@ __all__ = ["Caller", "ModelProgram"]
 
 _INLINE_BYTES = MAX_INPUT // 2
 """Tensors serve one task, so they travel with it. As a file they would take more requests."""
+_SIZED_BY_VALUES = frozenset(("Compress", "If", "Loop", "NonMaxSuppression", "NonZero", "Unique"))
 _FRAME_BYTES = 4096
 """The names and shapes in an output."""
 
@@ -45,6 +46,12 @@ class ModelProgram(Program):
         self, file: ModelFile, model_class: ModelClass | None, *, public: bool, limits: Mapping[str, Any]
     ) -> None:
         self._file, self._class = file, model_class
+        open_axes = {axis for info in file.outputs for axis in info.shape or () if not isinstance(axis, int)}
+        given_axes = {axis for info in file.inputs for axis in info.shape or () if axis is not None}
+        self._output_varies = (bool(open_axes - given_axes) and not file.takes_batches) or any(
+            name in _SIZED_BY_VALUES for _, name in file.operators
+        )
+        """Whether the length of an output may depend on the inputs' values."""
         # One name for all, so that copies of a public model share an upload and a snapshot.
         name = "model.onnx" if "model.onnx" not in file.weights else "graph.onnx"
         paths = {} if model_class else {name: file.path, **file.weights}
@@ -86,11 +93,20 @@ class ModelProgram(Program):
         return Needs(tariff.fuel.at(shapes), tariff.memory.at(shapes), tariff.output.at(shapes) + _FRAME_BYTES, 0)
 
     def known_needs(self, journal: Entries) -> Known | None:
-        """Runs of a model on inputs of equal shapes need about the same, whatever the values."""
-        if self._needs is not None:
-            return Known(self._needs, ended=True, same_input=True)
+        """Runs on inputs of equal shapes need about the same."""
         known = known_needs(journal, self.lineage, "")
-        return known and known._replace(same_input=True)
+        if self._needs is not None:
+            known = Known(self._needs, ended=True, same_input=True)
+        if known is None:
+            return None
+        output = self.output_limit(known.needs.output_bytes, largest_output(journal, self.lineage))
+        return Known(known.needs._replace(output_bytes=output), known.ended, same_input=True)
+
+    def output_limit(self, expected: int, seen: int) -> int:
+        """Spare output is free, and an attempt that lacks it is paid. But a deadline counts the time to send it."""
+        if not self._output_varies:
+            return max(expected, seen)
+        return max(expected, 2 * seen, LONG_OUTPUT if self.patience_ms is None else 0)
 
     def fingerprint(self) -> str:
         return sha256(f"{self.runtime} {super().fingerprint()}".encode()).hexdigest()
@@ -113,6 +129,7 @@ class Caller:
                 f"there is no runtime {runtime!r} for models", field="runtime", fix='name "native" or "sandbox"'
             )
         refuse_unknown(limits, "a model")
+        self._source, self._version = source, version_of(source)
         path, self.name, is_published = locate(source, progress)
         self.file = ModelFile(path)
         for fault in self.file.faults():
@@ -122,6 +139,9 @@ class Caller:
         """The runtime of the latest task."""
         self._programs: dict[ModelClass | None, ModelProgram] = {}
         self._program(None)  # raises Refused for a wrong limit, and notes the version of the files that was read
+
+    def has_changed(self) -> bool:
+        return self.file.has_changed() or version_of(self._source) != self._version
 
     def _program(self, model_class: ModelClass | None) -> ModelProgram:
         if model_class not in self._programs:
@@ -144,23 +164,27 @@ class Caller:
                 raise Refused(f"the model has no output {name!r}", field="outputs", fix=f"it has {', '.join(names)}")
         return wanted
 
-    def defaulted(self, inputs: object) -> Refused | None:
-        """Return the refusal of a native class for inputs that replace a default value of the model."""
+    def native_refusal(self, inputs: object) -> Refused | None:
+        """Return the refusal of a native class for inputs that its tariff was not made for."""
         for info in self.file.inputs:
             if info.is_optional and isinstance(inputs, Mapping) and info.name in inputs:
                 detail = f"natively, {info.name!r} always has its default value"
                 return Refused(detail, field="inputs", fix='leave it out, or give runtime="sandbox"')
+        if isinstance(inputs, Mapping) and (uneven := uneven_axis(inputs, self.file.inputs)):
+            return Refused(
+                f"natively, axes of one name have one length; {uneven}", field="inputs", fix='give runtime="sandbox"'
+            )
         return None
 
     def choose(self, session: Session, inputs: object) -> Flow[ModelProgram]:
         """Return the program for the best runtime that the servers have for these inputs, and say which that is."""
-        defaulted = self.defaulted(inputs)
-        if defaulted and self.wanted == "native":
-            raise defaulted
+        refusal = self.native_refusal(inputs)
+        if refusal and self.wanted == "native":
+            raise refusal
         platform = yield from get_listing(session, CACHE_TTL_MS)
         counted = [(runtime.name, runtime.engine) for runtime in platform.info.runtimes if is_class(runtime.name)]
         chosen = None
-        if counted and self.wanted != "sandbox" and not defaulted:
+        if counted and self.wanted != "sandbox" and not refusal:
             live = [seller.terms for seller in advertisers(platform.servers) if seller.server.live]
             found = classes_of((yield from in_thread(lambda: self.file.digest)), counted)
             sizes = {one: sum(terms.engine(one.runtime) == one.engine for terms in live) for one in found}
@@ -171,7 +195,7 @@ class Caller:
         program = self._program(chosen)
         if (where := where_of(program.runtime)) != self.used:
             self.used = where
-            why = "" if self.wanted or defaulted else ": too few servers have it installed"
+            why = "" if self.wanted or refusal else ": too few servers have it installed"
             yield Tell("runtime", f"{self.name} runs natively" if chosen else f"{self.name} runs in the sandbox{why}")
         return program
 
@@ -182,7 +206,7 @@ class Caller:
             try:
                 agreed = yield from plan(session, program)
             except (NoRuntime, NoLiveRuntime):
-                if is_last:
+                if is_last or program.runtime == ONNX:
                     raise
                 session.clear_cache()  # the class may have lost its servers since they were listed
             else:

@@ -13,7 +13,7 @@ A box is left, top, right and bottom, as fractions of the picture. Each object h
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Final, Literal, NamedTuple
+from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -33,6 +33,7 @@ __all__ = [
     "cached_folder",
     "folder_for",
     "is_whole",
+    "purpose_of",
     "read_card",
 ]
 
@@ -42,8 +43,10 @@ _Side = Annotated[int, msgspec.Meta(ge=1, le=4096)]
 CARD: Final = "card.json"
 GRAPH: Final = "model.onnx"
 TOKENIZER: Final = "tokenizer.json"
-_EDITION: Final = 1
+_EDITION: Final = 2
 """Raise it when a conversion gives other bytes or another card, so that caches are made anew."""
+_DEFAULTS_EDITION: Final = 1
+"""The same for the default models, which a machine without a network could not make anew."""
 
 
 class Default(NamedTuple):
@@ -62,7 +65,7 @@ DEFAULTS: Final[Mapping[str, Default]] = {
 }
 
 
-class Picture(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
+class Picture(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """Scale a picture so that its shorter side is `shorter`, or less if its longer side would exceed `longer`."""
 
     shorter: _Side
@@ -70,6 +73,10 @@ class Picture(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=T
     crop: _Side | None = None
     """Then keep only a square of this side, from the middle."""
     resample: Literal["bilinear", "bicubic"] = "bilinear"
+    squeeze: bool = False
+    """Scale both sides to `shorter`, whatever the proportions."""
+    margin: Literal["down", "even"] = "down"
+    """How half a pixel before the crop is rounded: down as in transformers, or to an even number as in timm."""
 
 
 class Card(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -82,6 +89,21 @@ class Card(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True
     labels: list[str] = []
     max_tokens: Annotated[int, msgspec.Meta(ge=0)] = 0
     """Longer texts are cut."""
+    truncation_side: Literal["left", "right"] = "right"
+    prompt: str = ""
+    """It stands before each text, unless the user gives another."""
+    prompts: dict[str, str] = {}
+    """Those that the user can name."""
+    include_prompt: bool = True
+    """False for a model that leaves a prompt's tokens out of the vector. It can be used only without one."""
+
+
+def purpose_of(config: Mapping[str, Any]) -> Purpose:
+    """Return which ready model the config.json of transformers or timm can become, if any."""
+    architectures = str(config.get("architectures"))
+    if "pretrained_cfg" in config or "ForImageClassification" in architectures:
+        return "classify"
+    return "detect" if "ForObjectDetection" in architectures else "embed"
 
 
 def read_card(folder: Path) -> Card:
@@ -106,7 +128,8 @@ def cache_folder() -> Path:
 
 def folder_for(name: str, revision: str) -> Path:
     """Return the place in the cache for one revision of a model."""
-    return cache_folder() / f"{name.replace('/', '--')}--{revision[:16]}--{_EDITION}"
+    edition = _DEFAULTS_EDITION if any((name, revision) == one[:2] for one in DEFAULTS.values()) else _EDITION
+    return cache_folder() / f"{name.replace('/', '--')}--{revision[:16]}--{edition}"
 
 
 def cached_folder(task: str) -> Path | None:

@@ -1,8 +1,10 @@
 """Read an ONNX file: what it takes and gives, which files it needs, and whether the servers have its operators."""
 
+import mmap
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property
 from hashlib import file_digest, sha256
 from itertools import chain
@@ -14,6 +16,7 @@ from google.protobuf.message import DecodeError
 
 from edgora.client.files import LocalFile
 from edgora.client.models.element_types import lacked_kernels
+from edgora.client.models.rows import QUANTISING, follow_rows
 from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.classes import model_digest
@@ -21,7 +24,7 @@ from edgora.wire.tasks.models import ELEMENT_TYPES
 from edgora.wire.tasks.operators import IR_VERSION, LAST_OPSET, OPERATORS, OPSETS
 from edgora.wire.tasks.runtimes import ONNX, RUNTIMES
 
-__all__ = ["ModelFile", "TensorInfo", "external_files"]
+__all__ = ["ModelFile", "TensorInfo", "external_files", "without_zipmap"]
 
 _BATCH = re.compile(r".*batch.*|n|b", re.IGNORECASE)
 """How exporters name the axis along which items do not affect each other."""
@@ -43,7 +46,7 @@ class TensorInfo(NamedTuple):
     dtype: str
     """As numpy calls it."""
     shape: tuple[int | str | None, ...] | None
-    """An axis has a length; or a name, and the same length wherever that stands; or None. None if the rank is open."""
+    """An axis has a length; or a name, or None, for any length. None if the rank is open."""
     is_optional: bool = False
 
     def __str__(self) -> str:
@@ -65,6 +68,8 @@ class ModelFile:
             location: _external_path(path, location, size) for location, size in _external_sizes(path, model).items()
         }
         """The files of external weights, by the names that the model gives them, in order."""
+        self._weight_versions = list(map(_version, self.weights.values()))
+        _check_checksums(path, model)
         self.size = len(content) + sum(file.stat().st_size for file in self.weights.values())
         self.ir_version = model.ir_version
         defaults = {tensor.name for tensor in graph.initializer}
@@ -79,21 +84,31 @@ class ModelFile:
         domains = {domain for domain, _ in self.operators}
         opsets = {_domain(opset.domain): opset.version for opset in model.opset_import}
         self.opsets = {domain: version for domain, version in opsets.items() if domain in domains}
+        self._rows = "mixed" if any(name in QUANTISING for _, name in self.operators) else follow_rows(graph)
         self._lacked = sorted(set(lacked_kernels(graph, min(max(self.opsets.get("", 0), 0), OPSETS[""]))))
 
     @cached_property
     def digest(self) -> bytes:
         """What names the model in a class."""
-        return model_digest(self._graph_sha256, map(_sha256, self.weights.values()))
+        return model_digest(self._graph_sha256, map(_digest, self.weights.values()))
 
     @property
     def takes_batches(self) -> bool:
         """Whether items may be joined along the first axis."""
         firsts = {(info.shape or (None,))[0] for info in (*self.inputs, *self.outputs) if not info.is_optional}
+        if self._rows != "unknown":
+            return self._rows == "apart" and not any(isinstance(axis, int) for axis in firsts)
         return len(firsts) == 1 and isinstance(axis := firsts.pop(), str) and bool(_BATCH.fullmatch(axis))
 
+    @property
+    def mixes_rows(self) -> bool:
+        """Whether its operators show that an item's result depends on the rest of its batch."""
+        return self._rows == "mixed"
+
     def has_changed(self) -> bool:
-        return _version(self.path) != self._version
+        return (
+            _version(self.path) != self._version or list(map(_version, self.weights.values())) != self._weight_versions
+        )
 
     def faults(self) -> list[Refused]:
         """Return each reason why no server could run the model."""
@@ -121,13 +136,44 @@ class ModelFile:
         for info in (*self.inputs, *self.outputs):
             if info.dtype not in kinds:
                 detail = f"{info.name!r} of {self.path.name} is of type {info.dtype}, which cannot be sent"
-                faults.append(Refused(detail, field="model", fix=f"export it with tensors of {', '.join(kinds)}"))
+                has_zipmap = ("ai.onnx.ml", "ZipMap") in self.operators
+                how = "options={'zipmap': False}" if has_zipmap else f"tensors of {', '.join(kinds)}"
+                faults.append(Refused(detail, field="model", fix=f"export it with {how}"))
         return faults
 
 
 def external_files(path: Path) -> Sequence[str]:
     """Return the names of a model's external weights, which need not be there. Raises Refused."""
     return list(_external_sizes(path, _parse(path, read_file(path, RUNTIMES[ONNX].file_bytes, "model"))))
+
+
+def without_zipmap(path: Path) -> bytes | None:
+    """Return a classifier of skl2onnx with its probabilities as an array, as `zipmap=False` gives them. None for other files.
+
+    The output takes the array's name, so that code which expects dicts by label fails, and reads no wrong column.
+    """
+    may_have_it = False
+    with (
+        suppress(OSError, ValueError),
+        path.open("rb") as file,
+        mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as view,
+    ):
+        may_have_it = view.find(b"ZipMap") >= 0
+    if not may_have_it:
+        return None
+    model = _parse(path, read_file(path, RUNTIMES[ONNX].file_bytes, "model"))
+    graph, outputs = model.graph, {value.name: value for value in model.graph.output}
+    last = outputs.keys() - {name for node in graph.node for name in node.input}
+    zips = [node for node in graph.node if node.op_type == "ZipMap" and len(node.input) == len(node.output) == 1]
+    if not zips or any(n.output[0] not in last or n.input[0] in outputs for n in zips) or _external_places(model):
+        return None
+    for node in zips:
+        shape = [None, sum(len(labels.ints) + len(labels.strings) for labels in node.attribute)]
+        outputs[node.output[0]].CopyFrom(
+            onnx.helper.make_tensor_value_info(node.input[0], onnx.TensorProto.FLOAT, shape)
+        )
+        graph.node.remove(node)
+    return model.SerializeToString(deterministic=True)
 
 
 def _version(path: Path) -> bytes | None:
@@ -190,24 +236,41 @@ def _subgraphs(node: onnx.NodeProto) -> Iterable[onnx.GraphProto]:
     return (graph for attribute in node.attribute for graph in (attribute.g, *attribute.graphs))
 
 
-def _external_sizes(path: Path, model: onnx.ModelProto) -> dict[str, int]:
-    """Return the least size of each file of external weights, in the order of their names."""
+def _external_places(model: onnx.ModelProto) -> list[dict[str, str]]:
     nodes = list(_all_nodes(model))
     graphs = (model.graph, *(graph for node in nodes for graph in _subgraphs(node)))
+    attributes = [attribute for node in nodes for attribute in node.attribute]
+    sparse = chain(
+        (tensor for graph in graphs for tensor in graph.sparse_initializer),
+        (tensor for attribute in attributes for tensor in (attribute.sparse_tensor, *attribute.sparse_tensors)),
+    )
     tensors = chain(
         (tensor for graph in graphs for tensor in graph.initializer),
-        (tensor for node in nodes for attribute in node.attribute for tensor in (attribute.t, *attribute.tensors)),
+        (tensor for attribute in attributes for tensor in (attribute.t, *attribute.tensors)),
+        (part for tensor in sparse for part in (tensor.values, tensor.indices)),
     )
+    external = (tensor for tensor in tensors if tensor.data_location == onnx.TensorProto.EXTERNAL)
+    return [{entry.key: entry.value for entry in tensor.external_data} for tensor in external]
+
+
+def _external_sizes(path: Path, model: onnx.ModelProto) -> dict[str, int]:
+    """Return the least size of each file of external weights, in the order of their names."""
     sizes: dict[str, int] = {}
-    for tensor in tensors:
-        if tensor.data_location == onnx.TensorProto.EXTERNAL:
-            place = {entry.key: entry.value for entry in tensor.external_data}
-            name = PurePosixPath(place.get("location", ""))
-            if name.is_absolute() or ".." in name.parts or not name.parts or "\0" in str(name):
-                raise _outside(path, str(name))
-            end = sum(int(place[key]) for key in ("offset", "length") if place.get(key, "").isdecimal())
-            sizes[str(name)] = max(end, sizes.get(str(name), 0))
+    for place in _external_places(model):
+        name = PurePosixPath(place.get("location", ""))
+        if name.is_absolute() or ".." in name.parts or not name.parts or "\0" in str(name):
+            raise _outside(path, str(name))
+        end = sum(int(place[key]) for key in ("offset", "length") if place.get(key, "").isdecimal())
+        sizes[str(name)] = max(end, sizes.get(str(name), 0))
     return dict(sorted(sizes.items()))
+
+
+def _check_checksums(path: Path, model: onnx.ModelProto) -> None:
+    """By ONNX's standard, a checksum is the SHA-1 of the whole file."""
+    for name, stated in {(one["location"], one["checksum"]) for one in _external_places(model) if one.get("checksum")}:
+        if _digest(path.parent / name, "sha1").hex() != stated.lower():
+            detail = f"{path.parent / name} does not have the checksum {stated:.40} that {path.name} states"
+            raise Refused(detail, field="model", fix="copy or download both again")
 
 
 def _external_path(model: Path, location: str, size: int) -> Path:
@@ -215,13 +278,21 @@ def _external_path(model: Path, location: str, size: int) -> Path:
     if not path.is_file():
         detail = f"{model.name} keeps its weights in {location}, and {path} is missing"
         raise Refused(detail, field="model", fix="copy it beside the model")
-    # In the cache of Hugging Face, the model and its weights are both links into one other folder.
-    if not any(path.resolve().is_relative_to(folder) for folder in (model.parent.resolve(), model.resolve().parent)):
+    if not any(map(path.resolve().is_relative_to, _own_folders(model))):
         raise _outside(model, location)
     if (has := path.stat().st_size) < size:
         detail = f"{path} has {has:,} bytes, and {model.name} needs {size:,}"
         raise Refused(detail, field="model", fix="copy or download it again")
     return path
+
+
+def _own_folders(model: Path) -> Iterator[Path]:
+    """In the cache of Hugging Face each file is a link, to the blobs of its repository or to those of the whole cache."""
+    yield (folder := model.parent.resolve())
+    yield model.resolve().parent
+    for parent in folder.parents:
+        if parent.name == "snapshots" and parent.parent.name.startswith("models--"):
+            yield from (parent.parent / "blobs", parent.parent.parent / "blobs")
 
 
 def _outside(model: Path, location: str) -> Refused:
@@ -230,9 +301,9 @@ def _outside(model: Path, location: str) -> Refused:
     return Refused(detail, field="model", fix="save the model with its weights beside it")
 
 
-def _sha256(path: Path) -> bytes:
+def _digest(path: Path, algorithm: str = "sha256") -> bytes:
     try:
         with path.open("rb") as file:
-            return file_digest(file, "sha256").digest()
+            return file_digest(file, algorithm).digest()
     except OSError as error:
         raise Refused(f"{path}: {error.strerror}", field="model") from None

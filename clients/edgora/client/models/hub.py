@@ -3,18 +3,21 @@
 import os
 import re
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from difflib import get_close_matches
 from functools import cached_property
+from hashlib import sha256
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
+from uuid import uuid4
 
 import httpx2
 import huggingface_hub
+import msgspec
 from huggingface_hub import constants, errors
-from huggingface_hub.utils._http import hf_request_event_hook  # a client of one's own needs it for the offline mode
 from huggingface_hub.utils.tqdm import tqdm
 
-from edgora.client.models.cards import DEFAULTS
+from edgora.client.models.cards import DEFAULTS, cache_folder
 from edgora.outbound.clients import describe, http_client
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
@@ -50,6 +53,12 @@ def _bar_class(progress: bool | Callable[[int, int], None]) -> type[tqdm]:
     return Bar
 
 
+class _Listing(NamedTuple):
+    commit: str
+    files: frozenset[str]
+    licence: str
+
+
 class Repository:
     """One commit of a model. Every method raises Refused or Unavailable."""
 
@@ -58,48 +67,68 @@ class Repository:
         self.name, _, revision = source.partition("@")
         self._revision = revision or _PINNED.get(self.name, "main")
         self._bar = _bar_class(progress)
+        self._is_listed_whole = True
         huggingface_hub.set_client_factory(_new_client)
 
     @property
     def commit(self) -> str:
-        return self._listing[0]
+        return self._listing.commit
 
     @property
     def files(self) -> frozenset[str]:
-        return self._listing[1]
+        return self._listing.files
 
     @property
     def licence(self) -> str:
-        return self._listing[2]
+        return self._listing.licence
 
     def path(self, file: str) -> Path:
         """Return a file's path in the cache, after downloading it if it is not there."""
         commit = self.commit
+        if file not in self.files and self._is_listed_whole:
+            fix = f"the nearest that it has: {', '.join(get_close_matches(file, self.files, 5, 0))}"
+            raise NotFound(f"{self.name} has no file {file}", field="model", fix=fix)
         with self._explained(f"{file} of {self.name}"):
             return Path(huggingface_hub.hf_hub_download(self.name, file, revision=commit, tqdm_class=self._bar))
 
     @cached_property
-    def _listing(self) -> tuple[str, frozenset[str], str]:
+    def _listing(self) -> _Listing:
+        """Without a network, a revision means what it last meant with one. A commit never changes, so it is asked once."""
+        noted = None
+        with suppress(OSError, msgspec.DecodeError):
+            noted = msgspec.json.decode(self._note_path(self._revision).read_bytes(), type=_Listing)
+        if noted is not None and noted.commit == self._revision:
+            return noted
         try:
             with self._explained(self.name if self._revision == "main" else f"{self.name}@{self._revision}"):
                 info = huggingface_hub.model_info(self.name, revision=self._revision, timeout=_TIMEOUT_S)
-        except Unavailable:
-            if (folder := self._downloaded()) is None:
-                raise
-            files = (path.relative_to(folder).as_posix() for path in folder.rglob("*") if path.is_file())
-            return folder.name, frozenset(files), ""
+        except Unavailable as error:
+            return noted or self._downloaded(error)
         licence = info.card_data.get("license") if info.card_data else None
-        return info.sha or self._revision, frozenset(file.rfilename for file in info.siblings or ()), licence or ""
+        files = frozenset(file.rfilename for file in info.siblings or ())
+        listing = _Listing(info.sha or self._revision, files, str(licence or ""))
+        with suppress(OSError):  # a cache that is read-only still serves with a network
+            for path in map(self._note_path, {self._revision, listing.commit}):
+                path.parent.mkdir(parents=True, exist_ok=True)
+                (part := path.with_name(uuid4().hex)).write_bytes(msgspec.json.encode(listing))
+                part.replace(path)
+        return listing
 
-    def _downloaded(self) -> Path | None:
-        """Return the cache's folder for this revision, which has what was needed of it before."""
+    def _note_path(self, revision: str) -> Path:
+        return cache_folder() / ".revisions" / sha256(f"{self.name}@{revision}".encode()).hexdigest()
+
+    def _downloaded(self, error: Unavailable) -> _Listing:
+        """Return what another program has left of this revision in the cache of Hugging Face."""
+        self._is_listed_whole = False
         for repository in huggingface_hub.scan_cache_dir().repos if Path(constants.HF_HUB_CACHE).is_dir() else ():
-            if repository.repo_id == self.name and repository.repo_type == "model":
-                revisions = sorted(repository.revisions, key=lambda revision: -revision.last_modified)
-                for revision in revisions:
-                    if self._revision in {"main", revision.commit_hash, *revision.refs}:
-                        return revision.snapshot_path
-        return None
+            if repository.repo_id == self.name and repository.repo_type == "model" and repository.revisions:
+                for one in repository.revisions:
+                    if self._revision in {one.commit_hash, *one.refs}:
+                        files = (file.file_path.relative_to(one.snapshot_path).as_posix() for file in one.files)
+                        return _Listing(one.commit_hash, frozenset(files), "")
+                names = ", ".join(sorted(f"{self.name}@{one.commit_hash}" for one in repository.revisions))
+                raise Unavailable(error.detail, field="model", fix=f"name a commit that this machine has: {names}")
+        raise error
 
     @contextmanager
     def _explained(self, what: str) -> Iterator[None]:
@@ -112,6 +141,9 @@ class Repository:
         except (errors.LocalEntryNotFoundError, errors.OfflineModeIsEnabled, httpx2.TransportError) as error:
             why = describe(error if isinstance(error, httpx2.HTTPError) else error.__cause__ or error)
             raise Unavailable(f"{what} cannot be downloaded: {why}", field="model", fix=offline_fix) from None
+        except errors.RevisionNotFoundError:
+            fix = "name one of its branches, tags or commits after the @, or none"
+            raise NotFound(f"{self.name} has no revision {self._revision!r}", field="model", fix=fix) from None
         except errors.HfHubHTTPError as error:
             status = error.response.status_code
             if status in {401, 403, 404}:
@@ -123,6 +155,11 @@ class Repository:
             raise Unavailable(f"{what} cannot be stored: {error}", field="model", fix="see HF_HOME") from None
 
 
+def _refuse_offline(_request: httpx2.Request) -> None:
+    if huggingface_hub.is_offline_mode():
+        raise errors.OfflineModeIsEnabled("HF_HUB_OFFLINE is set")
+
+
 def _new_client() -> httpx2.Client:
-    hooks = {"request": [hf_request_event_hook]}
+    hooks = {"request": [_refuse_offline]}
     return http_client(max_reply_bytes=None, follow_redirects=True, timeout=None, event_hooks=hooks)

@@ -14,7 +14,7 @@ from edgora.client.models.calls import Caller
 from edgora.client.models.cards import Purpose
 from edgora.client.models.ready import Ready, Shelf, Vectors, check_threshold, check_top
 from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo
-from edgora.client.models.work import ModelWork
+from edgora.client.models.work import Batching, ModelWork
 from edgora.client.network.steps import Flow
 from edgora.wire.errors import Refused
 
@@ -55,7 +55,9 @@ class Models(Generic[MapT]):
             program, agreed = await edge.perform(caller.prepare(edge.session, *caller.check(inputs, outputs)))
             return caller.read(await edge.outcome(edge.client.run(program, agreed)), edge.session.known()[0])
 
-    def map(self, caller: Caller, items: object, outputs: Sequence[str], options: _Options, *, batches: bool) -> MapT:
+    def map(
+        self, caller: Caller, items: object, outputs: Sequence[str], options: _Options, *, batches: Batching
+    ) -> MapT:
         with fix_shown():
             for name in sorted(options.keys() - {"ordered", "return_exceptions", "max_cost", "progress", "proof"}):
                 fix = "give limits to `edge.model`"
@@ -87,9 +89,10 @@ class Models(Generic[MapT]):
     async def embed(self, texts: str | Iterable[str], source: ModelSource | None, options: _Options) -> Vectors:
         own = dict(options)
         progress, proof = own.get("progress"), own.pop("proof", None)
+        reading = {name: own.pop(name, None) for name in ("prompt", "prompt_name", "truncate")}
         with fix_shown():
             ready = await self._ready("embed", source, own | {"progress": False if callable(progress) else progress})
-            batches = await self._read(partial(ready.batches, texts))
+            batches = await self._read(partial(ready.batches, texts, **reading))
         if (near := own.get("channel")) is not None:
             if proof is not None:
                 raise Refused("texts that go through a channel have its proof", field="proof", fix="use its proof()")

@@ -1,6 +1,7 @@
 """From photos and texts to the inputs of a ready model, and from its outputs to labels, boxes and vectors."""
 
 import os
+import warnings
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from io import BytesIO
 from typing import Any
@@ -12,9 +13,10 @@ from tokenizers import Tokenizer
 
 from edgora.client.models.arrays import Arrays
 from edgora.client.models.calls import Caller
-from edgora.client.models.cards import DEFAULTS, GRAPH, TOKENIZER, Picture, Purpose, cached_folder, read_card
+from edgora.client.models.cards import DEFAULTS, GRAPH, TOKENIZER, Purpose, cached_folder, read_card
+from edgora.client.models.fitting import fitted
 from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo, Where
-from edgora.client.models.sources import ready_folder
+from edgora.client.models.sources import ready_folder, version_of
 from edgora.kernels.images import MAX_TILED_SAMPLES, Raster
 from edgora.user_files import read_file
 from edgora.wire.errors import Refused
@@ -39,6 +41,8 @@ class Vectors(np.ndarray[Any, np.dtype[np.float32]]):
     """In wei, without settlement fees."""
     tokens: int = 0
     """Of all texts, as far as the model read them."""
+    truncated: tuple[int, ...] = ()
+    """The numbers of the texts that were longer than the model reads."""
 
     def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False, /) -> Any:
         return array[()] if return_scalar else array.view(np.ndarray)
@@ -51,6 +55,7 @@ class Ready:
     """A ready model. Every method raises Refused."""
 
     def __init__(self, task: Purpose, source: ModelSource | None, options: Mapping[str, Any]) -> None:
+        self._source, self._version = source, source and version_of(source)
         folder = ready_folder(DEFAULTS[task].name if source is None else source, progress=options.get("progress"))
         self._folder, self.card = folder, read_card(folder)
         if self.card.task != task:
@@ -66,16 +71,17 @@ class Ready:
             except Exception as error:  # tokenizers raises nothing more specific
                 raise Refused(f"{folder / TOKENIZER}: {error}", field="model") from None
             self._tokenizer.no_padding()
-            self._tokenizer.enable_truncation(self.card.max_tokens)
+            self._tokenizer.enable_truncation(self.card.max_tokens, direction=self.card.truncation_side)
 
     def has_changed(self) -> bool:
-        return self.caller.file.has_changed() or read_card(self._folder) != self.card
+        is_saved_anew = self._version != (self._source and version_of(self._source))
+        return is_saved_anew or self.caller.file.has_changed() or read_card(self._folder) != self.card
 
     def pixels(self, photo: Photo) -> tuple[Arrays, tuple[int, int]]:
         """Return the model's input, and the photo's width and height."""
         assert self.card.picture is not None
         image = open_photo(photo)
-        return {"pixels": np.asarray(_fitted(image, self.card.picture))[None]}, image.size
+        return {"pixels": np.asarray(fitted(image, self.card.picture))[None]}, image.size
 
     def labels(self, outputs: Outputs, top: int) -> Found[Label]:
         scores = outputs["scores"][0]
@@ -91,20 +97,56 @@ class Ready:
         )
         return Found(found, outputs)
 
-    def batches(self, texts: str | Iterable[str]) -> "Batches":
-        if isinstance(texts, bytes | os.PathLike) or not isinstance(texts, Iterable):
+    def batches(
+        self,
+        texts: str | Iterable[str],
+        *,
+        prompt: str | None = None,
+        prompt_name: str | None = None,
+        truncate: bool | None = None,
+    ) -> "Batches":
+        """See `Client.embed`."""
+        if truncate not in (None, True, False):
+            raise Refused(f"truncate is {truncate!r}", field="truncate", fix="give True or False")
+        if isinstance(texts, bytes | os.PathLike | Mapping) or not isinstance(texts, Iterable):
             raise Refused(f"the texts are a {type(texts).__name__}", field="texts", fix="give a str, or a list of them")
-        tokens = [
-            self._tokens(number, text) for number, text in enumerate([texts] if isinstance(texts, str) else texts)
-        ]
+        prompt = self._prompt(prompt, prompt_name)
+        read = [self._tokens(n, prompt, text) for n, text in enumerate([texts] if isinstance(texts, str) else texts)]
+        if (cut := tuple(number for number, (_, is_cut) in enumerate(read) if is_cut)) and not truncate:
+            which = f"text {cut[0]:,} is" if len(cut) == 1 else f"text {cut[0]:,} and {len(cut) - 1:,} more are"
+            detail = f"{which} longer than the {self.card.max_tokens:,} tokens that {self.card.title} reads"
+            if truncate is not None:
+                raise Refused(detail, field="truncate", fix="split long texts, or let `truncate` cut them")
+            warnings.warn(f"{detail}; the rest is cut. Split long texts, or give truncate=True", stacklevel=1)
         (shape,) = (info.shape for info in self.caller.file.outputs if info.name == "vectors")
-        return Batches(tokens, shape[-1] if shape and isinstance(shape[-1], int) else 0, is_one=isinstance(texts, str))
+        size = shape[-1] if shape and isinstance(shape[-1], int) else 0
+        most = 0 if self.caller.file.mixes_rows else _BATCH_TOKENS
+        return Batches([tokens for tokens, _ in read], size, cut, most, is_one=isinstance(texts, str))
 
-    def _tokens(self, number: int, text: object) -> NDArray[np.int32]:
+    def _prompt(self, prompt: object, name: str | None) -> str:
+        card = self.card
+        if name is not None and prompt is not None:
+            raise Refused("both prompt and prompt_name are given", field="prompt", fix="leave one out")
+        if name is not None and name not in card.prompts:
+            fix = f"name one of {', '.join(card.prompts)}" if card.prompts else "it has none; give the text as `prompt`"
+            raise Refused(f"{card.title} has no prompt {name!r:.80}", field="prompt_name", fix=fix)
+        if prompt is None:
+            prompt = card.prompt if name is None else card.prompts[name]
+        if not isinstance(prompt, str):
+            raise Refused(f"the prompt is a {type(prompt).__name__}", field="prompt", fix="give a str")
+        if prompt and not card.include_prompt:
+            detail = f"{card.title} has include_prompt = false, which Edgora cannot follow"
+            raise Refused(detail, field="prompt", fix='give prompt="", or pool the states of `edge.model` yourself')
+        return prompt
+
+    def _tokens(self, number: int, prompt: str, text: object) -> tuple[NDArray[np.int32], bool]:
+        """Also return whether the text was cut."""
         if not isinstance(text, str):
             raise Refused(f"text {number:,} is the {type(text).__name__} {text!r:.40}", field="texts", fix="give str")
-        text = text[: _CHARACTERS_PER_TOKEN * self.card.max_tokens].encode(errors="replace").decode()
-        return np.array(self._tokenizer.encode(text).ids, np.int32)
+        whole, most = prompt + text, _CHARACTERS_PER_TOKEN * self.card.max_tokens
+        kept = whole[-most:] if self.card.truncation_side == "left" else whole[:most]
+        encoding = self._tokenizer.encode(kept.encode(errors="replace").decode())
+        return np.array(encoding.ids, np.int32), len(whole) > most or bool(encoding.overflowing)
 
     def _label(self, number: int) -> str:
         return self.card.labels[number] if 0 <= number < len(self.card.labels) else str(number)
@@ -113,13 +155,22 @@ class Ready:
 class Batches:
     """Texts of similar length share a batch, so that little of it is padding. Longest first, so that the end is quick."""
 
-    def __init__(self, tokens: Sequence[NDArray[np.int32]], size: int, *, is_one: bool) -> None:
+    def __init__(
+        self,
+        tokens: Sequence[NDArray[np.int32]],
+        size: int,
+        truncated: tuple[int, ...],
+        batch_tokens: int,
+        *,
+        is_one: bool,
+    ) -> None:
+        self._truncated = truncated
         self._tokens, self._size, self._is_one = tokens, size, is_one
         self._order = sorted(range(len(tokens)), key=lambda number: -len(tokens[number]))
         self._batches: list[list[int]] = []
         start = 0
         while start < len(tokens):
-            count = max(1, _BATCH_TOKENS // max(1, len(tokens[self._order[start]])))
+            count = max(1, batch_tokens // max(1, len(tokens[self._order[start]])))
             self._batches.append(self._order[start : start + count])
             start += count
 
@@ -141,6 +192,7 @@ class Batches:
             rows[batch] = part
         vectors = (rows[0] if self._is_one else rows).view(Vectors)
         vectors.runtime, vectors.cost, vectors.tokens = runtime, Wei(cost), sum(map(len, self._tokens))
+        vectors.truncated = self._truncated
         return vectors
 
 
@@ -189,22 +241,6 @@ def open_photo(photo: Photo) -> Image.Image:
     return Image.frombytes(
         "L" if raster.channels == 1 else "RGB", (raster.width, raster.height), raster.samples
     ).convert("RGB")
-
-
-def _fitted(image: Image.Image, picture: Picture) -> Image.Image:
-    """Sizes are rounded down, as transformers does."""
-    target, side = picture.shorter, min(image.size)
-    if picture.longer is not None and max(image.size) * target > picture.longer * side:
-        target, side = picture.longer, max(image.size)
-    width, height = (max(1, length * target // side) for length in image.size)
-    resample = Image.Resampling[picture.resample.upper()]
-    if picture.crop is None:
-        return image.resize((width, height), resample)
-    # Only the square is scaled: all of a narrow strip could take gigabytes.
-    across, down = min(picture.crop, width), min(picture.crop, height)
-    left, top, x, y = (width - across) // 2, (height - down) // 2, image.width / width, image.height / height
-    box = left * x, top * y, min((left + across) * x, image.width), min((top + down) * y, image.height)
-    return image.resize((picture.crop, picture.crop), resample, box)
 
 
 def check_top(top: object) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from hashlib import sha256
 from itertools import accumulate, pairwise
-from typing import Any
+from typing import Any, Literal
 
 import numpy as np
 
@@ -28,7 +28,9 @@ from edgora.wire.tasks.packs import MAX_RUNS, PackInput
 from edgora.wire.tasks.runtimes import ONNX
 from edgora.wire.units import Wei
 
-__all__ = ["ModelWork"]
+__all__ = ["Batching", "ModelWork"]
+
+Batching = bool | Literal["join"]
 
 _BATCH_MEMORY, _BATCH_OUTPUT = 256 * 2**20, 4 * 2**20
 """Larger batches compute no faster."""
@@ -40,10 +42,12 @@ class ModelWork(ProgramWork):
     form: Form = "model"
     reads_files = False
 
-    def __init__(self, caller: Caller, outputs: Sequence[str] | str = (), *, batches: bool = True) -> None:
+    def __init__(self, caller: Caller, outputs: Sequence[str] | str = (), *, batches: Batching = True) -> None:
+        if batches not in (True, False, "join"):
+            raise Refused(f"batches is {batches!r}", field="batches", fix='give True, False or "join"')
         self._caller, self._outputs = caller, caller.check_outputs(outputs)
-        self._joins = batches and caller.file.takes_batches
-        self._packs = batches and not self._joins
+        self._joins = batches == "join" or (bool(batches) and caller.file.takes_batches)
+        self._packs = bool(batches) and not self._joins
         self.name = self.fingerprint = caller.name
         self.may_repeat = True
         self._stays_apart = False
@@ -70,11 +74,12 @@ class ModelWork(ProgramWork):
         # A copy, because a loader may fill the same array with the next item.
         arrays = {name: array.copy() for name, array in checked(item, self._caller.file.inputs).items()}
         packed, shapes = pack(arrays), _shapes([arrays])
-        defaulted = self._caller.defaulted(arrays)
-        if defaulted and self._program.runtime != ONNX:
-            raise defaulted
+        refusal = self._caller.native_refusal(arrays)
+        if refusal and self._program.runtime != ONNX:
+            raise refusal
         group: object = "" if self._packs else None
-        if self._joins and not defaulted and not self._stays_apart:
+        rows = {shape[:1] for shape in shapes.values()}
+        if self._joins and len(rows) == 1 and all(rows) and not refusal and not self._stays_apart:
             group = tuple(shape[1:] for shape in shapes.values())
         needs = self._program.tariff(shapes)
         ladder = self.plan.ladder
@@ -167,6 +172,8 @@ class _Priced:
 
     def __init__(self, ladder: Ladder, program: ModelProgram) -> None:
         self._ladder, self._program = ladder, program
+        self._output_bytes = 0
+        """The most that an item has given. The tariff cannot know an output whose length depends on the values."""
 
     def count(self, unit: Unit, *, is_plenty: bool) -> int:  # noqa: ARG002 - of the protocol
         if unit.group is None:
@@ -180,13 +187,15 @@ class _Priced:
         return max(1, min(1 + min(further), MAX_RUNS))
 
     def rung(self, units: Sequence[Unit]) -> Rung:
-        return self._ladder.first(self._needs(units), same_input=True)
+        needs = self._needs(units)
+        output = self._program.output_limit(needs.output_bytes, self._output_bytes * len(units))
+        return self._ladder.first(needs._replace(output_bytes=output), same_input=True)
 
     def least_fuel(self, unit: Unit) -> int:
         return self._needs([unit]).fuel
 
-    def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
-        pass
+    def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:  # noqa: ARG002 - of the protocol
+        self._output_bytes = max(self._output_bytes, needs.output_bytes // count)
 
     def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
         return self._ladder.above(rung, met, needs)

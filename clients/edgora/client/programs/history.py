@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from edgora.client.programs.ladder import Needs
 from edgora.client.tasks.records import Entries, Record, newest_with
 
-__all__ = ["Entries", "Known", "known_needs", "needs_fields"]
+__all__ = ["Entries", "Known", "known_needs", "largest_output", "needs_fields"]
 
 _RECALLED_TASKS = 64
 """How many attempts of a job or module are looked at, so that a run does not get slower as the journal grows."""
@@ -39,6 +39,12 @@ def known_needs(entries: Entries, module: str, job: str) -> Known | None:
             return _known(fields, job)
     attempts = islice(newest_with(entries, "module", module), _RECALLED_TASKS)
     return next((_known(fields, job) for _, fields in attempts if "needs" in fields), None)
+
+
+def largest_output(entries: Entries, module: str) -> int:
+    """Return the most bytes that a recent run of the module has given."""
+    attempts = islice(newest_with(entries, "module", module), _RECALLED_TASKS)
+    return max((_known(fields, "").needs.output_bytes for _, fields in attempts if fields.get("ended")), default=0)
 
 
 def _known(fields: Record, job: str) -> Known:

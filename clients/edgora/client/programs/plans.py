@@ -14,6 +14,7 @@ from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
 from edgora.client.programs.environments import choose_class
 from edgora.client.programs.history import Known
+from edgora.client.programs.installing import with_runtime
 from edgora.client.programs.ladder import Ladder, Needs, Rung
 from edgora.client.programs.program import Program
 from edgora.client.programs.tops import Bounds
@@ -23,7 +24,7 @@ from edgora.wire.market.transactions import FileRef
 from edgora.wire.tasks.environments import signed_ms
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import inspect
-from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, PAGE, WASI
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE, WASI
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, fine_cost
 
 __all__ = ["Plan", "affordable_fuel", "plan"]
@@ -109,10 +110,8 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
             session.clear_cache()  # so that the next plan sees what has been approved or started since
             raise
     runtime = program.runtime
+    platform = yield from with_runtime(session, platform, runtime, program.patience_ms)
     sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(runtime)]
-    if runtime in INSTALLED and not any(seller.terms.engine(runtime) for seller in advertisers(platform.servers)):
-        fix = f"ask their operators to run `edgora runtime install {runtime}`"
-        raise NoRuntime(f"no server has the runtime {runtime}", field="runtime", fix=fix)
     if not sellers:
         raise NoLiveRuntime(f"no live server has the runtime {runtime}", field="runtime", fix="see `edgora doctor`")
     known = program.known_needs((yield ReadJournal()))

@@ -3,6 +3,7 @@
 import { liveSellers } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { maxFaulty } from "../keys/certificates.js";
+import { pause } from "../network/transport.js";
 import { PAGE_BYTES } from "../wire/amounts.js";
 import { refused } from "../wire/errors.js";
 import { pack } from "../wire/msgpack.js";
@@ -14,6 +15,8 @@ import { packTensors } from "./tensors.js";
 /** @import { Model } from "./model.js" */
 /** @import { Tensors } from "./tensors.js" */
 
+const INSTALL_POLL_MS = 1_000;
+const INSTALL_POLLS = 1_200; // ten times what two slow cores need
 const ONNX = "onnx";
 const PATH = "model.onnx";
 const SPARE_FUEL = 1.25; // in the sandbox, fuel depends a little on the values
@@ -26,8 +29,27 @@ export function checkOptions({ top = 1, threshold = 0, runtime }) {
   if (![undefined, "native", "sandbox"].includes(runtime)) throw refused(`runtime is ${runtime}`, { field: "runtime", fix: 'give "native" or "sandbox", or leave it out' });
 }
 
-/** @param {Session} session @param {Model} model @param {Tensors} tensors @param {Options} options @returns {Promise<Program>} */
-export async function modelProgram(session, model, tensors, options) {
+/**
+ * Have a local platform install the sandbox's runtime, and return whether it counts then.
+ * @param {Session} session @param {(stage: string, sentence: string) => void} report
+ */
+async function installRuntime(session, report) {
+  for (let polls = 0, told = ""; polls < INSTALL_POLLS; polls += 1) {
+    const { step, failure, fix } = await session.ask("POST", `/v1/dev/runtimes/${ONNX}`).then(JSON.parse).catch(() => ({}));
+    if (!step) break;
+    if (failure) throw refused(`the runtime ${ONNX} cannot be installed: ${failure}`, { field: "runtime", fix });
+    if (step !== told) report("waiting", `the platform installs the runtime ${ONNX}, once, in a minute or two: ${step}`);
+    told = step;
+    await pause(INSTALL_POLL_MS);
+    const { info, servers } = await session.getListing(0);
+    const counts = /** @type {any[]} */ (info.runtimes ?? []).some(({ name, engine }) => name === ONNX && engine);
+    if (counts && liveSellers(servers).some((seller) => seller.has(ONNX))) return true;
+  }
+  return false;
+}
+
+/** @param {Session} session @param {Model} model @param {Tensors} tensors @param {Options} options @param {(stage: string, sentence: string) => void} report @returns {Promise<Program>} */
+export async function modelProgram(session, model, tensors, options, report) {
   const { info, servers } = await session.getListing(session.isCacheFresh ? CACHE_TTL_MS : 0);
   const sellers = liveSellers(servers);
   const count = (/** @type {string} */ runtime) => sellers.filter((seller) => seller.has(runtime)).length;
@@ -35,7 +57,7 @@ export async function modelProgram(session, model, tensors, options) {
   const [native] = /** @type {any[]} */ (options.runtime === "sandbox" ? [] : info.runtimes ?? [])
     .filter(({ name, model: tariff }) => tariff && name.startsWith(`native/${model.digest.slice(2)}/`) && count(name) > maxFaulty(session.trust.validators.length))
     .sort((a, b) => count(b.name) - count(a.name));
-  if (!native && (options.runtime === "native" || !count(ONNX))) {
+  if (!native && (options.runtime === "native" || !(count(ONNX) || await installRuntime(session, report)))) {
     throw refused(`too few servers have installed ${model.card.title}${options.runtime === "native" ? "" : `, and none has the runtime ${ONNX}`}`, {
       field: "runtime", fix: `start them with --scenario vision, or have their operators run \`edgora model install ${model.card.task}\``,
     });

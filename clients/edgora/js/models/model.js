@@ -62,7 +62,7 @@ export class Model {
   async tensorsOf(input, readPicture) {
     const { picture, max_tokens: maxTokens = 0 } = this.card;
     if (!picture) {
-      this.#textReader ??= Promise.all([import("./texts.js"), get(`${this.url}/tokenizer.json`)]).then(async ([{ textReader }, response]) => textReader(await response.json(), maxTokens));
+      this.#textReader ??= Promise.all([import("./texts.js"), get(`${this.url}/tokenizer.json`)]).then(async ([{ textReader }, response]) => textReader(await response.json(), maxTokens, this.card));
       this.#textReader.catch(() => { this.#textReader = undefined; });
       return (await this.#textReader)(input);
     }

@@ -12,19 +12,21 @@ const FILTERS = {
 };
 
 /** Return [width, height] of a picture after scaling, before it is cropped. @param {NonNullable<Card["picture"]>} rule @param {number} width @param {number} height */
-export function scaledSize({ shorter, longer, crop }, width, height) {
+export function scaledSize({ shorter, longer, crop, squeeze }, width, height) {
+  if (squeeze) return [shorter, shorter];
   const scale = Math.min(shorter / Math.min(width, height), (longer ?? Infinity) / Math.max(width, height));
   return [width, height].map((side) => Math.max(crop ?? 1, Math.floor(side * scale + 1e-9)));
 }
 
 /**
  * For each of the `kept` middle pixels of a line that is scaled from `from` to `to`: its first source and their weights.
- * @param {(typeof FILTERS)["bilinear"]} filter @param {number} from @param {number} to @param {number} kept
+ * @param {(typeof FILTERS)["bilinear"]} filter @param {number} from @param {number} to @param {number} kept @param {string} [margin]
  */
-function tapsOf({ support, weight }, from, to, kept) {
+function tapsOf({ support, weight }, from, to, kept, margin) {
+  const before = ((to - kept) >> 1) + Number(margin === "even" && (to - kept) % 4 === 3);
   const stretch = Math.max(1, from / to); // in shrinking, every source pixel counts
   return Array.from({ length: kept }, (_, index) => {
-    const centre = ((((to - kept) >> 1) + index + 0.5) * from) / to;
+    const centre = ((before + index + 0.5) * from) / to;
     const first = Math.max(0, Math.round(centre - support * stretch));
     const length = Math.min(from, Math.round(centre + support * stretch)) - first;
     const weights = Float64Array.from({ length }, (_, at) => weight(Math.abs(first + at + 0.5 - centre) / stretch));
@@ -64,8 +66,8 @@ export function pictureTensor(rule, pixels) {
   const { width, height, channels, data } = toPicture(pixels);
   const [scaledWidth, scaledHeight] = scaledSize(rule, width, height);
   const filter = FILTERS[rule.resample ?? "bilinear"];
-  const across = tapsOf(filter, width, scaledWidth, rule.crop ?? scaledWidth);
-  const down = tapsOf(filter, height, scaledHeight, rule.crop ?? scaledHeight);
+  const across = tapsOf(filter, width, scaledWidth, rule.crop ?? scaledWidth, rule.margin);
+  const down = tapsOf(filter, height, scaledHeight, rule.crop ?? scaledHeight, rule.margin);
   const scaled = scaleRows(scaleRows(data, width, channels, across), height, 3, down);
   return { shape: [1, down.length, across.length, 3], data: new Uint8Array(scaled.buffer) };
 }

@@ -2,6 +2,7 @@
 
 import { refused } from "../wire/errors.js";
 
+/** @import { Card } from "../types/index.d.ts" */
 /** @import { Tensors } from "./tensors.js" */
 
 const LIBRARY = new URL("../vendor/huggingface-tokenizers/tokenizers.min.mjs", import.meta.url).href;
@@ -11,10 +12,12 @@ const CHARACTERS_PER_TOKEN = 100; // more than any token has; the rest of a text
 /**
  * Return a function that gives the tensors of a batch of texts.
  * @param {object} description the content of tokenizer.json
- * @param {number} maxTokens longer texts are cut
+ * @param {number} maxTokens longer texts are cut, with a warning
+ * @param {Partial<Card>} card
  * @returns {Promise<(texts: unknown) => Tensors>}
  */
-export async function textReader(description, maxTokens) {
+export async function textReader(description, maxTokens, { prompt = "", truncation_side: side, include_prompt: includesPrompt = true } = {}) {
+  if (prompt && !includesPrompt) throw refused("the model has include_prompt = false, which Edgora cannot follow", { field: "model" });
   const tokenizer = new (await import(LIBRARY)).Tokenizer(description, {});
   /** @type {(text: string, special?: boolean) => number[]} */
   const encode = (text, special = true) => tokenizer.encode(text, { add_special_tokens: special }).ids;
@@ -29,11 +32,14 @@ export async function textReader(description, maxTokens) {
       field: "FILE", fix: "send them in parts",
     });
     if (texts.length > MAX_BATCH_TOKENS) throw tooMany();
-    const rows = texts.map((text) => encode(text.slice(0, CHARACTERS_PER_TOKEN * maxTokens)));
+    const most = CHARACTERS_PER_TOKEN * maxTokens;
+    const rows = texts.map((text) => encode(side === "left" ? (prompt + text).slice(-most) : (prompt + text).slice(0, most)));
+    const cut = rows.flatMap((row, index) => (row.length > maxTokens || prompt.length + texts[index].length > most ? [index] : []));
+    if (cut.length) console.warn(`edgora: the model reads ${maxTokens} tokens, so these texts are cut: ${cut.join(", ")}`);
     if (rows.some((row) => !row.every(Number.isInteger))) {
       throw refused("the model's tokenizer gives no number for one of these words", { field: "model", fix: "use a model with WordPiece, BPE or Unigram" });
     }
-    for (const row of rows) if (row.length > maxTokens) row.splice(maxTokens - closing, row.length - maxTokens);
+    for (const row of rows) if (row.length > maxTokens) row.splice(side === "left" ? framed.indexOf(bare[0]) : maxTokens - closing, row.length - maxTokens);
     const shape = [rows.length, Math.max(1, ...rows.map(({ length }) => length))];
     if (shape[0] > 1 && shape[0] * shape[1] > MAX_BATCH_TOKENS) throw tooMany();
     const [ids, mask] = [0, 1].map(() => new BigInt64Array(shape[0] * shape[1]));

@@ -25,9 +25,12 @@ export interface Card {
   title: string;
   licence?: string;
   source?: string;
-  picture?: { shorter: number; longer?: number | null; crop?: number | null; resample?: "bilinear" | "bicubic" };
+  picture?: { shorter: number; longer?: number | null; crop?: number | null; resample?: "bilinear" | "bicubic"; squeeze?: boolean; margin?: "down" | "even" };
   labels?: string[];
   max_tokens?: number;
+  truncation_side?: "left" | "right";
+  prompt?: string;
+  include_prompt?: boolean;
 }
 
 /** A ready model, from `UE.model`. It takes a picture; for `embed`, a text or a list of texts. */

@@ -51,7 +51,7 @@ from edgora.deploy.setup import chain as chains
 from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.own_models import install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
-from edgora.deploy.setup.runtimes import install_offered
+from edgora.deploy.setup.runtimes import runtimes_offered
 from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.outbound.clients import async_http_client
 from edgora.ports.chain import DEVELOPMENT_CHAIN_ID
@@ -303,7 +303,7 @@ def run_platform(
             report(f"{folder} goes on with the scenario that it was made from: {differences}")
         if not _external_chain_url(setup.scenario) and find_anvil() is None:
             install_anvil(report)
-        install_offered(progress)
+        stack.enter_context(runtimes_offered(progress))
         is_private = lan is None and not _external_chain_url(setup.scenario)
         stack.enter_context(science_offered(progress, is_private=is_private))
         install_for_scenario(setup.scenario, scenario_folder(setup.scenario, folder), progress)

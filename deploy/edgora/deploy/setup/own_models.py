@@ -18,10 +18,13 @@ def install_model(
 ) -> tuple[Card, bytes | None]:
     """Install what `edge.model` takes: a file, a folder or a name. See `installer.install`. Raises EdgoraError."""
     require_native()  # before a download, and before the imports that need the extra
+    from edgora.client.models.graphs import ModelFile
     from edgora.client.models.sources import locate
     from edgora.compute.runtimes.own_models.installer import install
 
     path, name, _ = locate(source)
+    for fault in ModelFile(path).faults():  # no client would open it
+        raise fault
     name = name.encode(errors="replace").decode()  # a file's name need not be UTF-8
 
     def report(step: str) -> None:

@@ -1,7 +1,7 @@
 """uvicorn's HTTP protocol with size limits, timeouts and a connection limit per client.
 
 Plain uvicorn accepts headers of any length. It also waits for ever for a connection's first request, and for a client
-that does not read its response.
+that does not read its response. And it drops the body of a request that offers an upgrade which it does not take.
 """
 
 import asyncio
@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from ipaddress import IPv6Address, IPv6Network
 from typing import Any
 
+import httptools
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from edgora.wire.market.channels import MAX_MESSAGE_BYTES
@@ -64,6 +65,8 @@ class HttpConnection(HttpToolsProtocol):
     """The number of open connections per client, shared by all instances."""
     _head_octets = 0
     """Consecutive bytes received outside a body. Body data resets it, as does the end of headers or a request."""
+    _plain_head = b""
+    """Set while a request offers an upgrade that we decline, such as Java's h2c: its head without the offer."""
     _header_timer: asyncio.TimerHandle | None = None
     _write_timer: asyncio.TimerHandle | None = None
 
@@ -95,9 +98,31 @@ class HttpConnection(HttpToolsProtocol):
 
     def data_received(self, data: bytes) -> None:
         self._head_octets += len(data)
-        super().data_received(data)
+        self._unset_keepalive_if_required()
+        rest: bytes | memoryview = data
+        try:
+            while rest:
+                rest = self._parse(rest)
+        except httptools.HttpParserError:
+            self.logger.warning(message := "Invalid HTTP request received.")
+            self.send_400_response(message)
         if self._head_octets > MAX_HEADER_OCTETS:
             self.transport.abort()
+
+    def _parse(self, data: bytes | memoryview) -> bytes | memoryview:
+        """Return what is left to parse. The parser takes all that follows an offer for the other protocol."""
+        try:
+            self.parser.feed_data(data)
+        except httptools.HttpParserUpgrade as upgrade:
+            if self._plain_head:
+                head, self._plain_head = self._plain_head, b""
+                self.parser = httptools.HttpRequestParser(self)
+                self.parser.set_dangerous_leniencies(lenient_data_after_close=True)  # as uvicorn's own
+                self.parser.feed_data(head)
+                return memoryview(data)[upgrade.args[0] :]
+            if self._should_upgrade():
+                self.handle_websocket_upgrade()
+        return b""
 
     def on_message_begin(self) -> None:
         self._start_header_timer()
@@ -105,7 +130,12 @@ class HttpConnection(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         self._stop_header_timer()
-        super().on_headers_complete()
+        if self.parser.should_upgrade() and not self._should_upgrade() and self.parser.get_method() != b"CONNECT":
+            start = b"%b %b HTTP/%b" % (self.parser.get_method(), self.url, self.parser.get_http_version().encode())
+            fields = (b"%b: %b" % field for field in self.headers if field[0] != b"upgrade")
+            self._plain_head = b"\r\n".join((start, *fields, b"", b""))
+        else:
+            super().on_headers_complete()
 
     def on_body(self, body: bytes) -> None:
         self._head_octets = 0
@@ -113,7 +143,8 @@ class HttpConnection(HttpToolsProtocol):
 
     def on_message_complete(self) -> None:
         self._head_octets = 0
-        super().on_message_complete()
+        if not self._plain_head:
+            super().on_message_complete()
 
     def pause_writing(self) -> None:
         super().pause_writing()

@@ -65,7 +65,7 @@ def create_app(
         ledger.router(member.genesis, member.follower, consensus, services.proofs, member.clock),
         events.router(services.streams),
         tx.router(services.gateway, rate_limits.txs),
-        operations.router(services.health.ready, metrics_text, services.faucet),
+        operations.router(services.health.ready, metrics_text, services.faucet, services.builds),
     )
     return build_app(
         version,

@@ -241,7 +241,7 @@ class NodeSettings(BaseSettings):
     """The generation of the node's engines (sandbox.md). If unset, the one that the consortium began with."""
     runtimes: str = ",".join(INSTALLED)
     """The installed runtimes that the node offers, with commas between them, or `none`. It takes them from
-    `runtimes_dir`, or else from other members. `edgora up` and `edgora demo --serve` install these.
+    `runtimes_dir`, or else from other members.
     """
     runtimes_dir: Path | None = None
     """Folder of installed runtimes, which all nodes of a machine may share. If unset, edgora/runtimes in
@@ -273,6 +273,11 @@ class NodeSettings(BaseSettings):
     def code_hash(self) -> bytes | None:
         text = self.contract_code_hash
         return None if text is None else bytes.fromhex(text.removeprefix("0x"))
+
+    install_on_request: bool = False
+    """Whether any user can have the node download and build one of its `runtimes` that it lacks. `edgora up` and
+    `edgora demo --serve` set it.
+    """
 
     @property
     def runtime_names(self) -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """Keeps this server on the build of each installed runtime that its consortium converges on (engines.md).
 
 A build that is not on this machine is fetched from the validators that list it, checked against its digest, and
-compiled here. The server advertises it only then.
+compiled here. The server advertises it only then. The node of a local platform also builds a runtime that a user asks for.
 """
 
 import asyncio
@@ -9,6 +9,7 @@ import logging
 from collections.abc import Sequence
 
 from edgora.compute.runtimes.installed.builds import Build, preferred_build
+from edgora.compute.runtimes.installed.child_installer import ChildInstaller
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.installed.in_use import BuildsInUse
 from edgora.compute.stop import Stop
@@ -16,10 +17,13 @@ from edgora.node.data.bulk import Bulk
 from edgora.node.host.settings import NodeSettings
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
+from edgora.wire.rest import Installation
 
 __all__ = ["Builds"]
 
 _log = logging.getLogger("edgora.duty.runtimes")
+_FAILURE_S = 3.0
+"""A failed installation is reported for so long, so that all who wait hear of it."""
 _POLL_S = 1.0
 """Both the ledger and the folder are looked at: `edgora runtime install` needs no restart."""
 
@@ -34,6 +38,31 @@ class Builds:
         self._private = RuntimeFolder(settings.data_dir / "runtimes")
         """For fetched builds, if the shared folder is read-only, as in a container."""
         self.says = "not started"
+        self._installs = settings.install_on_request
+        self._requested: dict[str, Installation] = {}
+
+    def request(self, name: str) -> Installation | None:
+        """Begin to install a runtime unless it is there, and return how far that is. None if this node does not."""
+        if not self._installs or name not in self._names:
+            return None
+        if self._wanted(name) is not None:
+            return Installation(step="the servers take it up")
+        return self._requested.setdefault(name, Installation(step="starting"))
+
+    async def _install(self, name: str) -> None:
+        def report(step: str) -> None:
+            self._requested[name], self.says = Installation(step=step), f"installs {name}: {step}"
+
+        installer = ChildInstaller(name, self._shared.path)
+        try:
+            await asyncio.to_thread(installer.wait, report)
+        except Unavailable as error:
+            _log.warning("runtime not installed", extra={"runtime": name, "detail": error.detail})
+            self._requested[name] = Installation(step="failed", failure=error.detail, fix=error.fix)
+            await asyncio.sleep(_FAILURE_S)
+        finally:
+            installer.end()
+            del self._requested[name]
 
     async def run(self) -> None:
         for name in self._names:  # before anything is awaited, so that the first advert lists what is ready
@@ -43,6 +72,8 @@ class Builds:
         loaded: set[Build] = set()
         while True:
             for name in self._names:
+                if name in self._requested:
+                    await self._install(name)
                 if (in_use := self._in_use.get(name)) and not in_use[0].has(name, in_use[1]):  # a cleared cache
                     self._in_use.drop(name)
                 in_use, build = self._in_use.get(name), self._wanted(name)
@@ -72,6 +103,8 @@ class Builds:
 
     def _state(self, name: str) -> str:
         if (in_use := self._in_use.get(name)) is None:
+            if self._installs:
+                return f"{name} is installed when it is first needed"
             return f"{name} is not installed, here or on enough validators: run `edgora runtime install {name}`"
         return f"{name} is {in_use[1].label}"
 

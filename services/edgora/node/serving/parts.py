@@ -10,6 +10,7 @@ from edgora.node.duties.duty import Duty
 from edgora.node.host.settings import LimitSettings
 from edgora.node.limits.load_shedding import LoadShedder
 from edgora.node.limits.rate_limits import TokenBuckets
+from edgora.node.runs.builds import Builds
 from edgora.node.runs.runs import Runs
 from edgora.node.serving.development import Faucet
 from edgora.node.serving.gateway import Gateway
@@ -43,6 +44,7 @@ class Services:
         self.progresses = Progresses(member, self.queries, data.peers, runs.progress_of)
         self.proofs = Proofs(follower)
         self.runs = runs
+        self.builds = next((duty for duty in duties if isinstance(duty, Builds)), None)
         self.gateway = Gateway(member.genesis, follower, consensus, tx_limits)
         self.submissions = Submissions(member, self.gateway, chain.facts, self.queries, shedder)
         self.health = Health(member, consensus, duties, lambda: runs.running)

@@ -16,6 +16,7 @@ __all__ = [
     "Exit",
     "ExitOrder",
     "Info",
+    "Installation",
     "KeyDocument",
     "Lane",
     "Limits",
@@ -151,6 +152,16 @@ class Runtime:
     limits: TaskLimits
     model: OwnModel | None = None
     """Set if the runtime is a class, which runs this model natively."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Installation:
+    """How far a node has come with a runtime that a user has asked for."""
+
+    step: str
+    failure: str = ""
+    """Why it could not be installed. A request some seconds later tries again."""
+    fix: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""Classes: the runtimes in which models that operators have installed run natively (own_models.md).
+"""Classes: the runtimes in which models that operators have installed run natively (models.md).
 
 A class is one model on the servers that compute the same bits for it. Adverts list it like any runtime:
 

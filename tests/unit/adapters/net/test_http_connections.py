@@ -1,6 +1,7 @@
 """Connections that say nothing, or never come to an end, are closed; others are served as before."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -134,3 +135,16 @@ async def test_an_address_gets_half_of_all_connections_and_this_machine_any(monk
     for connection, _ in opening:
         connection.connection_lost(ConnectionResetError())
     assert not HttpConnection.open_per_client
+
+
+@pytest.mark.parametrize(
+    "body", [b"Content-Length: 3\r\n\r\nabc", b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"]
+)
+async def test_a_request_that_offers_http2_keeps_its_body_and_its_connection(port: int, body: bytes) -> None:
+    offer = HEAD + b"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\n"
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    writer.write((offer + body) * 2 + offer + b"Connection: close\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n")
+    answers = await reader.readuntil(b"100 Continue")
+    writer.write(b"later")
+    assert re.findall(rb"\r\n\r\n(\d)", answers + await reader.read()) == [b"3", b"3", b"5"]
+    writer.close()

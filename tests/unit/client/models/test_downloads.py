@@ -1,6 +1,7 @@
 """Models by name, from a stand-in for Hugging Face."""
 
 import json
+import sys
 import threading
 from hashlib import sha256
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -28,21 +29,29 @@ class Hub:
 
     def __init__(self):
         self.files, self.fetched, self.is_down = {}, [], False
+        self.commit, self.requests = COMMIT, 0
 
     def answer(self, request):
+        self.requests += 1
         if self.is_down:
             raise httpx2.ConnectError("no network")
         path = request.url.path
+        if path.endswith("/revision/none"):
+            return httpx2.Response(404, headers={"X-Error-Code": "RevisionNotFound"})
         if path.startswith("/api/models/maker/model/"):
             siblings = [{"rfilename": name} for name in self.files]
-            listing = {"id": "maker/model", "sha": COMMIT, "siblings": siblings, "cardData": {"license": "mit"}}
+            listing = {"id": "maker/model", "sha": self.commit, "siblings": siblings, "cardData": {"license": "mit"}}
             return httpx2.Response(200, json=listing)
-        name = path.removeprefix(f"/maker/model/resolve/{COMMIT}/")
+        name = path.removeprefix(f"/maker/model/resolve/{self.commit}/")
         if name not in self.files:
             return httpx2.Response(404)
         content = self.files[name]
         self.fetched += [name] * (request.method == "GET")
-        headers = {"X-Repo-Commit": COMMIT, "ETag": sha256(content).hexdigest(), "Content-Length": str(len(content))}
+        headers = {
+            "X-Repo-Commit": self.commit,
+            "ETag": sha256(content).hexdigest(),
+            "Content-Length": str(len(content)),
+        }
         return httpx2.Response(200, headers=headers, content=content if request.method == "GET" else b"")
 
 
@@ -128,7 +137,7 @@ def test_safetensors_are_converted_alike_from_a_name_and_from_a_folder(remote, t
     (folder / "model.onnx").unlink()
     assert ready_folder("maker/model") == folder
     card = read_card(folder)
-    assert (card.licence, card.source, card.labels) == ("mit", f"maker/model@{COMMIT}", ["red", "blue"])
+    assert (card.licence, card.source, card.labels) == ("mit", f"maker/model@{COMMIT}", ["red, crimson", "blue"])
     assert (card.picture.shorter, card.picture.crop) == (10, 8)
     red = np.full((1, 8, 8, 3), (255, 0, 0), np.uint8)
     scores = small_models.reference(folder / "model.onnx", {"pixels": red})["scores"]
@@ -151,7 +160,8 @@ def test_safetensors_are_converted_alike_from_a_name_and_from_a_folder(remote, t
         ({"depths": [2]}, "cannot be converted"),
     ],
 )
-def test_what_would_be_converted_wrongly_is_refused(remote, change, message):
+def test_what_would_be_converted_wrongly_is_refused(remote, change, message, monkeypatch):
+    monkeypatch.setitem(sys.modules, "onnxscript", None)  # so nothing is exported
     remote.files = tiny_resnet()
     remote.files["config.json"] = json.dumps(json.loads(remote.files["config.json"]) | change).encode()
     with pytest.raises(Refused, match=message):
@@ -172,3 +182,30 @@ def test_downloads_follow_the_rule_for_proxies(monkeypatch):
         monkeypatch.setenv("no_proxy", "elsewhere.test")
         with pytest.raises(Unavailable, match=r"the proxy .* answers HTTP 407"):
             locate("maker/model")
+
+
+def test_a_name_means_offline_what_it_last_meant_and_a_commit_is_asked_once(remote, monkeypatch):
+    def fetch(name, commit, model):
+        remote.commit, remote.files = commit * 40, {"model.onnx": model.SerializeToString()}
+        return locate(name).path
+
+    tagged = fetch("maker/model@v1", "a", small_models.fixed())
+    remote.is_down = True
+    with pytest.raises(Unavailable) as caught:
+        locate("maker/model")
+    assert f"maker/model@{'a' * 40}" in caught.value.fix
+    remote.is_down = False
+    main, later = fetch("maker/model", "b", small_models.dense()), fetch("maker/model@v2", "c", small_models.tokens())
+    remote.requests = 0
+    assert locate(f"maker/model@{'b' * 40}").path == main
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_OFFLINE", True)
+    assert [locate(f"maker/model{end}").path for end in ("", "@v1", "@v2")] == [main, tagged, later]
+    assert remote.requests == 0
+
+
+def test_a_wrong_file_or_revision_is_not_blamed_on_a_token(remote):
+    remote.files = {"onnx/model.onnx": b""}
+    for name, advice in (("maker/model:model.onnx", "onnx/model.onnx"), ("maker/model@none", "tags")):
+        with pytest.raises(NotFound) as caught:
+            locate(name)
+        assert advice in caught.value.fix

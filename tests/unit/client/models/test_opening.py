@@ -1,5 +1,6 @@
 """What is refused without a platform: files that are no model, and inputs that do not fit. The client has no node."""
 
+import hashlib
 import json
 from pathlib import Path
 
@@ -55,6 +56,7 @@ def test_a_model_says_what_it_takes_and_gives(edge):
         ({"x": X[0]}, "array[None]"),
         ({"x": [[1, 2], [3]]}, "not an array"),
         ({"x": "photo.jpg"}, "give an array of numbers"),
+        ({"x": [[1e39] * 8]}, "too large for float32"),
         ({"x": None}, "give an array of numbers"),
     ],
 )
@@ -62,11 +64,8 @@ def test_wrong_inputs_are_named(edge, inputs, message):
     assert message in refusal(edge.model(save(small_models.dense(), "m.onnx")).run, inputs)
 
 
-def test_axes_of_one_name_have_one_length_and_fractions_are_no_integers(edge):
+def test_fractions_are_no_integers(edge):
     model = edge.model(save(small_models.tokens(), "m.onnx"))
-    assert "'tokens' has the length 2 in 'ids', and 3 in 'mask'" in refusal(
-        model.run, {"ids": [[1, 2]], "mask": [[1] * 3]}
-    )
     assert "float64" in refusal(model.run, {"ids": [[1.5]], "mask": [[1]]})
     assert "no output 'vector'; it has vectors, count" in refusal(model.run, {"ids": [[1]], "mask": [[1]]}, ["vector"])
 
@@ -201,3 +200,36 @@ def test_check_says_it_all_without_a_platform(tmp_path):
     status, report = check(small_models.unknown_operator())
     assert (status, report["batches"]) == (1, False)
     assert "com.example.Frobnicate" in report["faults"][0]
+
+
+def test_weights_are_found_in_the_hubs_shared_cache_and_nowhere_else(edge, tmp_path):
+    path = save(small_models.dense(), tmp_path / "hub/models--a--b/snapshots/c/onnx/m.onnx", external=True)
+    for number, file in enumerate(sorted(path.parent.iterdir())):
+        (blob := tmp_path / f"hub/blobs/{number}/blob").parent.mkdir(parents=True)
+        file.symlink_to(file.rename(blob))
+    assert edge.model(path).inputs
+    blob.symlink_to(blob.rename(tmp_path / "hub/private"))
+    assert "outside its folder" in refusal(edge.model, path)
+
+
+def test_external_weights_of_a_sparse_tensor_are_needed_and_held_to_their_checksum(edge):
+    model = small_models.dense()
+    values = model.graph.sparse_initializer.add().values
+    values.data_location = TensorProto.EXTERNAL
+    values.external_data.add(key="location", value="sparse")
+    values.external_data.add(key="checksum", value=hashlib.sha1(b"right").hexdigest())
+    Path("m.onnx").write_bytes(model.SerializeToString())
+    assert "sparse is missing" in refusal(edge.model, "m.onnx")
+    Path("sparse").write_bytes(b"right")
+    opened = edge.model("m.onnx")
+    Path("sparse").write_bytes(b"another")
+    assert opened.has_changed()
+    assert "checksum" in refusal(edge.model, "m.onnx")
+
+
+def test_what_no_client_opens_is_not_installed(tmp_path):
+    model = small_models.dense()
+    model.ir_version = 14
+    words = ["model", "install", str(save(model, tmp_path / "m.onnx")), "--folder", str(tmp_path / "own"), "--json"]
+    assert "version 14 of ONNX's format" in CliRunner().invoke(app, words).output
+    assert not (tmp_path / "own").exists()

@@ -63,7 +63,7 @@ def test_embed_agrees_with_sentence_transformers():
     from sentence_transformers import SentenceTransformer
 
     ready = Ready("embed", "embed", {})
-    batches = ready.batches(TEXTS)
+    batches = ready.batches(TEXTS, truncate=True)
     ours = batches.vectors([computed(ready, batch)["vectors"] for batch in batches], None, 0)
     theirs = SentenceTransformer(str(saved("embed")), device="cpu").encode(TEXTS)
     np.testing.assert_allclose(ours, theirs, atol=1e-5)

@@ -1,12 +1,14 @@
 """How builds are installed and chosen. A tiny module stands in for an interpreter, and a folder for the package index."""
 
 import hashlib
+import io
 import itertools
 import json
 import re
 import subprocess
 import sys
 import sysconfig
+import tarfile
 import threading
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
@@ -25,7 +27,6 @@ from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.installed.installer import install
 from edgora.compute.runtimes.installed.recipes import RECIPES
 from edgora.compute.sandbox import Sandbox
-from edgora.compute.stop import Stop
 from edgora.deploy.setup.runtimes import install_offered
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
@@ -54,17 +55,31 @@ def index(tmp_path, monkeypatch):
 
 @pytest.fixture
 def registry(tmp_path, monkeypatch):
-    """Yield the package that the recipe of `onnx` pins, in a registry that only ~/.npmrc names."""
-    (package := tmp_path / "tiny" / "-" / "tiny-1.tgz").parent.mkdir(parents=True)
-    package.write_bytes(TINY)
-    pin = NpmPackage("tiny", "1", hashlib.sha256(TINY).hexdigest())
-    monkeypatch.setitem(RECIPES, ONNX, Recipe("Tiny 1", 1, "tiny", [pin], lambda paths, _: paths[0].read_bytes()))
+    """Yield the package that the recipe of `onnx` pins. Only a project's .npmrc names its registry, which wants a login."""
+
+    class WantsLogin(SimpleHTTPRequestHandler):
+        def do_GET(self):
+            return super().do_GET() if self.headers["Authorization"] == "Bearer mine" else self.send_error(401)
+
+    described = {"name": "tiny", "version": "1.0.0"}
+    with tarfile.open(package := tmp_path / "tiny.tgz", "w:gz") as archive:
+        member = tarfile.TarInfo("package/package.json")
+        member.size = len(content := json.dumps(described).encode())
+        archive.addfile(member, io.BytesIO(content))
+    pin = NpmPackage("tiny", "1.0.0", hashlib.sha256(package.read_bytes()).hexdigest())
+    monkeypatch.setitem(RECIPES, ONNX, Recipe("Tiny 1", 1, "tiny", [pin], lambda *_: TINY))
     for name in ("npm_config_registry", "NPM_CONFIG_REGISTRY"):
         monkeypatch.delenv(name, raising=False)
-    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("npm_config_cache", str(tmp_path / "cache"))
+    monkeypatch.setenv("LOGIN", "mine")
     monkeypatch.setenv("EDGORA_RUNTIMES_DIR", str(tmp_path / "runtimes"))
-    with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as server:
-        (tmp_path / ".npmrc").write_text(f"fund=false\r\nregistry = http://127.0.0.1:{server.server_port}/\r\n")
+    with HTTPServer(("127.0.0.1", 0), partial(WantsLogin, directory=tmp_path)) as server:
+        place = f"//127.0.0.1:{server.server_port}/"
+        versions = {"1.0.0": described | {"dist": {"tarball": f"http:{place}tiny.tgz"}}}
+        (tmp_path / "tiny").write_text(json.dumps({"name": "tiny", "versions": versions}))
+        (tmp_path / "package.json").write_text("{}")
+        (tmp_path / ".npmrc").write_text(f"registry = http:{place}\r\n{place}:_authToken=${{LOGIN}}\r\n")
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         yield package
         server.shutdown()
@@ -96,31 +111,22 @@ def test_a_wheel_other_than_the_pinned_one_is_not_built(index):
     assert (built, RuntimeFolder().installed(PYTHON)) == ([], None)
 
 
-def test_a_package_comes_from_the_npm_registry_only_as_it_is_pinned(registry):
-    registry.write_bytes(TINY + b"\0")
-    with pytest.raises(Unavailable, match="not the pinned one"):
-        install(ONNX)
-    registry.unlink()
-    with pytest.raises(Unavailable, match="tiny 1 cannot be downloaded: the registry answers HTTP 404"):
-        install(ONNX)
-    registry.write_bytes(TINY)
+def test_a_package_comes_by_npms_own_settings(registry, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setenv("LOGIN", "another")
+        with pytest.raises(Unavailable, match=r"npm cannot download tiny 1\.0\.0: E401"):
+            install(ONNX)
+        patch.setenv("PATH", "")
+        with pytest.raises(Unavailable, match=r"npm, .* is not installed"):
+            install(ONNX)
     assert (install(ONNX), RuntimeFolder().is_ready(ONNX)) == (Build.of(1, TINY), True)
 
 
-@pytest.mark.usefixtures("registry")
-def test_a_platform_starts_while_onnx_is_installed_and_hears_how_that_ends(monkeypatch, capfd):
-    from edgora.cli.output import progress
-
-    children = []
-    monkeypatch.setattr("atexit.register", lambda _, child: children.append(child))
-    monkeypatch.setenv("EDGORA_RUNTIMES", ONNX)
-    install_offered(progress, lasts=False)
-    assert not children
-    with RuntimeFolder().lock(ONNX, Stop()):  # so it cannot have ended
-        install_offered(progress)
-        assert children[0].poll() is None
-    children[0].wait()
-    assert re.search("going on without the runtime onnx: onnxruntime-web .* HTTP 404", capfd.readouterr().err)
+def test_a_package_other_than_the_pinned_one_is_not_built(registry):
+    content = registry.read_bytes()
+    registry.write_bytes(content[:4] + bytes(4) + content[8:])  # another date
+    with pytest.raises(Unavailable, match="not the pinned one"):
+        install(ONNX)
 
 
 def test_a_platform_without_an_index_goes_on_and_says_what_it_lacks(index, monkeypatch, capsys):

@@ -1,10 +1,10 @@
-"""BERT (Devlin et al. 2019), and the pooling of sentence-transformers."""
+"""BERT (Devlin et al. 2019)."""
 
 import numpy as np
 
 from edgora.client.models.convert.graph import FLOAT, INT64, Config, Graph
 
-__all__ = ["bare", "embedder"]
+__all__ = ["bare", "states"]
 
 _TOKENS = ("batch", "tokens")
 _MASKED = -1e9
@@ -13,28 +13,11 @@ _MASKED = -1e9
 
 def bare(graph: Graph, config: Config) -> None:
     ids, mask, kinds = (graph.input(name, INT64, _TOKENS) for name in ("input_ids", "attention_mask", "token_type_ids"))
-    states = _states(graph, config, ids, graph.op("Cast", mask, to=FLOAT), kinds)
-    graph.output("last_hidden_state", states, FLOAT, [*_TOKENS, config["hidden_size"]])
+    last = states(graph, config, ids, graph.op("Cast", mask, to=FLOAT), kinds)
+    graph.output("last_hidden_state", last, FLOAT, [*_TOKENS, config["hidden_size"]])
 
 
-def embedder(graph: Graph, config: Config, *, takes_first: bool, normalises: bool) -> None:
-    """A text's vector is the mean of its tokens' states, or with `takes_first` the state of the first."""
-    ids = graph.input("input_ids", INT64, _TOKENS)
-    mask = graph.op("Cast", graph.input("attention_mask", INT64, _TOKENS), to=FLOAT)
-    states = _states(graph, config, ids, mask, graph.ints(0))
-    if takes_first:
-        vectors = graph.op("Gather", states, graph.ints(0), axis=1)
-    else:
-        masked = graph.op("Mul", states, graph.op("Unsqueeze", mask, graph.ints([2])))
-        count = graph.op("Max", graph.op("ReduceSum", mask, graph.ints([1])), graph.floats(1e-9))
-        vectors = graph.op("Div", graph.op("ReduceSum", masked, graph.ints([1]), keepdims=0), count)
-    if normalises:
-        length = graph.op("Max", graph.op("ReduceL2", vectors, axes=[1]), graph.floats(1e-12))
-        vectors = graph.op("Div", vectors, length)
-    graph.output("vectors", vectors, FLOAT, ["batch", config["hidden_size"]])
-
-
-def _states(graph: Graph, config: Config, ids: str, mask: str, kinds: str) -> str:
+def states(graph: Graph, config: Config, ids: str, mask: str, kinds: str) -> str:
     def look_up(table: str, indices: str) -> str:
         return graph.op("Gather", graph.weight(f"embeddings.{table}_embeddings.weight"), indices)
 

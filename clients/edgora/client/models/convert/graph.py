@@ -1,4 +1,4 @@
-"""Write an ONNX graph around weights from a safetensors file.
+"""Write an ONNX graph around weights from a safetensors file, or around a network that is ONNX already.
 
 The bytes must be the same on every machine, because servers that convert a model independently form one class. So
 weights are only copied and transposed, all arithmetic on them is left to the runtime, and no version is recorded.
@@ -19,17 +19,28 @@ Config = Mapping[str, Any]
 FLOAT, INT64 = TensorProto.FLOAT, TensorProto.INT64
 _OPSET, _IR_VERSION = 17, 8
 """The first with LayerNormalization, which every onnxruntime since 2022 reads."""
+_AXES_AS_INPUT = {"Unsqueeze": 13, "ReduceSum": 13, "ReduceL2": 18}
+"""From this opset on. Before it they are an attribute."""
 
 
 class Graph:
     """Each method adds nodes and returns the name of their result. A missing weight raises SafetensorError."""
 
-    def __init__(self, weights: Path) -> None:
-        self._file: Any = safe_open(weights, "numpy")
+    def __init__(self, weights: Path | None = None, *, network: Path | None = None) -> None:
+        """A `network` keeps its weights and opsets. Its nodes are set aside until `add_network`."""
+        file: Any = weights and safe_open(weights, "numpy")
+        self._file = file
         self._model = ModelProto(ir_version=_IR_VERSION, opset_import=[helper.make_opsetid("", _OPSET)])
+        if network is not None:
+            self._model.ParseFromString(network.read_bytes())
+            self._model.ir_version = max(self._model.ir_version, _IR_VERSION)
         self._graph: GraphProto = self._model.graph
         self._graph.name = "model"
-        self._names = frozenset(self._file.keys())  # type: ignore[no-untyped-call]  # safetensors' stubs have no types
+        self._network, self._prefix = GraphProto(node=self._graph.node), "" if network is None else "edgora/"
+        for part in (self._graph.node, self._graph.input, self._graph.output, self._graph.value_info):
+            del part[:]
+        self._opset = max(one.version for one in self._model.opset_import if one.domain in {"", "ai.onnx"})
+        self._names = frozenset(self._file.keys() if weights else ())
         self._constants: dict[tuple[str, tuple[int, ...], bytes], str] = {}
 
     def has(self, weight: str) -> bool:
@@ -51,7 +62,7 @@ class Graph:
     def _constant(self, values: NDArray[Any]) -> str:
         key = values.dtype.name, values.shape, values.tobytes()
         if key not in self._constants:
-            self._constants[key] = self.weight(f"constant_{len(self._constants)}", values)
+            self._constants[key] = self.weight(f"{self._prefix}constant_{len(self._constants)}", values)
         return self._constants[key]
 
     def input(self, name: str, kind: int, shape: Sequence[int | str]) -> str:
@@ -63,9 +74,19 @@ class Graph:
         self._graph.output.append(helper.make_tensor_value_info(name, kind, shape))
 
     def op(self, operator: str, *inputs: str, **attributes: Any) -> str:
-        name = f"{operator}_{len(self._graph.node)}"
+        name = f"{self._prefix}{operator}_{len(self._graph.node)}"
         self._graph.node.append(helper.make_node(operator, inputs, [name], **attributes))
         return name
+
+    def _along(self, operator: str, x: str, axis: int, **attributes: Any) -> str:
+        if self._opset >= _AXES_AS_INPUT[operator]:
+            return self.op(operator, x, self.ints([axis]), **attributes)
+        return self.op(operator, x, axes=[axis], **attributes)
+
+    def add_network(self, inputs: Mapping[str, str]) -> None:
+        """`inputs` has a value for each of the network's inputs that this graph does not have itself."""
+        self._graph.node.extend(helper.make_node("Identity", [value], [name]) for name, value in inputs.items())
+        self._graph.node.extend(self._network.node)
 
     def to_bytes(self) -> bytes:
         return self._model.SerializeToString(deterministic=True)
@@ -78,6 +99,18 @@ class Graph:
         x = self.op("Cast", self.op("Transpose", pixels, perm=[0, 3, 1, 2]), to=FLOAT)
         mean, deviation = (self.floats(np.reshape(processing[key], (3, 1, 1))) for key in ("image_mean", "image_std"))
         return self.op("Div", self.op("Sub", self.op("Div", x, self.floats(255)), mean), deviation)
+
+    def pooled(self, states: str, mask: str, *, takes_first: bool, normalises: bool) -> str:
+        """A text's vector is the mean of its tokens' states, or with `takes_first` the state of the first."""
+        if takes_first:
+            vectors = self.op("Gather", states, self.ints(0), axis=1)
+        else:
+            masked = self.op("Mul", states, self._along("Unsqueeze", mask, 2))
+            count = self.op("Max", self._along("ReduceSum", mask, 1), self.floats(1e-9))
+            vectors = self.op("Div", self._along("ReduceSum", masked, 1, keepdims=0), count)
+        if not normalises:
+            return vectors
+        return self.op("Div", vectors, self.op("Max", self._along("ReduceL2", vectors, 1), self.floats(1e-12)))
 
     def linear(self, x: str, layer: str) -> str:
         product = self.op("MatMul", x, self.weight(f"{layer}.weight", self.read(f"{layer}.weight").T))

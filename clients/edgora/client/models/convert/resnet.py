@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from edgora.client.models.convert.graph import FLOAT, Config, Graph
 
-__all__ = ["Block", "bare", "classifier", "features"]
+__all__ = ["Block", "bare", "classes", "features", "logits"]
 
 _Layer = tuple[str, str]
 """The names of a convolution and of its normalisation."""
@@ -34,15 +34,14 @@ def features(graph: Graph, x: str, stem: _Layer, blocks: Iterable[Block]) -> str
 
 def bare(graph: Graph, config: Config) -> None:
     pixels = graph.input("pixel_values", FLOAT, ["batch", 3, "height", "width"])
-    graph.output("logits", _logits(graph, config, pixels), FLOAT, ["batch", len(config["id2label"])])
+    graph.output("logits", logits(graph, config, pixels), FLOAT, ["batch", classes(graph)])
 
 
-def classifier(graph: Graph, config: Config, processing: Config, side: int) -> None:
-    logits = _logits(graph, config, graph.pixels(processing, side, side))
-    graph.output("scores", graph.op("Softmax", logits, axis=-1), FLOAT, ["batch", len(config["id2label"])])
+def classes(graph: Graph) -> int:
+    return len(graph.read("classifier.1.bias"))
 
 
-def _logits(graph: Graph, config: Config, pixels: str) -> str:
+def logits(graph: Graph, config: Config, pixels: str) -> str:
     def layer(name: str) -> _Layer:
         return f"resnet.{name}.convolution", f"resnet.{name}.normalization"
 

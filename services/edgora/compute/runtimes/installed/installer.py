@@ -1,7 +1,7 @@
 """Installs a runtime on this machine: downloads its pinned packages, builds it, and compiles it.
 
 pip downloads wheels, so the index, mirror, proxy and certificates are those that the machine already uses for packages.
-The same holds for the registry of npm.
+npm downloads its packages for the same reason.
 """
 
 import hashlib
@@ -74,16 +74,16 @@ def _download(name: str, parent: Path, pin: Wheel | NpmPackage) -> Path:
 def _download_from_npm(name: str, parent: Path, pin: NpmPackage) -> Path:
     from edgora.outbound.npm import download_package  # HTTP takes long to import
 
+    (parent / pin.sha256).mkdir()
     try:
-        archive = download_package(pin.package, pin.version)
+        archive = download_package(pin.package, pin.version, parent / pin.sha256)
     except Unavailable as error:
-        fix = f"run `edgora runtime install {name}` once the npm registry can be reached; npm_config_registry may name a mirror"
+        fix = f"{error.fix}, or take another machine's build with `edgora runtime install {name} --from FILE`"
         raise Unavailable(error.detail, fix=fix) from None
-    if hashlib.sha256(archive).hexdigest() != pin.sha256:
+    if hashlib.sha256(archive.read_bytes()).hexdigest() != pin.sha256:
         detail = f"the registry's {pin.package} {pin.version} is not the pinned one, whose SHA-256 is {pin.sha256}"
-        raise Unavailable(detail, fix="check which registry npm_config_registry or ~/.npmrc names")
-    (parent / pin.sha256).write_bytes(archive)
-    return parent / pin.sha256
+        raise Unavailable(detail, fix="check which registry npm takes it from: `npm config get registry`")
+    return archive
 
 
 def _download_wheel(name: str, parent: Path, wheel: Wheel) -> Path:

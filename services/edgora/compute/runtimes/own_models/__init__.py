@@ -1,4 +1,4 @@
-"""Runs the models that this server's operator has installed, in native onnxruntime (own_models.md).
+"""Runs the models that this server's operator has installed, in native onnxruntime (models.md).
 
 A node imports neither onnxruntime nor numpy. Only the installer and the worker processes do.
 

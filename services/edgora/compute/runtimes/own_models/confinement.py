@@ -1,4 +1,4 @@
-"""Confines a worker with seccomp, which needs no privilege and works in containers (own_models.md, Confinement).
+"""Confines a worker with seccomp, which needs no privilege and works in containers (models.md, Confinement).
 
 The model is the operator's, but its inputs are a stranger's, and they reach native code. So once the model is loaded,
 the process can compute, manage its memory and use the descriptors that it has, and nothing else.

@@ -63,12 +63,21 @@ def _reads(node: NodeProto) -> set[str]:
     return {*node.input, *(name for inner in _subgraphs(node) for part in inner.node for name in _reads(part))} - {""}
 
 
+def _tensors(graph: GraphProto) -> Iterator[TensorProto]:
+    yield from graph.initializer
+    sparse = list(graph.sparse_initializer)
+    for attribute in (attribute for node in graph.node for attribute in node.attribute):
+        yield from (attribute.t, *attribute.tensors)
+        sparse += (attribute.sparse_tensor, *attribute.sparse_tensors)
+    yield from (part for tensor in sparse for part in (tensor.values, tensor.indices))
+
+
 def weight_locations(model: ModelProto) -> list[str]:
     """Return the files of external weights, sorted."""
     tensors = (
         tensor
         for graph in _all_graphs(model.graph)
-        for tensor in (*graph.initializer, *(attribute.t for node in graph.node for attribute in node.attribute))
+        for tensor in _tensors(graph)
         if tensor.data_location == TensorProto.EXTERNAL
     )
     entries = (entry for tensor in tensors for entry in tensor.external_data)

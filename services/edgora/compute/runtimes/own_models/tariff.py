@@ -1,4 +1,4 @@
-"""Fits a model's tariff to trial runs, which show the shape of each of its values (own_models.md, Fuel).
+"""Fits a model's tariff to trial runs, which show the shape of each of its values (models.md, Fuel).
 
 Every length that may vary is doubled in turn. A quantity that then doubles is taken as proportional to that length, one
 that quadruples to its square. No clock is read, so every machine finds the same tariff.

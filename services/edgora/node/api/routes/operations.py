@@ -6,6 +6,7 @@ from typing import Annotated
 from fastapi import APIRouter, Query, Response
 
 from edgora.node.api.middleware.problems import errors
+from edgora.node.runs.builds import Builds
 from edgora.node.serving.development import Faucet, Positions
 from edgora.wire import rest
 from edgora.wire.errors import NotFound
@@ -21,6 +22,7 @@ def router(
     check_readiness: Callable[[], Awaitable[rest.Health]],
     render_metrics: Callable[[], Awaitable[bytes]],
     faucet: Faucet | None,
+    builds: Builds | None = None,
 ) -> APIRouter:
     """Build the operations routes. `faucet` is None except on a development chain."""
     routes = APIRouter(tags=["operations"])
@@ -69,5 +71,12 @@ def router(
                 "this is not a development chain", fix="deposit with a transaction of your own: depositFor(address)"
             )
         return await faucet.give(order, id)
+
+    @routes.post("/v1/dev/runtimes/{name}", responses=errors(404))
+    async def install_runtime(name: str) -> rest.Installation:
+        """Have the node of a local platform install a runtime. Ask again to see how far it is."""
+        if builds is None or (installation := builds.request(name)) is None:
+            raise NotFound("this node does not install that runtime on request", fix="ask its operator")
+        return installation
 
     return routes

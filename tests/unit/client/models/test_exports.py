@@ -1,0 +1,63 @@
+"""Well-known models that torch exports, or that come as ONNX, against their own libraries. They download 900 MB, once."""
+
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from edgora import Refused
+from edgora.client.models.hub import Repository
+from saved_models import classifier, classify, embed
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixtures("own_cache")]
+
+ESPRESSO = Path(__file__).parents[3] / "photos/espresso.jpg"
+TEXTS = ["A man is eating food.", "", "  Überraschung: naïve café, 東京 🚀\n", "The quick brown fox jumps. " * 90]
+
+
+def downloaded(name):
+    return str(Repository(name, progress=False).path("model.safetensors").parent)
+
+
+def test_mpnet_agrees_with_sentence_transformers():
+    from sentence_transformers import SentenceTransformer
+
+    ours = embed(name := "sentence-transformers/all-mpnet-base-v2", TEXTS, truncate=True)
+    np.testing.assert_allclose(ours, SentenceTransformer(downloaded(name), device="cpu").encode(TEXTS), atol=1e-5)
+
+
+def test_vit_agrees_with_transformers():
+    from transformers import ViTForImageClassification, ViTImageProcessorPil
+
+    ours = classify(name := "google/vit-base-patch16-224", ESPRESSO)
+    inputs = ViTImageProcessorPil.from_pretrained(downloaded(name))(Image.open(ESPRESSO), return_tensors="pt")
+    theirs = ViTForImageClassification.from_pretrained(downloaded(name))(**inputs).logits.softmax(-1)[0].topk(5)[0]
+    assert next(iter(ours)) == "espresso"
+    np.testing.assert_allclose(list(ours.values()), theirs.tolist(), atol=1e-4)
+
+
+def test_timms_resnet_sees_an_espresso(monkeypatch):
+    apart = Path(sys.prefix, "timm")  # see the Makefile
+    monkeypatch.syspath_prepend(apart)
+    monkeypatch.setenv("PYTHONPATH", str(apart))
+    assert classify("timm/resnet18.a1_in1k", ESPRESSO)["espresso"] > 0.9
+
+
+def test_a_repository_of_onnx_files_has_its_originals_settings_and_a_quantised_one_no_batches():
+    ours, original = (embed(name, TEXTS, truncate=True) for name in ("Xenova/all-MiniLM-L6-v2", "embed"))
+    np.testing.assert_allclose(ours, original, atol=1e-5)
+    among, alone = (embed("Xenova/all-MiniLM-L6-v2:onnx/model_quantized.onnx", TEXTS[:n])[0] for n in (3, 1))
+    assert among.tolist() == alone.tolist()
+    assert 0.9 < alone @ original[0] < 0.9999
+
+
+def test_an_export_that_differs_from_its_original_is_not_used(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import torch\ntorch.nn.Tanh.forward = lambda _, x: x.relu() if torch.compiler.is_exporting() else x.tanh()\n"
+    )
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    with pytest.raises(Refused, match="the export's logits differs from the original's"):
+        classify(classifier(tmp_path / "model", {"hidden_act": "tanh"}), ESPRESSO)
+    assert not list((tmp_path / "converted").iterdir())
