@@ -4,8 +4,9 @@ import ast
 import re
 import sys
 from collections.abc import Mapping
+from typing import Any
 
-__all__ = ["array_among", "lacks_numpy", "names_used_as_numpy"]
+__all__ = ["array_among", "lacks_numpy", "names_used_as_numpy", "overlaps_earlier"]
 
 _WITHOUT_NUMPY = frozenset(("copy", "data", "dtype", "nbytes", "ndim", "shape", "size", "tobytes", "tolist"))
 _STAND_IN = re.compile(r"without numpy|has no numpy|'Array'|\"Array\"|not Array")
@@ -36,6 +37,16 @@ def array_among(variables: Mapping[str, object], names: frozenset[str]) -> str |
     """Return the first of these names that holds an array."""
     kind = getattr(sys.modules.get("numpy"), "ndarray", ())
     return next((name for name in sorted(names) if isinstance(variables.get(name), kind)), None)
+
+
+def overlaps_earlier(value: Any, earlier: dict[int, tuple[Any, ...]]) -> bool:
+    """Whether it is an array that shares memory with one in `earlier`, where it is then noted."""
+    numpy: Any = sys.modules.get("numpy")
+    if not isinstance(value, getattr(numpy, "ndarray", ())):
+        return False
+    others = earlier.get(owner := id(value if value.base is None else value.base), ())
+    earlier[owner] = (*others[:1], value)  # to compare all rows of a table would take quadratic time
+    return any(other is not value and numpy.may_share_memory(other, value, max_work=1000) for other in others)
 
 
 def lacks_numpy(error: Exception | None) -> bool:

@@ -96,7 +96,10 @@ class Batch(NamedTuple):
     def outcomes(self, result: Result) -> list[Outcome]:
         """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
         has_answered = result.code in {ResultCode.MEMORY, ResultCode.TRAP} and result.exit_status in {0, OUT_OF_MEMORY}
-        return self.read((result if has_answered else result.check()).stdout)
+        outcomes = self.read((result if has_answered else result.check()).stdout)
+        if outcomes and result.stderr:  # it has bypassed `sys.stderr`, as by a logging handler that an import has made
+            outcomes[0] = outcomes[0]._replace(stderr=outcomes[0].stderr + result.stderr.decode(errors="replace"))
+        return outcomes
 
     def read(self, stdout: bytes) -> list[Outcome]:
         """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer.
@@ -181,6 +184,9 @@ class Function:
         self._function, self._runtime, self._cause = function, runtime, ""
         self._named = [packages] if isinstance(packages, str) else list(packages)
         self._capture_function()
+        inner = getattr(inner, "__func__", inner)
+        own = (each for each in self._functions.values() if each is inner)
+        self._first_imports = [name for each in own for name in definition_of(each).uses.first_imports]
 
     def _capture_function(self) -> None:
         try:
@@ -301,9 +307,13 @@ class Function:
     def _variables(self, last: _Stage) -> dict[str, str]:
         packages = last.capture.packages
         variables = {"PYTHONPATH": f"/{FOLDER}"} if packages.modules else {}
-        # Imports that are made ahead would see no variable that the function sets.
-        if packages.imported and not (packages.is_native or last.capture.mentions.has_name("environ", "putenv")):
-            variables[IMPORTS] = " ".join(sorted(packages.imported))
+        ahead = [
+            *packages.imported,
+            *(name for name in self._first_imports if re.split("[.:]", name)[0] in packages.modules),
+        ]
+        # Imports that are made ahead would see neither the task's files, nor a variable that the function sets.
+        if ahead and not (packages.is_native or self._files or last.capture.mentions.has_name("environ", "putenv")):
+            variables[IMPORTS] = " ".join(ahead)
         return variables
 
     def batch(

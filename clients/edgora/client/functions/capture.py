@@ -28,7 +28,7 @@ from pathlib import Path, PurePath
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, UnionType
 from typing import Any
 
-from edgora.client.functions.array_uses import array_among
+from edgora.client.functions.array_uses import array_among, overlaps_earlier
 from edgora.client.functions.classes import (
     is_data_class,
     optional_methods,
@@ -106,6 +106,8 @@ class _Sent:
     """The members of each sorted set, by its id."""
     streams: list[SentObjects] = field(default_factory=list)
     origins: dict[str, str] = field(default_factory=dict)
+    arrays: dict[int, tuple[Any, ...]] = field(default_factory=dict)
+    """The first and the latest array that was sent of each piece of memory."""
 
     def copy(self) -> "_Sent":
         return _Sent(*(each.copy() for each in vars(self).values()))
@@ -165,6 +167,7 @@ class Capture(pickle.Pickler):
         self._unchanged: set[int] = set()
         self._is_taken_apart: dict[type, bool] = {}
         self._user = ""
+        self._has_shared_memory = False
 
     @property
     def stream(self) -> bytes:
@@ -210,6 +213,12 @@ class Capture(pickle.Pickler):
             if name not in self.spared and self.mentions.may_reach(name):
                 raise refusal
         check_surroundings(self.mentions, self.libraries, label)
+        if self._has_shared_memory and self.mentions.has_call(
+            "__setitem__", "fill", "put", "shuffle", "sort", "copyto"
+        ):
+            warn(
+                f"{label} has arrays that share memory, and each arrives as a copy: a change to one will not show in the other"
+            )
         draws = "random" in self.libraries and not self.mentions.has_call("seed", "Random")
         draws |= "numpy" in self.packages.modules and not self.mentions.has_call("seed", "default_rng", "RandomState")
         if draws and any(seeds_random(home.variables) for home in self._sent.homes.values()):
@@ -308,6 +317,7 @@ class Capture(pickle.Pickler):
             attributes = {"__package__": value.variables.get("__package__"), **path}
             is_listed = getattr(sys.modules.get(value.name), "__dict__", value.variables) is value.variables
             return calls.module, (self._key(value), value.name, attributes, is_listed)
+        self._has_shared_memory |= overlaps_earlier(value, self._sent.arrays)
         if isinstance(value, Path):
             self.texts.add(value.as_posix())
         if (reduced := reduce_known(value, has_numpy=self.packages.is_native)) is not None:
@@ -404,6 +414,7 @@ class Capture(pickle.Pickler):
         self.libraries.add(module.partition(".")[0])
         if self._origin(module) != "standard":
             self.packages.add_module(module, self._user)
+            self.packages.imported[module] = None
         elif name or module != "threading" or uses:  # a function that holds `threading` is judged by what it reads
             check_name(f"{module}.{name}" if name else module, self._user, uses, is_native=self.packages.is_native)
             self.packages.add_data_of(module, self._user)

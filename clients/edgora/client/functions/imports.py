@@ -121,6 +121,8 @@ class Uses(NamedTuple):
     mentions: Mentions
     as_numpy: frozenset[str]
     """The variables that need numpy if they hold an array."""
+    first_imports: tuple[str, ...]
+    """The modules that a function imports before it does anything else, in order; with `from`, as MODULE:NAME,NAME."""
 
 
 def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
@@ -142,7 +144,20 @@ def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
             if isinstance(node, ast.Name):
                 paths.append((node.id, *reversed(path)))
     dotted = dict.fromkeys(".".join((aliases.get(first, first), *rest)) for first, *rest in paths)
-    return Uses(tuple(imports), tuple(dotted), mentions, names_used_as_numpy(tree))
+    return Uses(tuple(imports), tuple(dotted), mentions, names_used_as_numpy(tree), tuple(_first_imports(tree)))
+
+
+def _first_imports(tree: ast.AST) -> Iterator[str]:
+    for statement in tree.body if isinstance(tree, ast.FunctionDef | ast.AsyncFunctionDef) else ():
+        match statement:
+            case ast.Import(names):
+                yield from (alias.name for alias in names)
+            case ast.ImportFrom(str(module), names, 0):
+                yield f"{module}:{','.join(alias.name for alias in names)}"
+            case ast.Expr(ast.Constant()):
+                pass
+            case _:
+                return
 
 
 def _last_word(node: ast.AST) -> str:
@@ -168,6 +183,8 @@ def _note_words(node: ast.AST, mentions: Mentions, before_a_dot: set[ast.AST]) -
             mentions.texts.add(text)
         case ast.Subscript(ast.Call(ast.Name("globals")), key) | ast.Compare(key, _, [ast.Call(ast.Name("globals"))]):
             mentions.evaluated.update(_texts_in(key))
+        case ast.AugAssign() | ast.Subscript(ctx=ast.Store()) | ast.keyword("out"):
+            mentions.calls.add(("__setitem__", 2))
         case ast.Call():
             _note_call(node, mentions)
 

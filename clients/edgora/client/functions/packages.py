@@ -66,8 +66,8 @@ class Packages:
 
     def __init__(self, named: str | Iterable[str] = (), *, is_native: bool = False) -> None:
         self.is_native = is_native
-        self.imported: set[str] = set()
-        """The modules of them that the code is seen to need."""
+        self.imported: dict[str, None] = {}
+        """The modules of them that a guest imports while it loads the function, in order."""
         self._required: set[str] = set()
         """Those that an environment must have, because they cannot travel."""
         self._provided: set[str] = set()
@@ -82,7 +82,7 @@ class Packages:
         other = Packages(is_native=self.is_native)
         other._required, other._provided = set(self._required), set(self._provided)
         other._packages, other.modules = dict(self._packages), set(self.modules)
-        other.imported = set(self.imported)
+        other.imported = dict(self.imported)
         return other
 
     def add_module(self, module: str, user: str, names: tuple[str, ...] = ()) -> None:
@@ -98,7 +98,6 @@ class Packages:
         known = [package for package in self._packages.values() if top in package.modules]
         for package in known or _providers(top):
             self._add(package, (module, *names), f"{user} uses")
-        self.imported.add(module)
 
     @contextmanager
     def optionally(self) -> Iterator[None]:

@@ -7,4 +7,4 @@ __all__ = ["IMPORTS", "PACKAGES"]
 PACKAGES: Final = "site-packages"
 """The folder in which a task finds them."""
 IMPORTS: Final = "EDGORA_IMPORTS"
-"""The variable with the modules to import before the task begins, with spaces between them."""
+"""The variable with the modules to import before the task begins, with spaces between them. MODULE:NAME,NAME is `from`."""

@@ -1,10 +1,15 @@
 """A function starts from a snapshot after its imports, and nothing shows whether its server had that already."""
 
 import datetime as dt
+import decimal
 import importlib
 import sys
+import warnings
 from dataclasses import replace
+from hashlib import sha256
+from importlib import resources
 
+import numpy as np
 import pytest
 
 from edgora.client.functions.calls import single_call
@@ -31,7 +36,7 @@ def call_of(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with python_offered():
         yield makes
-    del sys.modules["dear"]
+    sys.modules.pop("dear", None)
 
 
 AMPLE = Limits(10**11, 2048, 2**20, 3_600_000)
@@ -106,3 +111,60 @@ def test_imports_that_draw_or_leave_something_are_made_in_each_task(call_of, eff
     cold = run(sandbox, batch)
     assert (cold, cold[0]) == (run(sandbox, batch), run(Sandbox(generation=FIRST), batch)[0])
     assert not sandbox.snapshots.kept_bytes
+
+
+def in_order(flag=False):
+    import plugs.z  # noqa: I001 - the order is the point
+    from plugs import a, SEEN
+
+    if flag:
+        import plugs.never  # noqa: F401
+    return SEEN, a.RATE
+
+
+def in_a_context():
+    with decimal.localcontext(prec=5):
+        import plugs.a
+    return str(plugs.a.THIRD)
+
+
+@pytest.mark.parametrize(
+    ("function", "files", "value", "has_snapshot"),
+    [
+        (in_order, [], (["plugs.z", "plugs.a"], 1), True),
+        (in_order, ["rate"], (["plugs.z", "plugs.a"], 19), False),
+        (in_a_context, [], "0.33333", False),
+    ],
+)
+@pytest.mark.usefixtures("call_of")
+def test_only_imports_that_would_come_first_anyway_are_made_ahead(tmp_path, function, files, value, has_snapshot):
+    (tmp_path / "plugs").mkdir()
+    (tmp_path / "rate").touch()
+    (tmp_path / "plugs/__init__.py").write_text("SEEN = []")
+    for name in ("a", "z", "never"):
+        (tmp_path / f"plugs/{name}.py").write_text(
+            "import decimal, os, plugs\nplugs.SEEN.append(__name__)\n"
+            "RATE, THIRD = 19 if os.path.exists('rate') else 1, 1 / decimal.Decimal(3)"
+        )
+    sandbox = Sandbox(generation=NEWEST)
+    assert run(sandbox, single_call(function, (), {"packages": ["plugs"], "files": files}))[0] == value
+    assert bool(sandbox.snapshots.kept_bytes) == has_snapshot
+
+
+def test_the_importer_is_that_of_its_generation():
+    """Its text enters a task's fuel, so servers with two texts under one engine would get each other fined."""
+    text = resources.files("edgora.compute.runtimes.python").joinpath("importer.py").read_bytes()
+    assert (NEWEST, sha256(text).hexdigest()[:16]) == (2, "f218c6cad754c930")
+
+
+def test_arrays_that_would_cease_to_share_memory_are_warned_of():
+    def change(first, second):
+        first[0] += 9
+        return second[0]
+
+    table = np.arange(6).reshape(3, 2)
+    with pytest.warns(UserWarning, match="share memory"):
+        single_call(change, (table, table[:1]), {}, runtime="native")
+    with warnings.catch_warnings(action="error"):
+        single_call(change, (table[:, 0], table[:, 1]), {}, runtime="native")
+        single_call(change, (table, table), {}, runtime="native")

@@ -107,11 +107,11 @@ class Child:
         events = select.poll()
         for source in (self._handle, self._control, node):
             events.register(source, select.POLLIN)
-        sleep, slept_before_us = SleepMeter(self._pid), self._slept_us
+        self._sleep = SleepMeter(self._pid)
         while True:
             ready = dict(events.poll(max(1, min(_LOOK_US, call.time_us - self._used_us()) // 1000)))
-            sleep.look()
-            self._slept_us = slept_before_us + sleep.slept_us
+            self._slept_us += self._sleep.look()
+            woke_ns = time.monotonic_ns()
             if self._handle in ready:
                 return self._exited(call)
             if node.fileno() in ready:
@@ -122,15 +122,16 @@ class Child:
                     events.unregister(self._control)
                 elif word == ANSWERED:
                     self._signal(signal.SIGSTOP)  # or it could compute between its calls
+                    self._await_stop()
+                    self._slept_us += self._sleep.look(until_ns=woke_ns)
                     return self._excess(call, stays_stopped=True) or End(ResultCode.OK, awaits_call=True)
                 else:
                     send(node, Report(self._used_us(), min(size_of(self._files.stdout), call.output_bytes)))
                     self._resume()
             if (used_us := self._used_us()) >= call.time_us:
                 return End(ResultCode.OUT_OF_FUEL, "it used all of its time")
-            with sleep.paused():
-                if end := self._excess(call):
-                    return end
+            if end := self._excess(call):
+                return end
             if used_us > 1000 * LONG_RUN_MS:
                 lower_process_priority(self._pid)
             send(node, Report(used_us))
@@ -167,7 +168,8 @@ class Child:
             self._free, self._counted_us = free, all_us
             self._signal(signal.SIGSTOP)
             try:
-                self._file_bytes = self._count_files()
+                with self._sleep.paused():
+                    self._file_bytes = self._count_files()
             except OSError as error:
                 return End(ResultCode.TRAP, f"its files cannot be read: {error.strerror}")
             if not stays_stopped:
@@ -177,10 +179,13 @@ class Child:
         size = self._file_bytes + sum(map(size_of, (self._stderr, self._files.stdin, self._files.command)))
         return End(ResultCode.MEMORY, wanted_bytes=size) if size > self._start.memory_bytes else None
 
-    def _count_files(self) -> int:
-        """A file that is removed stays in memory while it is open or mapped."""
+    def _await_stop(self) -> None:
         while self._status is None and state_of(self._pid) not in "TZ":
             time.sleep(0.0002)
+
+    def _count_files(self) -> int:
+        """A file that is removed stays in memory while it is open or mapped."""
+        self._await_stop()
         files = {found.st_ino: found for _, found in self._scratch.entries()}
         hidden = set[int]()
         if self._status is None and state_of(self._pid) == "T":

@@ -21,15 +21,22 @@ class SleepMeter:
         self._awake_ns = self._read_awake_ns()
         self._looked_ns = time.monotonic_ns()
         self._origin_ns = self._looked_ns - self._awake_ns
-        self.slept_us = 0
+        self._slept_us = 0
 
-    def look(self) -> None:
-        now_ns, is_asleep, awake_ns = time.monotonic_ns(), state_of(self._pid) in "ST", self._read_awake_ns()
+    def look(self, until_ns: int | None = None) -> int:
+        """Return the microseconds of sleep that are new. `until_ns` is for a process that was stopped then."""
+        before_us = self._slept_us
+        now_ns, is_asleep, awake_ns = (
+            until_ns or time.monotonic_ns(),
+            state_of(self._pid) in "STZ",
+            self._read_awake_ns(),
+        )
         # The scheduler adds a wait only when it is over. If the process has run since the last look, those until then are.
         if is_asleep or awake_ns > self._awake_ns:
             known_ns = now_ns if is_asleep else self._looked_ns
-            self.slept_us = max(self.slept_us, (known_ns - self._origin_ns - awake_ns) // 1000)
+            self._slept_us = max(before_us, (known_ns - self._origin_ns - awake_ns) // 1000)
         self._looked_ns, self._awake_ns = now_ns, awake_ns
+        return self._slept_us - before_us
 
     @contextmanager
     def paused(self) -> Iterator[None]:

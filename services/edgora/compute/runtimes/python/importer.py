@@ -50,8 +50,8 @@ def main(day_s: str, *modules: str) -> None:
     own_folders, state = sys.path[:2], random.getstate()
     type.__setattr__(random.Random, "seed", noted_seed)
     vars(os)["urandom"] = vars(random)["_urandom"] = noted_urandom
-    for name in modules:
-        __import__(name)
+    for module, _, names in (each.partition(":") for each in modules):
+        __import__(module, fromlist=names.split(",") if names else ())
     type.__setattr__(random.Random, "seed", seed)
     vars(os)["urandom"] = vars(random)["_urandom"] = urandom
     if symbols := sys.modules.get("sympy.core.symbol"):  # it draws only where the numbers of its dummy symbols begin
