@@ -23,7 +23,7 @@ HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo up benchmarks vision pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart left-out check layers house \
+.PHONY: help demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart left-out check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -55,7 +55,7 @@ $(VENV)/.references: $(VENV)/.dev
 	$(PIP) torch==2.13.0
 	@# By their names: to install edgora again would take it away for a moment from what runs beside this.
 	$(INSTALL) stable-baselines3 sb3-contrib sentence-transformers ipython==9.19.1 ziglang
-	$(INSTALL) onnxscript skl2onnx
+	$(INSTALL) onnx-ir onnxscript skl2onnx
 	@# Apart, for one test: beside a torch for the CPU, the index's torchvision would keep transformers from importing.
 	$(INSTALL) --no-deps --target $(VENV)/timm timm==1.0.32 torchvision==0.28.0
 	@touch $@
@@ -118,6 +118,14 @@ $(VENV)/.vision: $(VENV)/.lab
 
 vision: $(VENV)/.vision ## "What is this?" on the page: servers run ResNet-50, DETR and MiniLM; downloads 360 MB once
 	$(BIN)/edgora demo --serve --scenario vision $(DEMO_ARGS)
+
+$(VENV)/.chat: $(VENV)/.lab
+	$(PIP) torch==2.13.0
+	$(INSTALL) -e '.[chat]'
+	@touch $@
+
+chat: $(VENV)/.chat ## chat and speech, on the page and by OpenAI's routes: SmolLM2 and Whisper; downloads 1 GB of models once
+	$(BIN)/edgora demo --serve --scenario chat $(DEMO_ARGS)
 
 pictures: $(VENV)/.dev node_modules/.ready ## the screenshots of the README and the manual, from today's page
 	PYTHONPATH=tests $(BIN)/python -m browser.pictures docs/images/board

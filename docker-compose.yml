@@ -50,7 +50,7 @@ x-node: &node
   environment:
     <<: [*trace, *direct]
     EDGORA_LIMITS__HISTORY_BYTES: ${EDGORA_LIMITS__HISTORY_BYTES:-2GiB}
-    EDGORA_OWN_MODELS_DIR: /models/own # empty without the profile `vision`
+    EDGORA_OWN_MODELS_DIR: /models/own # empty without the profile `vision` or `chat`
     EDGORA_ENVIRONMENTS: ${EDGORA_NODE_ENVIRONMENTS:-none} # these two are set by deploy/science.env
     EDGORA_APPROVED_ENVIRONMENTS: ${EDGORA_NODE_APPROVALS:-none}
     EDGORA_CONTAINERS_PER_MACHINE: 4 # each sells a quarter of the host's cores, and of its memory up to mem_limit
@@ -212,6 +212,7 @@ services:
     tmpfs: ["/tmp:size=1g,mode=1777"] # bodies and results wait here
     depends_on:
       genesis: { condition: service_completed_successfully } # so that the image is there; a request waits for the nodes
+      chat-models: { condition: service_completed_successfully, required: false } # so that the first question is answered
     restart: unless-stopped
     stop_grace_period: 15s # it cancels its tasks
     mem_limit: 3g
@@ -232,6 +233,20 @@ services:
     depends_on:
       genesis: { condition: service_completed_successfully } # so that the image is there
     mem_limit: 3g
+
+  chat-models: # profile `chat` (deploy/chat.env), one shot: downloads and converts the models for chat and speech
+    <<: *hardened
+    image: edgora-chat
+    build: { <<: *build, target: chat }
+    profiles: [chat]
+    command: [model, install, chat, transcribe, --folder=/models/own]
+    environment:
+      HF_HOME: /models/hub
+      EDGORA_MODEL_CACHE: /models/converted
+      EDGORA_CHAT_MODEL: ${EDGORA_CHAT_MODEL:-}
+      EDGORA_SPEECH_MODEL: ${EDGORA_SPEECH_MODEL:-}
+    volumes: ["models:/models"]
+    mem_limit: 16g # converting takes several times a model's size
 
   faults: # profile `faults` (deploy/faults.env): the one container that reaches the engine, and only the board reaches it
     <<: *hardened

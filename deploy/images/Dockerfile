@@ -1,6 +1,6 @@
 # Three images: node (API and consensus processes), fleet (UEs), allocator (the only one with solvers). A fourth, native,
 # is built only on request: a node with onnxruntime, for models that its operator installs. So is science, which
-# serves that environment as uid 10002.
+# serves that environment as uid 10002, and chat, which is native with what converts models for chat and speech.
 # Classic instructions only, so that an engine without BuildKit builds them too. What changes seldom comes first: other
 # people's packages are a layer of their own, made from nothing but their pins; ours is one small wheel on top.
 # All else runs as uid 10001, and nothing needs a writable root.
@@ -18,7 +18,7 @@ COPY pyproject.toml constraints.txt deploy/images/install.sh ./
 ARG EXTRAS=""
 RUN python -c "import os, tomllib; p = tomllib.load(open('pyproject.toml', 'rb'))['project']; x = p['optional-dependencies']; d = p['dependencies']; e = [r for n in os.environ.get('EXTRAS', '').split() for r in x[n]]; \
   [open('/src/' + n + '.txt', 'w').write('\n'.join(r)) for n, r in {'node': d + x['node'] + x['chain'] + e, 'fleet': d + e + ['numpy', *(n for n in x['node'] if n.startswith('wasmtime'))], \
-  'native': [r for r in x['models'] + x['native'] if not r.startswith('edgora')], 'solve': x['solve'], 'build': tomllib.load(open('pyproject.toml', 'rb'))['build-system']['requires']}.items()]"
+  'native': [r for r in x['models'] + x['audio'] + x['native'] if not r.startswith('edgora')], 'chat': x['chat'][1:], 'solve': x['solve'], 'build': tomllib.load(open('pyproject.toml', 'rb'))['build-system']['requires']}.items()]"
 
 FROM base AS wheel
 COPY --from=lists /src/constraints.txt /src/build.txt /lists/
@@ -92,3 +92,9 @@ FROM node AS science
 USER 0:0
 RUN HOME=/root PIP_NO_CACHE_DIR=1 edgora runtime install science && chmod -R a+rX,a-w /opt/runtimes/environments
 USER 10002:10001
+
+FROM native AS chat
+USER 0:0
+COPY --from=lists /src/chat.txt /lists/
+RUN HOME=/root pip install --quiet --no-cache-dir --no-compile --constraint /lists/constraints.txt --requirement /lists/chat.txt
+USER 10001:10001

@@ -34,6 +34,8 @@ COMMAND_MODULES = {
     "classify": "use.inference",
     "detect": "use.inference",
     "embed": "use.inference",
+    "chat": "use.generation",
+    "transcribe": "use.generation",
     "model": "operate.own_models",  # which adds the operators' verbs to those of use.models
     "verify": "use.tasks",
     "tasks": "use.tasks",

@@ -14,6 +14,7 @@ from edgora.client.aio import AsyncClient
 from edgora.client.channels.asynchronous import AsyncChannel
 from edgora.client.channels.blocking import Channel
 from edgora.client.functions.values import RemoteError
+from edgora.client.generation.results import ChatReply, ChatStream, Segment, Transcription
 from edgora.client.keys.trust import Trust, Untrusted
 from edgora.client.keys.wallet import Wallet
 from edgora.client.maps.asynchronous import AsyncMap
@@ -41,6 +42,8 @@ __all__ = [
     "BudgetHeld",
     "BudgetSpent",
     "Channel",
+    "ChatReply",
+    "ChatStream",
     "Client",
     "Delivery",
     "Done",
@@ -60,8 +63,10 @@ __all__ = [
     "Quote",
     "RemoteError",
     "Result",
+    "Segment",
     "Tell",
     "Ticket",
+    "Transcription",
     "Trust",
     "Untrusted",
     "Wallet",

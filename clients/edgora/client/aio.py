@@ -19,6 +19,7 @@ from edgora.client.account.session import Session
 from edgora.client.channels.asynchronous import AsyncChannel
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
+from edgora.client.generation.work import generating_models
 from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
 from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
@@ -157,6 +158,10 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     classify = _operation(_Asynchronous.classify)
     detect = _operation(_Asynchronous.detect)
     embed = _operation(_Asynchronous.embed)
+    chat = _operation(_Asynchronous.chat)
+    chat_stream = _at_once(_Asynchronous.chat_stream)
+    transcribe = _operation(_Asynchronous.transcribe)
+    generating_models = _client_method(generating_models)
     map = _at_once(_Asynchronous.map)
     channel = _at_once(_Asynchronous.channel)
 

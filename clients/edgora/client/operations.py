@@ -6,11 +6,11 @@ operation in the caller's thread, without an event loop (`methods.to_its_end`).
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, TypeVar
 
 from edgora.client.account import orders
 from edgora.client.account.orders import Order, Quote
@@ -19,6 +19,9 @@ from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import Outcome, fix_shown, single_call
+from edgora.client.generation.operations import Generation
+from edgora.client.generation.requests import Messages, chat_call
+from edgora.client.generation.results import ChatReply, ChatStream, Segment, Transcription
 from edgora.client.limits import Limits
 from edgora.client.maps import kernels
 from edgora.client.maps.arguments import (
@@ -49,6 +52,7 @@ from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import MemoryJournal
 from edgora.wire.errors import NoLiveRuntime, NoRuntime, OverBudget, Refused
+from edgora.wire.tasks.generation import Skill
 
 if TYPE_CHECKING:
     from edgora.client.models.blocking import ModelBase
@@ -287,6 +291,82 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
                 own_cost = what.max_cost if isinstance(what, Program) else None
             budget = budget_within(own_cost if max_cost is None else max_cost, self.limits)
         return self.new_channel(partial(Dispatcher, work=work, budget=budget, audits_all=audit))
+
+    async def chat(
+        self,
+        messages: Messages,
+        *,
+        model: str = "chat",
+        max_tokens: int = 512,
+        temperature: float = 0.3,
+        top_p: float = 1,
+        seed: int | None = None,
+        stop: str | Sequence[str] = (),
+        **limits: Any,
+    ) -> ChatReply:
+        """Ask a language model that the servers have installed. The answer comes through a `channel`, which stays open.
+
+        messages: A question, or a conversation as dicts with `role` and `content`.
+        model: A name from `generating_models`. "chat" is the largest.
+        max_tokens: The longest answer. Money is reserved for it, and you pay for the tokens that are made.
+        temperature: From 0, which always takes the likeliest token, to 2.
+        top_p: Draw only among the likeliest tokens that have this probability together.
+        seed: None draws one.
+        stop: Texts before which the answer ends.
+        limits: Those of `limited`, but for `deadline`.
+        """
+        with fix_shown():
+            call = chat_call(messages, max_tokens, temperature, top_p, seed, stop)
+            *_, reply = [piece async for piece in self._generation("chat", model, limits).chat(call)]
+        assert isinstance(reply, ChatReply)
+        return reply
+
+    def chat_stream(
+        self,
+        messages: Messages,
+        *,
+        model: str = "chat",
+        max_tokens: int = 512,
+        temperature: float = 0.3,
+        top_p: float = 1,
+        seed: int | None = None,
+        stop: str | Sequence[str] = (),
+        **limits: Any,
+    ) -> ChatStream:
+        """Like `chat`, for a loop over the text as it is made. If you leave the loop, you pay for what was made."""
+        with fix_shown():
+            call, generation = (
+                chat_call(messages, max_tokens, temperature, top_p, seed, stop),
+                self._generation("chat", model, limits),
+            )
+            if generation.limits.verify:
+                fix = "ask without streaming, or leave verify out"
+                raise Refused("a stream is read before another server could verify it", field="verify", fix=fix)
+        return ChatStream(generation.chat(call), blocks=not hasattr(self.client, "aclose"))
+
+    async def transcribe(
+        self,
+        audio: str | os.PathLike[str] | bytes | BinaryIO,
+        *,
+        model: str = "transcribe",
+        language: str | None = None,
+        on_segment: Callable[[Segment], object] | None = None,
+        **limits: Any,
+    ) -> Transcription:
+        """Write down what is said in a recording of any length. It needs the extra `audio`. See also `chat`.
+
+        audio: WAV, MP3, M4A, OGG, WebM or FLAC, as a path, bytes or an open file.
+        language: A code such as "en". With None, the model finds it for each segment.
+        on_segment: Gets each `Segment` when it is done.
+        """
+        with fix_shown():
+            return await self._generation("transcribe", model, limits).transcribe(audio, language or "", on_segment)
+
+    def _generation(self, skill: Skill, model: str, limits: Mapping[str, Any]) -> Generation:
+        channels = self.client._maps.channels  # noqa: SLF001 - its own client
+        return Generation(self.session, self.perform, self.new_channel, channels, skill, model, self.limits).within(
+            limits
+        )
 
     async def model(
         self,

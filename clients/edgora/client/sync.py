@@ -24,6 +24,7 @@ from edgora.client.account.session import Session
 from edgora.client.channels.blocking import Channel, in_own_thread
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
+from edgora.client.generation.work import generating_models
 from edgora.client.limits import refuse_unknown
 from edgora.client.maps.arguments import budget_of
 from edgora.client.maps.blocking import Map, Maps, pull_from
@@ -167,6 +168,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     classify = _operation(_Blocking.classify)
     detect = _operation(_Blocking.detect)
     embed = _operation(_Blocking.embed)
+    chat = _operation(_Blocking.chat)
+    chat_stream = _at_once(_Blocking.chat_stream)
+    transcribe = _operation(_Blocking.transcribe)
+    generating_models = _client_method(generating_models)
     map = _at_once(_Blocking.map)
     channel = _at_once(_Blocking.channel)
 

@@ -11,6 +11,7 @@ from pydantic import AliasChoices, Field
 from edgora.gateway.answers import answer_when_done
 from edgora.gateway.catalogue import Catalogue
 from edgora.gateway.fields import sort_fields
+from edgora.gateway.generation import generating_names
 from edgora.gateway.jobs import Jobs, Output, Work
 from edgora.gateway.models import Models, TextOptions, keep_json
 from edgora.gateway.options import Limits
@@ -47,12 +48,14 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
 
     @routes.get("/models")
     async def list_models() -> dict[str, Any]:
-        """The models for embeddings."""
-        names = list(catalogue.of_kinds("embed"))
+        """The models for embeddings, chat and speech."""
+        names = [*catalogue.of_kinds("embed"), *await generating_names(jobs)]
         return {"object": "list", "data": list(map(described, names))}
 
     @routes.get("/models/{name:path}")
     async def get_model(name: str) -> dict[str, Any]:
+        if name not in catalogue.entries and name in await generating_names(jobs):
+            return described(name)
         return described(catalogue.among("embed", name=name).name)
 
     @routes.post("/embeddings", openapi_extra={"requestBody": {"content": {"application/json": _EXAMPLE}}})

@@ -86,7 +86,7 @@ def problem_response(problem: Problem, path: str) -> Response:
     message = problem.detail if not problem.fix or problem.fix in problem.detail else f"{problem.detail}; {problem.fix}"
     if path.startswith("/v2"):
         return JSONResponse({"error": message}, problem.status, headers)
-    if path.startswith(("/v1/embeddings", "/v1/models")):
+    if path.startswith(("/v1/embeddings", "/v1/models", "/v1/chat", "/v1/audio")):
         kind = "invalid_request_error" if problem.status < 500 else "server_error"
         error = {"message": message, "type": kind, "param": problem.field, "code": problem.code}
         if problem.status >= 500:  # OpenAI's clients would send it again, and it may have been paid

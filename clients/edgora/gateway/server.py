@@ -20,7 +20,7 @@ from starlette.middleware.cors import CORSMiddleware
 from edgora.adapters.net.http_connections import HttpConnection
 from edgora.api_pages import api_pages
 from edgora.client import Wallet
-from edgora.gateway import embeddings, inference, routes
+from edgora.gateway import embeddings, generation, inference, routes
 from edgora.gateway.access import AccessMiddleware
 from edgora.gateway.answers import JOB_HEADERS
 from edgora.gateway.catalogue import Catalogue
@@ -125,6 +125,7 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
     models = Models(jobs.client, jobs.channels)
     for protocol in (routes, inference, embeddings):
         app.include_router(protocol.router(jobs, catalogue, models))
+    app.include_router(generation.router(jobs, is_play=settings.is_play))
 
     @app.get("/healthz", include_in_schema=False)
     async def healthz() -> dict[str, bool]:

@@ -100,9 +100,22 @@ class Folder:
 
     async def receive_parts(self, request: Request, limit: int) -> Sequence[Part]:
         """Store a body, or each file of a multipart form."""
+        parts, texts = await self.receive_form(request, limit, 1)
+        for field, _ in texts:
+            raise Refused(
+                f"the form's {field[:80]!r} is not a file; options go into the URL", field="body", fix=_FORM_FIX
+            )
+        return parts
+
+    async def receive_form(
+        self, request: Request, limit: int, most_texts: int
+    ) -> tuple[list[Part], list[tuple[str, str]]]:
+        """Like `receive_parts`. Return also the form's fields that are no files."""
         if not request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
-            return [Part("", "", await self.receive(request, limit))]
-        parser = MultiPartParser(request.headers, self._chunks(request, limit), max_files=MAX_FILES, max_fields=1)
+            return [Part("", "", await self.receive(request, limit))], []
+        parser = MultiPartParser(
+            request.headers, self._chunks(request, limit), max_files=MAX_FILES, max_fields=most_texts
+        )
         parser.spool_max_size = _PART_IN_MEMORY
         with _disk_errors():
             try:
@@ -110,15 +123,13 @@ class Folder:
             except MultiPartException as error:
                 raise Refused(f"the form cannot be read: {error.message}", field="body", fix=_FORM_FIX) from None
             try:
-                return [await asyncio.to_thread(self._keep, field, value) for field, value in form.multi_items()]
+                texts = [(field, value) for field, value in form.multi_items() if isinstance(value, str)]
+                files = [(field, value) for field, value in form.multi_items() if not isinstance(value, str)]
+                return [await asyncio.to_thread(self._keep, *file) for file in files], texts
             finally:
                 await form.close()
 
-    def _keep(self, field: str, value: UploadFile | str) -> Part:
-        if isinstance(value, str):
-            raise Refused(
-                f"the form's {field[:80]!r} is not a file; options go into the URL", field="body", fix=_FORM_FIX
-            )
+    def _keep(self, field: str, value: UploadFile) -> Part:
         path = self.new_path()
         with path.open("wb") as file:
             shutil.copyfileobj(value.file, file)

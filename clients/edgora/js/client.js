@@ -137,13 +137,14 @@ class UE {
     return this.submit(kernel, file, options).result();
   }
 
-  /** @type {import("./types/index.js").UE["channel"]} */
+  /** @param {Runnable} kernel @param {import("./types/index.js").ChannelOptions} [options] */
   async channel(kernel, options = {}) {
     const [unfit] = Object.entries(options).find(([name, value]) => !CHANNEL_OPTIONS.includes(name) && value !== undefined) ?? [];
     if (unfit) throw refused(`a channel has no option ${unfit}`, { field: unfit, fix: `there are ${CHANNEL_OPTIONS.join(", ")}` });
     if (!globalThis.WebSocket) throw refused("a channel needs WebSocket", { field: "channel", fix: "use Node 22, or node --experimental-websocket" });
     const { Channel, Packs, kernelWork, programWork } = await import("./channels/work.js"); // few pages need it
     const packs = new Packs(this.session, this.journal, { ...preferencesOf(options), verify: options.audit === true });
+    if (kernel === "chat" || kernel === "transcribe") return new Channel(packs, await (await import("./channels/generation.js")).generationWork(packs, kernel, options));
     if (typeof kernel === "string") return new Channel(packs, kernelWork(packs, kernel, (file) => readRequest(kernel, file, options, this.readPicture)));
     const model = isModel(kernel) ? await (await import("./models/index.js")).openModel(kernel.url) : null;
     const inline = { ...options, isInline: true };

@@ -271,8 +271,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     paced: bool = False
     """Gives the servers of the built-in city stated speeds of 2 to 4 million fuel a second, and asks of 12 to 24."""
     models: tuple[str, ...] = ()
-    """The models that all servers install and run natively ([own models](../models.md)). Each is classify, embed
-    or detect, a name on Hugging Face, or a file or folder, which is first looked for beside the scenario.
+    """The models that all servers install and run natively ([own models](../models.md)). Each is classify, embed,
+    detect, chat or transcribe, a name on Hugging Face, or a file or folder, which is first looked for beside the scenario.
     """
     fleet: Fleet = Fleet()  # the simulated UEs
     city: CitySettings = CitySettings()  # how they move, hear and drain

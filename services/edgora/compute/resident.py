@@ -14,6 +14,7 @@ class Resident:
     """Runs that share this handle share one instance. The first starts it, and one with an empty input ends it.
 
     Each has the limits, the fuel and the output of its own call. Only the run in which the program ends has a trace.
+    A generating model keeps nothing between its calls, and uses only `on_piece`.
     """
 
     on_piece: Callable[[bytes], object]

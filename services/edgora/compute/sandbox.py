@@ -25,6 +25,7 @@ from edgora.compute.runtimes.wasi.snapshots import Snapshots
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.classes import is_generating
 from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
 from edgora.wire.tasks.packs import is_pack
@@ -34,6 +35,7 @@ from edgora.wire.units import Millis, ModuleDigest
 if TYPE_CHECKING:
     from edgora.compute.runtimes.environments.runtime import EnvironmentRuntime
     from edgora.compute.runtimes.installed.in_use import BuildsInUse
+    from edgora.compute.runtimes.own_models.generating.runtime import GeneratingRuntime
     from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 
 __all__ = ["Sandbox"]
@@ -128,6 +130,9 @@ class Sandbox:
         progress.stage = "compiling"
 
         def run_resident(handle: Resident) -> RunResult:
+            if is_generating(runtime):
+                model = cast("GeneratingRuntime", self._runtime(runtime))
+                return model.stream(digest, plaintext, limits, stop, progress, handle.on_piece)
             if handle.go_on is None and is_environment(runtime):
                 cast("EnvironmentRuntime", self._runtime(runtime)).keep_resident(handle, digest, files)
             if handle.go_on is not None:

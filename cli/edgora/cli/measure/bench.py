@@ -6,6 +6,7 @@ A result's `checks` is CPU time in units of one signature check, which makes it 
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
@@ -17,6 +18,7 @@ from edgora.cli.measure.agreement import bench_agreement
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.research.papers import bench_allocator, bench_env, reproduce
 from edgora.wire.errors import Refused
+from edgora.wire.extras import install_command
 
 if TYPE_CHECKING:
     from edgora.deploy.benchmarks.load import LoadOptions
@@ -356,12 +358,27 @@ def bench_models(
     calls: Annotated[int, typer.Option(min=1, help="Number of calls in each row, one after another.")] = 21,
     sentences: Annotated[int, typer.Option(min=4, help="Number of sentences to embed at once.")] = 2_000,
     quick: Annotated[bool, typer.Option("--quick", help="3 calls and 200 sentences.")] = False,
+    only: Annotated[
+        Literal["onnx", "generating"] | None, typer.Option(help="Only MiniLM and ResNet-50, or only chat and speech.")
+    ] = None,
 ) -> CommandResult:
-    """Measure MiniLM and ResNet-50 from a client, natively and in the sandbox, beside onnxruntime alone."""
+    """Measure MiniLM, ResNet-50, chat and speech from a client, each beside its library alone."""
+    from edgora.deploy.benchmarks.machine import Machine
+    from edgora.deploy.benchmarks.work.generation import bench_generation
     from edgora.deploy.benchmarks.work.models import LINKS
     from edgora.deploy.benchmarks.work.models import bench_models as measure
 
+    machine, generating, tables = Machine.measure(), [], []
+    if only is None and find_spec("torch") is None:
+        progress.print(f"chat and speech are left out: they need `{install_command('chat')}`", soft_wrap=True)
+    elif only != "onnx":
+        generating = bench_generation(3 if quick else calls, progress)
+        cells = [(r.model, r.what, r.alone, r.edgora, r.goal, "yes" if r.holds else "NO") for r in generating]
+        tables.append(build_table("chat and speech", "model | what | onnxruntime-genai | Edgora | goal | holds", cells))
+    if only == "generating":
+        return CommandResult({"machine": machine, "generating": generating}, *tables)
     result = measure(*((3, 200) if quick else (calls, sentences)), progress)
+    result.generating = generating
     bulk, parts = result.bulk, list(result.bulk.cpu_ms)
     names = [f"{row.model}, {row.runtime}" for row in result.rows]
     figures = [(row.alone_ms, row.ms, row.goal_ms, row.holds, row.cpu_ms) for row in result.rows]
@@ -386,6 +403,7 @@ def bench_models(
         build_table(
             "offloading pays for a device that is so many times slower", ["what", "requests", "bytes", *links], gains
         ),
+        *tables,
     )
 
 

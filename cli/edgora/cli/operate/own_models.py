@@ -1,7 +1,7 @@
 """`edgora model install`, `list` and `remove`: the models that this machine's nodes run natively."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -10,7 +10,7 @@ from edgora.cli.use.models import model_app
 from edgora.wire.errors import Refused, Unavailable
 
 if TYPE_CHECKING:
-    from edgora.compute.runtimes.own_models.folder import Card
+    from edgora.compute.runtimes.own_models.folder import AnyCard
 
 __all__ = ["app_commands"]
 
@@ -28,7 +28,12 @@ def _parse_length(text: str) -> tuple[str, int]:
     return name, int(number)
 
 
-def _described(card: "Card") -> dict[str, object]:
+def _described(card: "AnyCard") -> dict[str, Any]:
+    from edgora.compute.runtimes.own_models.folder import GeneratingCard
+
+    if isinstance(card, GeneratingCard):
+        takes = f"{card.tariff.context:,} tokens" if card.skill == "chat" else "speech"
+        return {"name": card.name, "digest": f"0x{card.digest}", "inputs": {card.skill: takes}, "tariff": card.tariff}
     return {
         "name": card.name,
         "digest": f"0x{card.digest}",
@@ -44,7 +49,9 @@ def _described(card: "Card") -> dict[str, object]:
 def model_install(
     sources: Annotated[
         list[str] | None,
-        typer.Argument(help="Each an ONNX file, a folder, a name on Hugging Face, or classify, embed or detect."),
+        typer.Argument(
+            help="Each an ONNX file, a folder, a name on Hugging Face, or classify, embed, detect, chat or transcribe."
+        ),
     ] = None,
     length: Annotated[
         list[str] | None,
@@ -92,7 +99,7 @@ def model_list(folder: _Folder = None) -> CommandResult:
     result = {"folder": str(models.path), "models": list(map(_described, cards))}
     if not cards:
         return CommandResult(result, f"no model is installed in {models.path}; see `edgora model install`")
-    cells = [(c.name, c.digest[:16], "; ".join(f"{t.name}: {t.signature}" for t in c.inputs)) for c in cards]
+    cells = [(c.name, c.digest[:16], "; ".join(map(": ".join, _described(c)["inputs"].items()))) for c in cards]
     return CommandResult(result, build_table("installed models", "name | digest | inputs", cells), f"in {models.path}")
 
 

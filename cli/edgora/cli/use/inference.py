@@ -32,7 +32,7 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.text import decode_text
 from edgora.wire.units import shown_price
 
-__all__ = ["app_commands"]
+__all__ = ["MaxCost", "Verify", "Yes", "agreed_client", "app_commands"]
 
 _MAX_TEXT_BYTES = 2**30
 _WHERE = {"native": "natively", "sandbox": "in the sandbox"}
@@ -79,7 +79,7 @@ def classify(
 ) -> CommandResult:
     """Say what a photo shows. The model is downloaded at first use."""
     _check_photos(photos, proof=proof)
-    with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
+    with agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
         options: dict[str, Any] = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
         answers = _each(photos, max_cost, lambda photo, left: edge.classify(photo, top, max_cost=left, **options))
     return _report(photos, answers, "labels", proof, lambda label: f"{label.score:6.1%}  {label.label}")
@@ -104,7 +104,7 @@ def detect(
     """Find the objects in a photo, each with its box. The model is downloaded at first use."""
     _check_suffix(out, ".png", ".jpg", ".jpeg")
     _check_photos(photos, out=out, proof=proof)
-    with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
+    with agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
         options: dict[str, Any] = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
         answers = _each(photos, max_cost, lambda photo, left: edge.detect(photo, threshold, max_cost=left, **options))
     if out is not None and not isinstance(answers[0], _Failure):
@@ -148,7 +148,7 @@ def embed(
     _check_suffix(out, ".npy", ".csv", ".json")
     check_writable(out, proof)
     lines = texts if file is None else _lines(file)
-    with _agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
+    with agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
         limits = {"runtime": runtime and runtime.value, "max_cost": max_cost, "verify": verify}
         vectors = edge.embed(
             lines or (), model=model, proof=proof, prompt=prompt, prompt_name=prompt_name, truncate=truncate, **limits
@@ -207,11 +207,17 @@ def _lines(file: Path) -> list[str]:
 
 
 @contextmanager
-def _agreed_client(
-    node: list[str] | None, key: Path | None, genesis_id: str | None, max_cost: str | None, *, asks: bool
+def agreed_client(
+    node: list[str] | None,
+    key: Path | None,
+    genesis_id: str | None,
+    max_cost: str | None,
+    *,
+    asks: bool,
+    quiet: bool = False,
 ) -> Iterator[Client]:
     budget = budget_of(max_cost)
-    with open_client(node, key, genesis_id) as edge:
+    with open_client(node, key, genesis_id, quiet=quiet) as edge:
         if asks and budget is None and sys.stdin.isatty():
             prices = sorted(seller.terms.fine_ask for seller in live_sellers(advertisers(edge.servers())))
             terms = f"servers ask {shown_price(prices[0])} to {shown_price(prices[-1])} gwei/Mfuel"

@@ -25,12 +25,18 @@ def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
 
 @contextlib.contextmanager
 def open_client(
-    node: list[str] | None, key: Path | None, genesis_id: str | None, *, lock_rpc: str = "", verbose: bool = False
+    node: list[str] | None,
+    key: Path | None,
+    genesis_id: str | None,
+    *,
+    lock_rpc: str = "",
+    verbose: bool = False,
+    quiet: bool = False,
 ) -> Iterator[Client]:
     """Yield a connected client. Its key file is created if it is missing, and its journal is stored next to that file.
 
     `lock_rpc` is the chain's JSON-RPC URL. Only tasks paid by lock (money locked for one task) need it. `verbose` prints
-    every step.
+    every step. `quiet` prints none of a task's, which would break into text that is being printed.
 
     Without `genesis_id`, the client trusts the consortium that was pinned at the first contact with the first node.
     A pin is not enforced for a node on this machine, so a local platform can be recreated without `edgora pins forget`.
@@ -47,6 +53,7 @@ def open_client(
     nodes = node_urls(nodes_or_local(node))
     pins = Pins()
     pinned = pins.get(nodes[0])
+    timeline = Timeline(pinned, verbose=verbose)
     with (
         contextlib.closing(open_tracing("client", "cli", from_environment(os.environ))) as spans,
         Client(
@@ -54,7 +61,7 @@ def open_client(
             wallet,
             genesis_id=genesis_id or pins.binding(nodes[0]),
             journal=Journal(journal_path(path)),
-            on_progress=Timeline(pinned, verbose=verbose),
+            on_progress=(lambda told: None if told.task else timeline(told)) if quiet else timeline,
             on_done=partial(client_span, spans),
             open_lock=open_lock if lock_rpc else None,
         ) as client,

@@ -26,7 +26,7 @@ class ChannelBase:
         self._open_channels = open_channels
         open_channels.add(self)
         self._calls, self.work = calls, calls.work
-        self._yields = isinstance(calls.work, FunctionWork) and calls.work.is_generator
+        self._yields: bool = getattr(calls.work, "is_generator", False)
 
     @property
     def server(self) -> int | None:

@@ -18,7 +18,7 @@ from edgora.client.account.session import CACHE_TTL_MS, get_listing
 from edgora.client.amounts import format_bytes
 from edgora.client.channels import audits
 from edgora.client.channels.checks import Checks
-from edgora.client.channels.forms import FreshRuns, ResidentFunction, piece_spans
+from edgora.client.channels.forms import FreshRuns, piece_spans
 from edgora.client.channels.pack import Pack
 from edgora.client.channels.packs import ClientAccess, Packs
 from edgora.client.channels.sizing import PACK_S, Sizing, sizing_for
@@ -398,7 +398,7 @@ class Dispatcher:
 
     def _on_piece(self, opened: _Open, output: bytes | bytearray) -> None:
         call, form = opened.sent[0] if opened.sent else None, opened.form
-        if call is None or call.on_piece is None or call.outcome.done() or not isinstance(form, ResidentFunction):
+        if call is None or call.on_piece is None or call.outcome.done():
             return
         if call.is_repeat and len(output) >= len(call.shown):
             if not output.startswith(call.shown):

@@ -16,11 +16,10 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
 from edgora.wire.market.channels import CallResult
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.generation import FRAME_HEAD
 from edgora.wire.tasks.inputs import RunLog
 
 __all__ = ["FreshRuns", "ResidentFunction", "form_of", "piece_spans"]
-
-_FRAME_HEAD = 5
 
 
 class _Uncertified(Delivery):
@@ -67,6 +66,10 @@ class FreshRuns:
         ticket = replace(ticket, fields=dict(self.draft.remark))
         return self.work.outcomes([unit], ticket, _Uncertified(ticket, server, answer, log))[0]
 
+    def read(self, frame: bytes) -> Outcome:
+        """Return a piece of an answer. Of fresh runs, only those of a generating model have pieces, which are text."""
+        return Outcome(frame.decode(errors="replace"))
+
 
 @dataclass(slots=True, kw_only=True)
 class ResidentFunction(FreshRuns):
@@ -87,7 +90,7 @@ class ResidentFunction(FreshRuns):
     def outcome(self, unit: Unit, ticket: Ticket, server: int, answer: CallResult, log: RunLog) -> Any:
         if answer.code != ResultCode.OK:
             return FreshRuns.outcome(self, unit, ticket, server, CallResult(answer.code, answer.fuel, b""), log)
-        start = max((end for _, end in piece_spans(answer.output, 0)), default=0) + _FRAME_HEAD
+        start = max((end for _, end in piece_spans(answer.output, 0)), default=0) + FRAME_HEAD
         return self.read(answer.output[start:])
 
     def read(self, frame: bytes) -> Outcome:
@@ -97,7 +100,7 @@ class ResidentFunction(FreshRuns):
 def piece_spans(output: bytes | bytearray, position: int) -> Iterator[tuple[int, int]]:
     """Yield where each value lies that a generator has yielded from `position` on, as far as they have arrived."""
     while output[position : position + 1] == b"\1":
-        start = position + _FRAME_HEAD
+        start = position + FRAME_HEAD
         position = start + int.from_bytes(output[position + 1 : start])
         if position > len(output):
             return

@@ -46,15 +46,15 @@ export class Channel {
     return [...this.#packs.tasks];
   }
 
-  /** @param {import("../types/index.js").InputFile} [file] */
+  /** @param {any} [file] */
   async call(file) {
     while (this.#underWay.size >= MAX_UNDER_WAY) await Promise.race(this.#underWay);
     if (this.#isClosed) throw refused("the channel is closed", { field: "channel" });
-    return tracked(this.#underWay, this.#work(file, (order) => this.#send(order)));
+    return tracked(this.#underWay, this.#work(file, (order, onPiece) => this.#send(order, onPiece)));
   }
 
-  /** @param {Order} order the call as a task of its own */
-  async #send(order) {
+  /** @param {Order} order the call as a task of its own @param {import("./pack.js").OnPiece} [onPiece] */
+  async #send(order, onPiece) {
     if (order.plaintext.length > MAX_CALL_BYTES) throw tooLarge(`a call has at most ${MAX_CALL_BYTES} bytes`, { field: "FILE", fix: "send it as a task" });
     for (let losses = 0; ; ) {
       if (this.#packs.failure) throw this.#packs.failure;
@@ -63,7 +63,7 @@ export class Channel {
         const timer = setTimeout(() => this.#renewAhead(pack), PACK_MS);
         pack.closed.then(() => clearTimeout(timer));
       }
-      const answer = await pack?.call(order.plaintext);
+      const answer = await pack?.call(order.plaintext, onPiece);
       if (pack && answer) return this.#delivered(pack, answer);
       const tried = pack ?? this.#current?.pack;
       if (tried?.isRetired && !tried.answered && (losses += 1) > MAX_LOSSES) throw (await tried.closed) ?? unavailable("no server answers this call");

@@ -10,6 +10,7 @@ import { isSignedBy, sha256, signDigest, subtleCrypto } from "../keys/wallet.js"
 
 /** @typedef {import("../types/index.js").Octets} Octets */
 /** @typedef {{code: number, fuel: number, output: Octets, log?: any}} Answer */
+/** @typedef {(output: Octets) => void} OnPiece gets an answer's output so far */
 /** @typedef {{order: import("../account/orders.js").Order, given: [Octets, Octets, boolean, Octets[]], secret: Octets}} PackTerms all that a repeat shares */
 
 export const START_FUEL = 1_000_000;
@@ -39,6 +40,7 @@ export class Pack {
   isRetired = false;
   /** @type {((answer: Answer | null) => void)[]} */ #waiting = [];
   /** @type {Octets[]} */ #pieces = [];
+  /** @type {(OnPiece | undefined)[]} for each call */ #listeners = [];
   #counts = { calls: 0, answers: 0 };
   #writing = Promise.resolve();
   #reading = Promise.resolve();
@@ -139,8 +141,9 @@ export class Pack {
     this.closed.then(() => clearInterval(watch));
   }
 
-  /** @param {Octets} call @returns {Promise<Answer | null>} null once it is certain that this pack is not paid for it */
-  call(call) {
+  /** @param {Octets} call @param {OnPiece} [onPiece] @returns {Promise<Answer | null>} null once it is certain that this pack is not paid for it */
+  call(call, onPiece) {
+    this.#listeners.push(onPiece);
     this.calls.push(call);
     this.callBytes += call.length + ITEM_BYTES;
     this.#send(call);
@@ -187,6 +190,7 @@ export class Pack {
     const piece = result?.output ?? octets().read(body);
     if (piece.length) this.#pieces.push(piece);
     if (this.#pieces.reduce((sum, { length }) => sum + length, 0) > Math.max(0, this.#left.bytes)) throw this.#impossible();
+    if (piece.length) this.#listeners[this.answered]?.(concat(...this.#pieces));
     if (!result) return;
     const answer = { ...result, output: concat(...this.#pieces.splice(0)), log: RunFigures.read(log) };
     const answers = await this.#linkOf(answer);
@@ -224,9 +228,11 @@ export class Pack {
   async takeFiled({ output, certified: { code, codeName, fuelUsed } }) {
     const isStopped = ["SLOW", "CANCELLED"].includes(codeName);
     try {
-      const { calls, received, answers, rest } = decode(ChannelOutput, output);
+      const { calls, received, answers, rest, unfinished } = decode(ChannelOutput, output);
       if (received > this.answered || received + rest.length < this.answered) return null;
       const late = rest.splice(this.answered - received);
+      const shown = concat(...this.#pieces);
+      if (!bytesEqual((late[0]?.output ?? unfinished).subarray(0, shown.length), shown)) return null;
       let link = answers;
       for (const answer of rest) link = await sha256(concat(link, await summaryOf(answer)));
       const isChargedSo = isStopped || (!code && fuelUsed === late.reduce((sum, { fuel }) => sum + fuel, this.fuel));

@@ -11,7 +11,7 @@ export { Channel } from "./channel.js";
 export { Packs } from "./packs.js";
 
 /** @typedef {import("../types/index.js").InputFile | undefined} Input */
-/** @typedef {(file: Input, send: (order: import("../account/orders.js").Order) => Promise<any>) => Promise<import("../types/index.js").Answer>} Work */
+/** @typedef {(file: Input, send: (order: import("../account/orders.js").Order, onPiece?: import("./pack.js").OnPiece) => Promise<any>) => Promise<any>} Work */
 
 const KERNEL_PAGES = 1_024; // the most of any kernel, so that one pack takes pictures of all sizes
 

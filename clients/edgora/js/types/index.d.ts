@@ -288,6 +288,10 @@ export interface BrowserWallet {
 }
 
 export interface UE {
+  /** A channel to the servers' largest language model. */
+  channel(skill: "chat", options?: GenerationOptions): Promise<Channel<string | Question, Generated>>;
+  /** A channel to the servers' largest model for speech. */
+  channel(skill: "transcribe", options?: GenerationOptions): Promise<Channel<Speech, Generated>>;
   /** A channel to the nearest server: each call takes one round trip, and is certified and paid later, in a pack. */
   channel(kernel: Runnable, options?: ChannelOptions): Promise<Channel>;
   readonly address: string;
@@ -364,9 +368,39 @@ export interface ChannelOptions extends Pick<Options, "args" | "env" | "files" |
 /** One server's signed word, until its pack is certified. */
 export type Answer = Omit<Result, "fix" | "confirmedBy" | "uploaded" | "checks" | "proof">;
 
-export interface Channel {
+export type GenerationOptions = Pick<ChannelOptions, "maxCost" | "maxPrice" | "audit">;
+
+export interface Question {
+  messages: { role: "system" | "user" | "assistant"; content: string }[];
+  maxTokens?: number;
+  temperature?: number;
+  seed?: number;
+  /** Gets all the text so far, whenever it grows. It starts anew if another server has to take over. */
+  onText?: (text: string) => void;
+}
+
+export interface Speech {
+  /** Up to 30 s of one channel, with 16,000 samples a second. */
+  samples: Float32Array;
+  language?: string;
+}
+
+export interface Generated {
+  text: string;
+  /** With "length", the text was cut. */
+  finishReason: "stop" | "length";
+  promptTokens: number;
+  tokens: number;
+  language: string;
+  model: string;
+  cost: bigint;
+  server: number;
+  task: string;
+}
+
+export interface Channel<Input = InputFile, Output = Answer> {
   /** Many calls may be under way. It rejects with the code "untrusted" once an earlier answer has turned out wrong. */
-  call(file?: InputFile): Promise<Answer>;
+  call(file?: Input): Promise<Output>;
   /** Hand over to this server. */
   move(server: number): void;
   /** Have f + 1 servers repeat the latest pack, at your cost. If they differ, its server is fined and this rejects. */

@@ -35,12 +35,13 @@ from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER, BoardSettings, Rival, board_origins, ready_models
 from edgora.client import Done
 from edgora.compute.runtimes.installed.in_use import BuildsInUse
+from edgora.compute.runtimes.own_models.folder import AnyCard
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.deploy.launch.phones import ensure_certificate, phones_url
 from edgora.deploy.launch.web_server import Uvicorn, WebServer
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, open_chain
-from edgora.deploy.setup.own_models import install_for_scenario, scenario_folder
+from edgora.deploy.setup.own_models import await_generating, install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, generate_setup, loopback_endpoints
 from edgora.market.machine import Market
 from edgora.node.api_node import (
@@ -208,15 +209,17 @@ class Cluster:
         if self._kept_folder is None:
             self.folder = Path(tempfile.mkdtemp(prefix="edgora-"))
             self._cleanup.push_async_callback(asyncio.to_thread, shutil.rmtree, self.folder, ignore_errors=True)
+        cards: list[AnyCard] = []
         if scenario.models:
             models = scenario_folder(scenario, self.folder)
-            await asyncio.to_thread(install_for_scenario, scenario, models, Console(stderr=True))
+            cards = await asyncio.to_thread(install_for_scenario, scenario, models, Console(stderr=True))
         self._cleanup.push_async_callback(self._bus.close)
         self.chain = await open_chain(kind, self.setup, scenario.ports.chain)
         self._cleanup.push_async_callback(self.chain.close)
         self._cleanup.push_async_callback(self._stop_nodes)
         for index in range(count):
             self.nodes.append(await self.start_node(index))
+        await await_generating(cards, [endpoint.public_url for endpoint in self.setup.endpoints], Console(stderr=True))
         if self._runs_allocators:
             await self._start_allocators()
         self.on_done = partial(client_span, self._open_tracing("client", "fleet"))

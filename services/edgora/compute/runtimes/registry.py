@@ -14,7 +14,7 @@ from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.compute.runtimes.wasi.snapshots import Snapshots
 from edgora.compute.stop import Stop
 from edgora.wire.errors import Unavailable
-from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.classes import is_class, is_generating
 from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.module import ModuleInfo
 from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, ONNX, PYTHON, WASI
@@ -98,6 +98,10 @@ def open_runtime(
         from edgora.compute.runtimes.environments.runtime import EnvironmentRuntime  # as below
 
         return EnvironmentRuntime(name, {} if classes is None else classes.sockets)
+    if is_generating(name):
+        from edgora.compute.runtimes.own_models.generating.runtime import GeneratingRuntime
+
+        return GeneratingRuntime(name, classes)
     if is_class(name):
         from edgora.compute.runtimes.own_models.runtime import ClassRuntime  # as below
 

@@ -9,7 +9,7 @@ import logging
 import math
 import os
 
-from edgora.compute.runtimes.own_models.folder import MAX_MODELS, Card, ModelFolder
+from edgora.compute.runtimes.own_models.folder import MAX_MODELS, AnyCard, ModelFolder
 from edgora.compute.runtimes.own_models.pool import Pool, Worker, require_native
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse, ServedModel
 from edgora.compute.stop import Stop
@@ -18,7 +18,8 @@ from edgora.node.host.settings import NodeSettings
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.terms import WHOLE_CORE
-from edgora.wire.tasks.classes import ModelClass, classes_of
+from edgora.wire.tasks.classes import ModelClass, mark_of
+from edgora.wire.tasks.generation import GeneratingClass
 
 __all__ = ["Classes"]
 
@@ -53,7 +54,7 @@ class Classes:
             for model in list(self._served.values()):
                 self._withdraw(model)
 
-    def _cards(self) -> list[Card]:
+    def _cards(self) -> list[AnyCard]:
         return self._folder.cards()[:MAX_MODELS]
 
     def _resume(self) -> None:
@@ -61,8 +62,9 @@ class Classes:
         if (terms := self._member.market.terms(self._member.index)) is None:
             return
         for card in self._cards():
-            if listed := classes_of(bytes.fromhex(card.digest), terms.runtimes):
-                self._serve(card, listed[0].mark)
+            marks = (mark_of(bytes.fromhex(card.digest), runtime) for runtime, _ in terms.runtimes)
+            if mark := next(filter(None, marks), None):
+                self._serve(card, mark)
 
     async def _follow_folder(self) -> None:
         cards = self._cards()
@@ -78,7 +80,7 @@ class Classes:
                 await self._test(card)
         self.says = "; ".join(map(self._state, cards)) or "no model is installed"
 
-    async def _test(self, card: Card) -> None:
+    async def _test(self, card: AnyCard) -> None:
         self.says, stop = f"runs the self-test of {card.name}", Stop()
         try:
             require_native()
@@ -94,7 +96,7 @@ class Classes:
         self._failures.pop(card.digest, None)
         self._serve(card, worker.mark, worker)
 
-    def _serve(self, card: Card, mark: bytes, worker: Worker | None = None) -> None:
+    def _serve(self, card: AnyCard, mark: bytes, worker: Worker | None = None) -> None:
         pool = Pool(self._folder.home(card), mark, self._cores, worker)
         model = self._served[card.digest] = ServedModel(card.model_class(mark), card, pool)
         self._list(model)
@@ -114,12 +116,12 @@ class Classes:
         self._in_use.drop(model)
         model.pool.close()
 
-    def _state(self, card: Card) -> str:
+    def _state(self, card: AnyCard) -> str:
         if (model := self._served.get(card.digest)) is None:
             return f"{card.name} is not served: {self._failures[card.digest][1]}"
         return f"{card.name} is in class {model.model_class.mark.hex()}, {self._standing(model.model_class)}"
 
-    def _standing(self, model_class: ModelClass) -> str:
+    def _standing(self, model_class: ModelClass | GeneratingClass) -> str:
         execution = self._member.market.execution
         if model_class.runtime in execution.engines():
             return "which counts"

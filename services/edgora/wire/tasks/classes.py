@@ -21,6 +21,7 @@ from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import ceil_div
 
 __all__ = [
+    "GENERATING_RUNTIME",
     "MARK_BYTES",
     "Axis",
     "Formula",
@@ -30,7 +31,9 @@ __all__ = [
     "Term",
     "classes_of",
     "is_class",
+    "is_generating",
     "is_native",
+    "mark_of",
     "model_digest",
     "short_name",
     "stops_at_fuel",
@@ -40,6 +43,7 @@ MARK_BYTES: Final = 8
 """Enough that two honest classes never meet by chance. A liar gains nothing by a collision: it can list any name."""
 _PREFIX: Final = "native/"
 _RUNTIME: Final = re.compile(rf"{_PREFIX}([0-9a-f]{{64}})/([0-9a-f]{{{2 * MARK_BYTES}}})")
+GENERATING_RUNTIME: Final = re.compile(rf"{_RUNTIME.pattern}/(chat|transcribe)")
 _TERM: Final = r"[0-9]{1,18}(?:/[1-9][0-9]{0,17})?(?:\*[0-9]{1,3}\.[0-9]{1,2})*"
 _FORMULA: Final = rf"({_TERM}(?:\+{_TERM})*)"
 _TARIFF: Final = re.compile(rf"fuel={_FORMULA} memory={_FORMULA} output={_FORMULA}")
@@ -52,6 +56,17 @@ def is_class(runtime: str) -> bool:
     return runtime.startswith(_PREFIX)
 
 
+def is_generating(runtime: str) -> bool:
+    """Whether it is the class of a model for chat or speech (`generation`)."""
+    return GENERATING_RUNTIME.fullmatch(runtime) is not None
+
+
+def mark_of(model: bytes, runtime: str) -> bytes | None:
+    """Return the mark, if the runtime is a class of this model."""
+    name = _RUNTIME.match(runtime)
+    return bytes.fromhex(name[2]) if name and name[1] == model.hex() else None
+
+
 def is_native(runtime: str) -> bool:
     """Whether it is the class of a model or of an environment. Neither has a module, and neither runs in wasmtime."""
     return is_class(runtime) or is_environment(runtime)
@@ -61,13 +76,13 @@ def short_name(runtime: str) -> str:
     """Return a runtime's name for people. A class has the beginning of its model's digest, as `model list` shows it."""
     if is_environment(runtime):
         return re.sub(r"/[0-9a-f]{32}|-[0-9a-f]{16}$", "", runtime)
-    name = _RUNTIME.fullmatch(runtime)
+    name = _RUNTIME.fullmatch(runtime) or GENERATING_RUNTIME.fullmatch(runtime)
     return f"{_PREFIX}{name[1][:16]}" if name else runtime or "classic"
 
 
 def stops_at_fuel(runtime: str) -> bool:
     """Whether an auditor can stop a run in the very state in which its executor did."""
-    return runtime != CLASSIC and not is_native(runtime)
+    return is_generating(runtime) or (runtime != CLASSIC and not is_native(runtime))
 
 
 def model_digest(graph_sha256: bytes, weights_sha256: Iterable[bytes] = ()) -> bytes:

@@ -28,6 +28,7 @@ from edgora.compute.runtimes.own_models.folder import ModelFolder
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.transactions import new_wallets
+from edgora.deploy.benchmarks.work.generation import GenerationRow
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.own_models import install_model
 from edgora.deploy.setup.runtimes import install_with_progress
@@ -107,6 +108,7 @@ class ModelsResult(msgspec.Struct, kw_only=True):
     machine: Machine
     rows: list[Row]
     bulk: Bulk
+    generating: list[GenerationRow] = []
 
 
 def bench_models(calls: int, sentences: int, progress: Console) -> ModelsResult:

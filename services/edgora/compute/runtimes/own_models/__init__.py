@@ -12,4 +12,5 @@ messages     what it and the node say to each other
 confinement  what that process may still do
 pool         the workers of one model, as the node sees them
 runtime      one task in a class
+generating   what differs for models of chat and speech
 """

@@ -2,6 +2,7 @@
 
 DIGEST/card.json            what the installer found out
 DIGEST/files/edgora.onnx    the graph, with the proving activation as a further output. Its external weights are beside it
+DIGEST/files/               for a generating model, what its builder has made
 """
 
 import os
@@ -16,11 +17,24 @@ from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.wire.errors import NotFound, Refused
 from edgora.wire.market.terms import MAX_RUNTIMES
 from edgora.wire.tasks.classes import ModelClass, Tariff
+from edgora.wire.tasks.generation import GeneratingClass, Skill, TokenTariff
 
-__all__ = ["CARD_FILE", "GRAPH_FILE", "MAX_MODELS", "Card", "Input", "ModelFolder"]
+__all__ = [
+    "CARD_FILE",
+    "FILES",
+    "GRAPH_FILE",
+    "MAX_MODELS",
+    "AnyCard",
+    "Card",
+    "GeneratingCard",
+    "Input",
+    "ModelFolder",
+    "read_card",
+]
 
 CARD_FILE: Final = "card.json"
-GRAPH_FILE: Final = "files/edgora.onnx"
+FILES: Final = "files"
+GRAPH_FILE: Final = f"{FILES}/edgora.onnx"
 MAX_MODELS: Final = MAX_RUNTIMES - 8
 """Each takes a place among the runtimes of an advert. The rest is for those that are no class."""
 _SHORTEST_PREFIX: Final = 8
@@ -58,6 +72,27 @@ class Card(msgspec.Struct, frozen=True):
         return ModelClass(bytes.fromhex(self.digest), mark, Tariff.parse(self.tariff))
 
 
+class GeneratingCard(msgspec.Struct, frozen=True):
+    """All of it goes into the class."""
+
+    name: str
+    digest: str
+    skill: Skill
+    tariff: TokenTariff
+
+    def model_class(self, mark: bytes) -> GeneratingClass:
+        return GeneratingClass(bytes.fromhex(self.digest), mark, self.skill, self.name, self.tariff)
+
+
+AnyCard = Card | GeneratingCard
+
+
+def read_card(home: Path) -> AnyCard:
+    """Raises OSError or msgspec.DecodeError."""
+    stated = msgspec.json.decode((home / CARD_FILE).read_bytes(), type=dict)
+    return msgspec.convert(stated, GeneratingCard) if "skill" in stated else msgspec.convert(stated, Card)
+
+
 class ModelFolder:
     """Any number of processes may use one folder: a model appears and disappears by a single rename."""
 
@@ -66,27 +101,28 @@ class ModelFolder:
         named = path or os.environ.get("EDGORA_OWN_MODELS_DIR")
         self.path = Path(named).absolute() if named else RuntimeFolder(runtimes_dir).path / "own_models"
 
-    def cards(self) -> list[Card]:
+    def cards(self) -> list[AnyCard]:
         """Return the installed models, by digest. One whose card cannot be read is not installed."""
         found = []
         with suppress(OSError):
             for entry in sorted(self.path.iterdir()):
                 with suppress(OSError, ValueError, msgspec.DecodeError):
-                    card = msgspec.json.decode((entry / CARD_FILE).read_bytes(), type=Card)
+                    card = read_card(entry)
                     if card.model_class(b"").model.hex() == entry.name:
                         found.append(card)
         return found
 
-    def home(self, card: Card) -> Path:
+    def home(self, card: AnyCard) -> Path:
         return self.path / card.digest
 
-    def find(self, name: str) -> Card:
+    def find(self, name: str) -> AnyCard:
         """Return the model with this name, or whose digest begins so. Raises NotFound or Refused."""
         prefix = name.removeprefix("0x")
         found = [
             card
             for card in self.cards()
-            if card.name == name or (len(prefix) >= _SHORTEST_PREFIX and card.digest.startswith(prefix))
+            if name in {card.name, getattr(card, "skill", None)}
+            or (len(prefix) >= _SHORTEST_PREFIX and card.digest.startswith(prefix))
         ]
         if not found:
             raise NotFound(

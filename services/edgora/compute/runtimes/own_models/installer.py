@@ -1,9 +1,10 @@
 """Installs a model on this machine. This loads it unconfined, so it is for files that the operator trusts."""
 
 import hashlib
-import os
+import secrets
 import shutil
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -12,7 +13,7 @@ import onnx
 import onnx.inliner
 from google.protobuf.message import DecodeError
 
-from edgora.compute.runtimes.own_models.folder import CARD_FILE, GRAPH_FILE, MAX_MODELS, Card, ModelFolder
+from edgora.compute.runtimes.own_models.folder import CARD_FILE, GRAPH_FILE, MAX_MODELS, AnyCard, Card, ModelFolder
 from edgora.compute.runtimes.own_models.graph import Graph, weight_locations
 from edgora.compute.runtimes.own_models.pool import Worker
 from edgora.compute.runtimes.own_models.tariff import fit
@@ -22,7 +23,7 @@ from edgora.wire.errors import Refused, TooLarge, Unavailable
 from edgora.wire.market.terms import MAX_NAME_LENGTH
 from edgora.wire.tasks.classes import MARK_BYTES, ModelClass, model_digest
 
-__all__ = ["install"]
+__all__ = ["admit", "install", "require_place", "staged"]
 
 _MAX_GRAPH_BYTES: Final = 2**31 - 2**24
 """Protocol buffers end at 2 GiB. Larger models have external weights."""
@@ -47,15 +48,12 @@ def install(
     _check_locations(source, locations)
     graph_hash = hashlib.sha256(content).digest()
     del content
-    staging = folder.path / f".arriving-{os.getpid()}-{graph_hash.hex()}"
-    try:
+    with staged(folder) as staging:
         digest = model_digest(graph_hash, _hashes(source.parent, locations)).hex()
-        installed = {card.digest: card for card in folder.cards()}
+        installed = {card.digest: card for card in folder.cards() if isinstance(card, Card)}
         if digest in installed and (lengths or {}).items() <= installed[digest].trials[0].items():
             return installed[digest], None
-        if len(installed.keys() - {digest}) >= MAX_MODELS:
-            fix = "remove one with `edgora model remove`"
-            raise TooLarge(f"{MAX_MODELS} models are installed, and a server can list no more", field="model", fix=fix)
+        require_place(folder, digest)
         graph = Graph(model)
         graph_file = staging / GRAPH_FILE
         for location in (graph_file.name, *locations):
@@ -78,17 +76,36 @@ def install(
             trials,
         )
         graph_file.write_bytes(graph.with_output(card.activation))
-        (staging / CARD_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(card)))
-        report("runs its self-test")
-        worker = Worker(staging, Stop())
-        worker.end()
-        folder.discard(digest)
-        staging.rename(folder.home(card))
+        return card, admit(folder, staging, card, report)
+
+
+@contextmanager
+def staged(folder: ModelFolder) -> Iterator[Path]:
+    """Yield the path at which a model is put together. Nothing is left there. Raises Unavailable for an OSError."""
+    staging = folder.path / f".arriving-{secrets.token_hex(8)}"
+    try:
+        yield staging
     except OSError as error:
         raise Unavailable(f"{error.filename or folder.path}: {error.strerror}", field="model") from None
     finally:
         shutil.rmtree(staging, ignore_errors=True)
-    return card, worker.mark
+
+
+def require_place(folder: ModelFolder, digest: str) -> None:
+    if sum(card.digest != digest for card in folder.cards()) >= MAX_MODELS:
+        fix = "remove one with `edgora model remove`"
+        raise TooLarge(f"{MAX_MODELS} models are installed, and a server can list no more", field="model", fix=fix)
+
+
+def admit(folder: ModelFolder, staging: Path, card: AnyCard, report: Callable[[str], None]) -> bytes:
+    """Move a model into the folder if it passes its self-test, and return this machine's mark."""
+    (staging / CARD_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(card)))
+    report("runs its self-test")
+    worker = Worker(staging, Stop())
+    worker.end()
+    folder.discard(card.digest)
+    staging.rename(folder.home(card))
+    return worker.mark
 
 
 def _parse(content: bytes, source: Path) -> onnx.ModelProto:

@@ -5,7 +5,7 @@ from typing import Final, Literal, TypeVar
 
 import msgspec
 
-__all__ = ["Answer", "Ready", "Request", "receive", "send"]
+__all__ = ["Answer", "GenerationRequest", "Ready", "Request", "receive", "send"]
 
 T = TypeVar("T")
 _MAX_HEAD_BYTES: Final = 2**20
@@ -26,13 +26,23 @@ class Request(msgspec.Struct):
     most_bytes: int
 
 
-class Answer(msgspec.Struct):
-    """After "done", the task's output follows."""
+class GenerationRequest(msgspec.Struct):
+    """The limits of a generating model's call, which follows."""
 
-    end: Literal["done", "failed", "too long", "no memory"]
+    fuel: int
+    memory_bytes: int
+    most_bytes: int
+    stop_fuel: int | None
+
+
+class Answer(msgspec.Struct):
+    """After "done", the task's output follows. A generating model first sends each "step" with its part of that."""
+
+    end: Literal["done", "failed", "too long", "no memory", "step", "halted", "above fuel", "above memory"]
     trace: bytes = b""
     size: int = 0
     failure: str = ""
+    fuel: int = 0
 
 
 def send(channel: Connection, head: msgspec.Struct, block: bytes = b"") -> None:

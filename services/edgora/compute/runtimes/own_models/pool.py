@@ -2,6 +2,7 @@
 
 import importlib.util
 import os
+import signal
 import socket
 import struct
 import subprocess
@@ -18,7 +19,7 @@ import msgspec
 import psutil
 
 from edgora.compute.runtimes.own_models import confinement
-from edgora.compute.runtimes.own_models.messages import Answer, Ready, Request, receive, send
+from edgora.compute.runtimes.own_models.messages import Answer, GenerationRequest, Ready, Request, receive, send
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.extras import install_command
@@ -114,7 +115,13 @@ class Worker:
         return round(1000 * seconds)
 
     def run(
-        self, request: Request, tensors: bytes, memory_bytes: int, cpu_ms: int, goes_on: Callable[[int], bool]
+        self,
+        request: Request | GenerationRequest,
+        tensors: bytes,
+        memory_bytes: int,
+        cpu_ms: int,
+        goes_on: Callable[[int], bool],
+        on_step: Callable[[Answer, bytes], None] | None = None,
     ) -> tuple[Answer | None, bytes, int]:
         """Return the answer, the output and the processor time. Raises Unavailable, and whatever `goes_on` does.
 
@@ -125,17 +132,25 @@ class Worker:
             self._limit(psutil.RLIMIT_AS, self._process.memory_info().vms + memory_bytes)
             self._limit(psutil.RLIMIT_CPU, (began_ms + cpu_ms) // 1000 + 2)  # ends it even if the node has been killed
             send(self._channel, request, tensors)
-            while not self._channel.poll(_LOOK_S):
+            while True:
+                if self._channel.poll(_LOOK_S):
+                    answer, output = receive(self._channel, Answer, request.most_bytes)
+                    if on_step is None or answer.end != "step":
+                        break
+                    on_step(answer, output)
                 if not goes_on(used_ms := self._cpu_ms() - began_ms):
                     self.end()
                     return None, b"", used_ms
-            answer, output = receive(self._channel, Answer, request.most_bytes)
             used_ms = self._cpu_ms() - began_ms
             memory = self._process.memory_info()
             self.resident_bytes = memory.rss
             if answer.end == "no memory" or memory.vms > self._most_address_bytes:
                 self.end()
             return answer, output, used_ms
+
+    def halt(self) -> None:
+        """Have a generating model end its run after the step that it is in. The process stays."""
+        self._child.send_signal(signal.SIGUSR1)
 
     def _limit(self, resource: int, most: int) -> None:
         """Set the soft limit. The process cannot raise it, because it may not make that system call."""

@@ -17,7 +17,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.runtimes.own_models.messages import Answer, Request
@@ -25,6 +25,7 @@ from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Refused, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_RUN_MS, ResultCode
 from edgora.wire.tasks.classes import ModelClass, Shapes
+from edgora.wire.tasks.generation import GeneratingClass
 from edgora.wire.tasks.inputs import Extent, ProgramInput, ProgramOutput, RunLog
 from edgora.wire.tasks.models import ELEMENT_TYPES, unpack_tensors
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
@@ -32,7 +33,7 @@ from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import Fuel, Millis, ModuleDigest
 
 if TYPE_CHECKING:
-    from edgora.compute.runtimes.own_models.folder import Card
+    from edgora.compute.runtimes.own_models.folder import AnyCard, Card
     from edgora.compute.runtimes.own_models.pool import Pool
 
 __all__ = ["ClassRuntime", "ClassesInUse", "ServedModel"]
@@ -48,8 +49,8 @@ _LEAST_LEFT_BYTES: Final = 2**28
 
 
 class ServedModel(NamedTuple):
-    model_class: ModelClass
-    card: "Card"
+    model_class: ModelClass | GeneratingClass
+    card: "AnyCard"
     pool: "Pool"
 
 
@@ -123,6 +124,7 @@ class ClassRuntime:
     ) -> RunResult:
         end_s = time.monotonic() + limits.wall_ms / 1000
         model = self.prepare(digest, wasm, stop)
+        card, tariff = cast("Card", model.card), cast("ModelClass", model.model_class).tariff  # by its runtime's name
         try:
             task = ProgramInput.unpack(plaintext)
             task.check([file.size for file in files])
@@ -134,11 +136,10 @@ class ClassRuntime:
                 return _too_little_memory(limits, tensors.size)
             tensors = files[tensors.file].read(tensors.offset, tensors.size)
         try:
-            shapes = _checked_shapes(model.card, tensors)
-            outputs = _checked_outputs(model.card, task.argv[2:])
+            shapes = _checked_shapes(card, tensors)
+            outputs = _checked_outputs(card, task.argv[2:])
         except (Refused, WireError) as error:
             return _refusal(limits, error.detail)
-        tariff = model.model_class.tariff
         if (fuel := tariff.fuel.at(shapes)) > limits.fuel:
             result = _ended(ResultCode.OUT_OF_FUEL, limits, f"out of fuel: the limit is {limits.fuel:,}")
             return replace(result, log=RunLog(result.reason, stderr=f"this run takes {fuel:,} fuel\n".encode()))

@@ -2,7 +2,8 @@
 
 import importlib
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from hashlib import shake_128
 from math import prod
 from pathlib import Path
@@ -14,7 +15,7 @@ from numpy.typing import NDArray
 
 from edgora.compute.runtimes.own_models.folder import Input
 
-__all__ = ["Array", "RunFailed", "Session", "aligned", "trial_inputs", "version"]
+__all__ = ["Array", "RunFailed", "Session", "aligned", "library_errors", "trial_inputs", "version"]
 
 Array = NDArray[Any]
 _ALIGNMENT: Final = 64
@@ -40,6 +41,19 @@ class RunFailed(Exception):
     """onnxruntime could not load a model, or run it on an input. Its own exceptions have no common base."""
 
 
+@contextmanager
+def library_errors(*passed_on: type[Exception]) -> Iterator[None]:
+    """Raise RunFailed or MemoryError for whatever else goes wrong."""
+    try:
+        yield
+    except Exception as error:
+        if isinstance(error, (MemoryError, *passed_on)):
+            raise
+        if any(words in str(error) for words in ("bad_alloc", "Failed to allocate", "Could not allocate")):
+            raise MemoryError from None
+        raise RunFailed(str(error)) from None
+
+
 class Session:
     def __init__(self, graph: Path, *, optimised: bool = True) -> None:
         """Raises RunFailed."""
@@ -58,14 +72,8 @@ class Session:
 
     def run(self, inputs: Mapping[str, Array], outputs: Sequence[str]) -> list[Array]:
         """Raises RunFailed or MemoryError."""
-        try:
+        with library_errors():
             arrays: list[Array] = self._session.run(list(outputs), dict(inputs))
-        except MemoryError:
-            raise
-        except Exception as error:
-            if "bad_alloc" in str(error) or "Failed to allocate" in str(error):
-                raise MemoryError from None
-            raise RunFailed(str(error)) from None
         return arrays
 
 

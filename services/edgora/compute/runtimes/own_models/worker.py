@@ -18,7 +18,8 @@ import msgspec
 
 from edgora.compute.processor import vector_features
 from edgora.compute.runtimes.own_models import confinement
-from edgora.compute.runtimes.own_models.folder import CARD_FILE, GRAPH_FILE, Card
+from edgora.compute.runtimes.own_models.folder import GRAPH_FILE, Card, read_card
+from edgora.compute.runtimes.own_models.generating.serving import GeneratingModel
 from edgora.compute.runtimes.own_models.messages import Answer, Ready, Request, receive, send
 from edgora.compute.runtimes.own_models.session import Array, RunFailed, Session, aligned, trial_inputs, version
 from edgora.compute.runtimes.wasi.compiler import yield_to_node
@@ -46,8 +47,8 @@ def _machine() -> bytes:
 
 
 class _Model:
-    def __init__(self, home: Path) -> None:
-        self._card = msgspec.json.decode((home / CARD_FILE).read_bytes(), type=Card)
+    def __init__(self, home: Path, card: Card) -> None:
+        self._card = card
         self._session = Session(home / GRAPH_FILE)
 
     def _run(self, inputs: Mapping[str, Array], outputs: Sequence[str]) -> tuple[bytes, bytes]:
@@ -71,7 +72,10 @@ class _Model:
         nameless = msgspec.structs.replace(card, name="")
         return sha256(msgspec.msgpack.encode((machine, nameless, runs))).digest()[:MARK_BYTES]
 
-    def answer(self, request: Request, packed: bytes) -> tuple[Answer, bytes]:
+    def serve_next(self, channel: Connection) -> None:
+        send(channel, *self._answer(*receive(channel, Request)))
+
+    def _answer(self, request: Request, packed: bytes) -> tuple[Answer, bytes]:
         try:
             inputs = {t.name: aligned(t.data, ELEMENT_TYPES[t.type].name, t.shape) for t in unpack_tensors(packed)}
             output, trace = self._run(inputs, request.outputs)
@@ -88,7 +92,8 @@ def _serve(home: Path, channel: Connection) -> None:
     try:
         yield_to_node()
         confinement.forbid_network()  # before onnxruntime is imported
-        model, machine = _Model(home), _machine()
+        card, machine = read_card(home), _machine()
+        model = _Model(home, card) if isinstance(card, Card) else GeneratingModel(home, card)
         with suppress(AttributeError):  # only glibc has it
             ctypes.CDLL(None).malloc_trim(0)  # returns what loading needed
         confinement.forbid_all_but_computing()
@@ -101,7 +106,7 @@ def _serve(home: Path, channel: Connection) -> None:
         return
     send(channel, Ready(mark))
     while True:
-        send(channel, *model.answer(*receive(channel, Request)))
+        model.serve_next(channel)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,6 @@ from contextlib import closing
 from dataclasses import replace
 
 from edgora.compute.limits import RunResult
-from edgora.compute.resident import Resident
 from edgora.crypto.channels import MessageSeal
 from edgora.crypto.seal import Opened, SealError, result_digest
 from edgora.crypto.sign import recover
@@ -51,8 +50,8 @@ class PackAudit(AuditControl):
         self._transcript, self._received, self._is_resident = transcript, output.received, given.is_resident
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
-        transcript, resident = self._transcript, Resident(lambda _: None) if self._is_resident else None
-        with closing(PackRun(runner, job, transcript, resident)) as run:
+        transcript = self._transcript
+        with closing(PackRun(runner, job, transcript, lambda _: None, is_resident=self._is_resident)) as run:
             while (left := len(transcript.calls) - len(transcript.answers)) and not transcript.is_full:
                 was_stopped = left == 1 and self._duty.stopped is not None
                 result = await run.run_next(self.stop_fuel if was_stopped else None)

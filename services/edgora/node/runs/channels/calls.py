@@ -1,5 +1,6 @@
 """Runs the calls of one pack in their order, for its executor and for its auditors alike."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from hashlib import sha256
 
@@ -11,6 +12,7 @@ from edgora.ports.runner import Job, Runner
 from edgora.wire.encoding.codec import encode
 from edgora.wire.market.channels import CallResult, Transcript
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.classes import is_generating
 from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.packs import START_FUEL
 from edgora.wire.units import Fuel, Millis, Octets
@@ -21,7 +23,16 @@ __all__ = ["PackRun"]
 class PackRun:
     """`job` is the task's: it has the limits that all calls share."""
 
-    def __init__(self, runner: Runner, job: Job, transcript: Transcript, resident: Resident | None) -> None:
+    def __init__(
+        self,
+        runner: Runner,
+        job: Job,
+        transcript: Transcript,
+        on_piece: Callable[[bytes], object],
+        *,
+        is_resident: bool,
+    ) -> None:
+        resident = Resident(on_piece) if is_resident or is_generating(job.runtime) else None
         if is_environment(job.runtime):  # its fuel is its time
             job = replace(job, limits=replace(job.limits, cpu_ms=None), speed=None)
         self._runner, self._job, self._transcript, self._resident = runner, job, transcript, resident
@@ -61,7 +72,8 @@ class PackRun:
         """Return the task's result. `stopped` is the run of a last call that gets no answer."""
         transcript = self._transcript
         last = stopped or RunResult(ResultCode.OK)
-        if stopped is None and self._resident is not None and not transcript.has_exited:
+        has_ended = stopped is not None or transcript.has_exited or is_generating(self._job.runtime)
+        if self._resident is not None and not has_ended:
             if self._resident.go_on is not None:
                 ending = replace(self._job, plaintext=b"", speed=None, stop=Stop(), resident=self._resident)
                 last = replace(last, trace=(await self._runner.run(ending)).trace)

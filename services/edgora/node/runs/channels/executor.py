@@ -9,11 +9,11 @@ import secrets
 from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import closing, suppress
+from functools import partial
 
 from msgspec import structs
 
 from edgora.compute.limits import RunResult
-from edgora.compute.resident import Resident
 from edgora.crypto.channels import MessageSeal
 from edgora.crypto.sign import recover
 from edgora.market.duties import RunDuty, last_call_ms
@@ -169,11 +169,10 @@ class OpenPack(RunControl):
             return RunResult(ResultCode.BAD_INPUT, reason="the plaintext does not open a channel")
         self._transcript = Transcript(self._duty.offer, self._duty.engine, self._given)
         self._from_user = MessageSeal(self._given.key, self._duty.offer_id, "calls")
-        soon = asyncio.get_running_loop().call_soon_threadsafe
-        resident = Resident(lambda output: soon(self._send_piece, output)) if self._given.is_resident else None
+        on_piece = partial(asyncio.get_running_loop().call_soon_threadsafe, self._send_piece)
         beats = asyncio.ensure_future(self._beat())
         self.opened.set()
-        with closing(PackRun(runner, job, self._transcript, resident)) as run:
+        with closing(PackRun(runner, job, self._transcript, on_piece, is_resident=self._given.is_resident)) as run:
             try:
                 unanswered = await self._answer_calls(run)
             finally:

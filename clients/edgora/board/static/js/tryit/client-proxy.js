@@ -13,6 +13,7 @@ export const getClient = (platform) => (client ??= new ClientProxy(platform));
 
 class ClientProxy {
   submissions = new Map();
+  textListeners = new Map(); // by turn of a conversation
   #listeners = new Set();
 
   constructor(platform) {
@@ -22,6 +23,7 @@ class ClientProxy {
         this.submissions.set(submission.id, submission);
         for (const listener of this.#listeners) listener(submission);
       },
+      text: (turn, text) => this.textListeners.get(turn)?.(text),
       wallet: (request) => {
         if (!window.ethereum) throw new Error("this browser has no wallet");
         return window.ethereum.request(request);

@@ -18,6 +18,7 @@ const PREVIEW_OCTETS = 4_000;
 const submissionStore = pageStorage("edgora-album");
 const submissions = new Map();
 const frames = new Map(); // the tickets of the camera's frames that are under way, where the rules have no channels
+const turns = new Map(); // for each turn of a conversation, its channels and their closes
 let ue = null; // the connected client
 let connectWith = null; // connects to the page's nodes
 let lastQuoted = null; // the last quoted job, which `send` submits
@@ -102,6 +103,23 @@ const callPage = connectRpc(self, {
     const closing = cameraChannel;
     cameraChannel = null;
     await (await closing)?.close();
+  },
+  // Each call has a channel of its own, so that it is certified at once and can be audited alone.
+  async generate(turn, skill, input) {
+    const channel = await ue.channel(skill);
+    return channel.call({ ...input, onText: (text) => callPage("text", turn, text) }).finally(() => {
+      const closed = channel.close();
+      closed.catch(() => {}); // `certifyTurn` reports it
+      turns.set(turn, [...turns.get(turn) ?? [], { channel, closed }]);
+    });
+  },
+  certifyTurn: (turn) => Promise.all(turns.get(turn).map(({ closed }) => closed)),
+  // Return what the audits cost.
+  async auditTurn(turn) {
+    const cost = () => turns.get(turn).reduce((sum, { channel }) => sum + channel.cost, 0n);
+    const before = cost();
+    for (const { channel } of turns.get(turn)) await channel.audit();
+    return cost() - before;
   },
   async send() {
     const { job, kernel, input, options, here } = lastQuoted;

@@ -6,6 +6,8 @@ import { TaskForm } from "../tryit/task-form.js";
 import { getClient } from "../tryit/client-proxy.js";
 import { SubmissionCard } from "../tryit/submission-card.js";
 
+const MODELS_LOOK_MS = 250;
+
 export function mount(root, platform) {
   append(root, h("h1", {}, "Try it"));
   if (!isSecureContext) {
@@ -30,6 +32,15 @@ export function mount(root, platform) {
 
   let unsubscribe = null;
   let unmounted = false;
+  let talk = null;
+  const looking = setInterval(async () => { // servers may load their models after the page has
+    const skills = ["chat", "transcribe"].filter((skill) => platform.info?.runtimes?.some(({ name }) => name.startsWith("native/") && name.endsWith(`/${skill}`)));
+    if (!skills.length) return;
+    const { TalkPanel } = await import("../talk/panel.js");
+    if (unmounted) return;
+    if (!talk) root.querySelector("h1").after((talk = new TalkPanel(client, () => account.refresh())).element);
+    talk.offer(skills);
+  }, MODELS_LOOK_MS);
   client.ready.then(({ checks }) => {
     if (unmounted) return;
     account.refresh();
@@ -47,6 +58,8 @@ export function mount(root, platform) {
   document.addEventListener("visibilitychange", onVisibilityChange);
   return () => {
     unmounted = true;
+    clearInterval(looking);
+    talk?.release();
     document.removeEventListener("visibilitychange", onVisibilityChange);
     unsubscribe?.();
     form.dispose();

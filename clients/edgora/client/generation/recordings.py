@@ -1,0 +1,106 @@
+"""Decodes a recording with FFmpeg's libraries, and cuts it at pauses into the windows that Whisper takes."""
+
+import io
+import os
+from collections.abc import Generator, Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import av
+import numpy as np
+
+from edgora.wire.errors import Refused
+from edgora.wire.tasks.generation import SAMPLE_RATE, WINDOW_SAMPLES
+
+__all__ = ["AudioWindow", "Recording"]
+
+_OPTIONS: Final = {
+    "format_whitelist": "wav,w64,mp3,mov,ogg,matroska,flac,aac,aiff,caf,amr,mpeg",
+    "protocol_whitelist": "none",
+}
+"""A playlist would have FFmpeg open the files and addresses that it names."""
+_FIX: Final = "give WAV, MP3, M4A, OGG, WebM or FLAC"
+_PAUSE_SAMPLES: Final = SAMPLE_RATE // 4
+_LEAST_LAST_SAMPLES: Final = 2 * SAMPLE_RATE
+_SILENCE: Final = 16
+"""Of 32,768. Whisper invents words for a window that stays below it."""
+
+
+class AudioWindow(NamedTuple):
+    start: int
+    """In samples, as `end`."""
+    samples: bytes
+
+    @property
+    def end(self) -> int:
+        return self.start + len(self.samples) // 2
+
+    @property
+    def is_silent(self) -> bool:
+        values = np.frombuffer(self.samples, "<i2")
+        return int(values.max()) - int(values.min()) < 2 * _SILENCE
+
+    def cut(self, earliest: int, latest: int) -> tuple["AudioWindow", "AudioWindow"]:
+        """Return its two parts before and after the quietest moment between these samples of it."""
+        energy = np.cumsum(np.frombuffer(self.samples, "<i2")[earliest:latest].astype(np.int64) ** 2)
+        at = earliest + int((energy[_PAUSE_SAMPLES:] - energy[:-_PAUSE_SAMPLES]).argmin()) + _PAUSE_SAMPLES // 2
+        return AudioWindow(self.start, self.samples[: 2 * at]), AudioWindow(self.start + at, self.samples[2 * at :])
+
+
+class Recording:
+    """It is decoded once to its end, so that a damaged file costs nothing. It is never in memory whole."""
+
+    def __init__(self, audio: object) -> None:
+        """Raises Refused."""
+        if isinstance(audio, str | os.PathLike) and Path(audio).is_fifo():  # which can be read only once
+            audio = Path(audio).read_bytes()
+        elif hasattr(audio, "read") and not isinstance(audio, io.TextIOBase):
+            audio = audio.read()
+        if not isinstance(audio, str | os.PathLike | bytes | bytearray):
+            fix = "give a file's path, its bytes, or the file opened with 'rb'"
+            raise Refused(f"a {type(audio).__name__} is not a recording", field="file", fix=fix)
+        self._source = bytes(audio) if isinstance(audio, bytes | bytearray) else Path(audio)
+        self._name = str(self._source) if isinstance(self._source, Path) else "the recording"
+        is_empty = (
+            self._source.is_file() and not self._source.stat().st_size if isinstance(self._source, Path) else not audio
+        )
+        self.seconds = 0 if is_empty else sum(map(len, self._decoded())) / 2 / SAMPLE_RATE
+        if not self.seconds:
+            raise Refused(f"{self._name} has no sound", field="file", fix=_FIX)
+
+    def windows(self) -> Generator[AudioWindow, None, None]:
+        start, waiting = 0, bytearray()
+        for samples in self._decoded():
+            waiting += samples
+            while len(waiting) > 2 * WINDOW_SAMPLES:
+                whole = AudioWindow(start, bytes(waiting))
+                first, rest = whole.cut(2 * WINDOW_SAMPLES // 3, WINDOW_SAMPLES - _LEAST_LAST_SAMPLES)
+                start, waiting = rest.start, bytearray(rest.samples)
+                yield first
+        yield AudioWindow(start, bytes(waiting))
+
+    def _decoded(self) -> Iterator[bytes]:
+        try:
+            with (
+                io.BytesIO(self._source) if isinstance(self._source, bytes) else self._source.open("rb") as file,
+                av.open(file, "r", container_options=_OPTIONS, metadata_errors="ignore") as container,
+            ):
+                for frame in _resampled(container.decode(audio=0)) if container.streams.audio else ():
+                    yield frame.to_ndarray().astype("<i2").tobytes()
+        except av.FFmpegError as error:
+            detail = f"{self._name} is damaged, or is no recording: {error.strerror}"
+            raise Refused(detail, field="file", fix=_FIX) from None
+        except OSError as error:
+            raise Refused(f"{self._name}: {error.strerror}", field="file") from None
+
+
+def _resampled(frames: Iterator[av.AudioFrame]) -> Iterator[av.AudioFrame]:
+    """Files that were joined can change their rate on the way."""
+    resampler, form = None, None
+    for frame in frames:
+        own = frame.format.name, frame.layout.name, frame.sample_rate
+        if resampler is None or own != form:
+            yield from resampler.resample(None) if resampler else ()
+            resampler, form = av.AudioResampler("s16", "mono", SAMPLE_RATE), own
+        yield from resampler.resample(frame)
+    yield from resampler.resample(None) if resampler else ()

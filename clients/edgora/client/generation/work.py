@@ -1,0 +1,154 @@
+"""A generating model as the work of a channel: which class answers, what a call needs, and what its output says."""
+
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
+
+from edgora.client.account.sellers import advertisers, auditors_among
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.channels.forms import piece_spans
+from edgora.client.maps.sizing import Measured, Place, Sizer, Unit
+from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
+from edgora.client.network.steps import Flow
+from edgora.client.programs.ladder import Needs, Rung
+from edgora.client.programs.program import AnyPath, Program
+from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.ticket import Ticket
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import NoRuntime, NotFound, Refused, TooLarge
+from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.generation import (
+    FRAME_HEAD,
+    MOST_BYTES_PER_TOKEN,
+    ChatCall,
+    Ending,
+    GeneratingClass,
+    Skill,
+    SpeechCall,
+)
+from edgora.wire.tasks.runtimes import PAGE
+from edgora.wire.units import Wei, ceil_div
+
+__all__ = ["Exchange", "Generated", "GenerationWork", "choose_model", "generating_models"]
+
+_TEMPLATE_TOKENS = 64
+_BYTES_PER_TOKEN = 2
+"""The client has no tokenizer. A prompt with more tokens is turned back before the model begins, and gets more fuel."""
+
+
+class Generated(NamedTuple):
+    text: str
+    ending: Ending
+    cost: Wei
+    server: int
+    task: bytes
+
+
+@dataclass(slots=True)
+class Exchange:
+    """A channel yields only the pieces of an answer, so its end is left here."""
+
+    call: ChatCall | SpeechCall
+    answer: Generated | None = None
+
+
+def generating_models(session: Session) -> Flow[list[GeneratingClass]]:
+    """Return the consortium's models for chat and speech, the largest first. Each has a `name`, a `skill` and a `tariff`."""
+    listing = yield from get_listing(session, CACHE_TTL_MS)
+    validators = session.known()[0].validators
+    # The list of runtimes is one node's word. The validators' terms are certified.
+    vouching = auditors_among(advertisers(listing.servers), validators)
+    found = [
+        model
+        for runtime in listing.info.runtimes
+        if (model := GeneratingClass.parse(runtime.name, runtime.engine))
+        and sum(seller.terms.engine(model.runtime) == model.engine for seller in vouching) > max_faulty(len(validators))
+    ]
+    return sorted(found, key=lambda model: (-model.tariff.prompt, model.runtime))
+
+
+def choose_model(session: Session, skill: Skill, name: str) -> Flow[GeneratingClass]:
+    """Raises NoRuntime or NotFound."""
+    able = [model for model in (yield from generating_models(session)) if model.skill == skill]
+    for model in able:
+        if name in {skill, model.name, model.name.rpartition("/")[2]}:
+            return model
+    session.clear_cache()
+    if not able:
+        fix = f"start a platform with `make chat`, or ask its operators to run `edgora model install {skill}`"
+        raise NoRuntime(f"too few servers have a model to {skill} with", field="model", fix=fix)
+    fix = f"name {' or '.join([skill, *(model.name for model in able)])}"
+    raise NotFound(f"the servers have no model {name[:80]!r} to {skill} with", field="model", fix=fix)
+
+
+class _ClassProgram(Program):
+    """It has the user's limits, for the plan."""
+
+    def _runtime_for(self, _module: AnyPath | bytes, named: str | None) -> str:
+        return str(named)
+
+
+class GenerationWork(ProgramWork):
+    form: Form = "model"
+    reads_files = False
+    may_repeat = is_generator = True
+
+    def __init__(self, model: GeneratingClass, limits: Mapping[str, Any], key: Hashable | None) -> None:
+        self.model, self.key = model, key
+        """Requests with this key may use its channel. With None, no further one may."""
+        self.users = 0
+        self.name, self.fingerprint = model.name, model.runtime
+        self._program = _ClassProgram(b"", name=model.name, runtime=model.runtime, **limits)
+
+    def open(self, session: Session, _first: Any, /) -> Flow[None]:
+        yield from self.make_plan(session, self._program)
+
+    def new_sizer(self) -> Sizer:
+        return _ByTariff(self.plan.ladder)
+
+    def units(self, index: int, item: Exchange) -> Iterator[Unit]:
+        tariff, size, top = self.model.tariff, len(encode(item.call)), self.plan.ladder.top
+        read, most = 0, tariff.context
+        if isinstance(item.call, ChatCall):
+            if size > MOST_BYTES_PER_TOKEN * tariff.context:
+                detail = f"the messages have {size:,} bytes, and {self.name} takes {tariff.context:,} tokens"
+                raise TooLarge(detail, field="messages", fix="shorten them")
+            most = min(item.call.max_tokens, tariff.context)
+            read = min(_TEMPLATE_TOKENS + size // _BYTES_PER_TOKEN, tariff.context - most)
+            if tariff.fuel(0, most) > top.fuel:
+                detail = f"{most:,} tokens take {tariff.fuel(0, most):,} fuel, and a task gets {top.fuel:,}"
+                raise TooLarge(detail, field="max_tokens", fix="lower max_tokens")
+        pages = ceil_div(tariff.memory_bytes(read + most), PAGE)
+        limits = Rung(tariff.fuel(read, most), pages, (MOST_BYTES_PER_TOKEN + FRAME_HEAD) * most)
+        yield Unit(Place(index), item, size, b"", None, limits=limits)
+
+    def draft(self, units: Sequence[Unit], rung: Rung, _run: str) -> Draft:
+        plaintext = encode(units[0].payload.call)
+        return Draft(lambda uploaded: replace(self.order(self._program, rung, uploaded), plaintext=plaintext))
+
+    def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Generated]:
+        exchange: Exchange = units[0].payload
+        self.checked(self._program, ticket, delivery)
+        if delivery.code is not ResultCode.OK:
+            cause = delivery.log.stderr.decode(errors="replace") if delivery.log else ""
+            field = "messages" if isinstance(exchange.call, ChatCall) else "language"
+            raise TaskFailed(Refused(cause or f"{self.name} ended with {delivery.code.name}", field=field))
+        output = delivery.output
+        spans = list(piece_spans(output, 0))
+        text = "".join(output[start:end].decode(errors="replace") for start, end in spans)
+        ending = decode(output[(spans[-1][1] if spans else 0) + FRAME_HEAD :], Ending)
+        exchange.answer = Generated(text, ending, delivery.cost, delivery.executor, delivery.task)
+        return [exchange.answer]
+
+    def value(self, outcomes: Sequence[Generated | Exception]) -> Generated:
+        if isinstance(outcome := outcomes[0], Exception):
+            raise outcome
+        return outcome
+
+
+class _ByTariff(Measured):
+    def rung(self, units: Sequence[Unit]) -> Rung:
+        fuel, pages, size = units[0].limits or (0, 0, 0)
+        # A call may use half of its pack. The rest of this is for a conversation that grows, and keeps its pack.
+        return self._ladder.first(Needs(2 * fuel, pages * PAGE, size, 0), same_input=True)

@@ -1,0 +1,166 @@
+"""The rows of `edgora bench models` for chat and speech, beside onnxruntime-genai alone on one thread.
+
+The library runs as its examples do, with its own defaults. The two take turns, so a machine that slows down slows both.
+"""
+
+import asyncio
+import importlib
+import json
+import os
+import tempfile
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from statistics import median
+from typing import Any, NamedTuple
+
+import msgspec
+from rich.console import Console
+
+from edgora.client import Client
+from edgora.client.generation.recordings import Recording
+from edgora.compute.runtimes.own_models.folder import FILES, ModelFolder
+from edgora.compute.runtimes.own_models.generating.speech import as_wav
+from edgora.deploy.benchmarks.nodes import node_processes
+from edgora.deploy.benchmarks.transactions import new_wallets
+from edgora.deploy.scenario import load
+from edgora.deploy.setup.own_models import install_model
+from edgora.wire import rest
+from edgora.wire.errors import Broken, Unavailable
+
+__all__ = ["SENTENCE", "GenerationRow", "bench_generation"]
+
+SENTENCE = Path(__file__).with_name("sentence.ogg")
+"""A synthetic voice: "The weather is very nice today. What is the capital of France?" """
+_MESSAGES = [{"role": "user", "content": "Why is the sky blue?"}]
+_TOKENS = 48
+_DEPOSIT_WEI = 10**18
+_CLASSES_S = 300
+_LEAST_RATE, _MOST_LATER_MS, _MOST_SPEECH = 0.9, 30, 1.15
+
+
+class GenerationRow(msgspec.Struct):
+    model: str
+    what: str
+    alone: float
+    """Like `edgora`, it is a median."""
+    edgora: float
+    goal: float
+    holds: bool
+
+
+class _Timing(NamedTuple):
+    text: str
+    first_ms: float
+    rate: float
+    ms: float
+
+
+def bench_generation(calls: int, progress: Console) -> list[GenerationRow]:
+    with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name:
+        folder = ModelFolder(Path(name))
+        for skill in ("chat", "transcribe"):
+            install_model(skill, folder, progress)
+        return asyncio.run(_on_platform(folder, calls, progress))
+
+
+async def _on_platform(folder: ModelFolder, calls: int, progress: Console) -> list[GenerationRow]:
+    progress.print("starting a platform for chat and speech")
+    settings = {"EDGORA_OWN_MODELS_DIR": str(folder.path), "EDGORA_RUNTIMES": "none"}
+    async with node_processes(load(None, []), progress, settings) as nodes:
+        return await asyncio.to_thread(_rows, list(nodes.urls.values()), folder, calls)
+
+
+def _rows(urls: list[str], folder: ModelFolder, calls: int) -> list[GenerationRow]:
+    chat, speech = folder.find("chat"), folder.find("transcribe")
+    talker, listener = _Library(folder.home(chat), "decoder"), _Library(folder.home(speech), "decoder", "encoder")
+    recording = Recording(SENTENCE)
+    wav = as_wav(next(recording.windows()).samples)
+    with Client(urls, new_wallets(1)[0]) as edge:
+        edge.fund(_DEPOSIT_WEI)
+        _await_models(edge)
+
+        def transcribed() -> Iterator[str]:
+            yield edge.transcribe(SENTENCE, language="en").text
+
+        turns = range(calls + 1)
+        alone, ours = _medians(
+            (talker.chat(), edge.chat_stream(_MESSAGES, max_tokens=_TOKENS, temperature=0)) for _ in turns
+        )
+        heard_alone, heard = _medians((listener.transcribe(wav), transcribed()) for _ in turns)
+    rate, first_ms, ms = _LEAST_RATE * alone.rate, alone.first_ms + _MOST_LATER_MS, _MOST_SPEECH * heard_alone.ms
+    rows = (
+        (chat.name, "tokens a second", alone.rate, ours.rate, rate, ours.rate >= rate),
+        (chat.name, "first token, ms", alone.first_ms, ours.first_ms, first_ms, ours.first_ms <= first_ms),
+        (speech.name, f"{recording.seconds:.0f} s of speech, ms", heard_alone.ms, heard.ms, ms, heard.ms <= ms),
+    )
+    return [
+        GenerationRow(name, what, round(a, 1), round(b, 1), round(goal, 1), holds)
+        for name, what, a, b, goal, holds in rows
+    ]
+
+
+def _await_models(edge: Client) -> None:
+    """Wait until every server has both, because a self-test would take a core."""
+    end_s = time.monotonic() + _CLASSES_S
+    while time.monotonic() < end_s:
+        terms, models = [server.advert and server.advert.terms for server in edge.servers()], edge.generating_models()
+        if len(models) == 2 and all(one and rest.terms_of(one).engine(m.runtime) for one in terms for m in models):
+            return
+        time.sleep(0.5)
+    raise Unavailable(f"the servers have not loaded their models within {_CLASSES_S} s")
+
+
+def _timed(pieces: Iterable[str]) -> _Timing:
+    began = time.perf_counter()
+    texts, times = zip(*((piece, time.perf_counter() - began) for piece in pieces if piece), strict=True)
+    rate = (len(times) - 1) / (times[-1] - times[0] or 1)
+    return _Timing("".join(texts).strip(), 1000 * times[0], rate, 1000 * (time.perf_counter() - began))
+
+
+def _medians(pairs: Iterable[tuple[Iterable[str], Iterable[str]]]) -> list[_Timing]:
+    """The first pair warms up."""
+    timings = [(_timed(alone), _timed(ours)) for alone, ours in pairs][1:]
+    for alone, ours in timings:
+        if alone.text != ours.text:
+            raise Broken(f"the library alone wrote {alone.text!r}, and a server {ours.text!r}")
+    return [
+        _Timing("", median(t.first_ms for t in side), median(t.rate for t in side), median(t.ms for t in side))
+        for side in zip(*timings, strict=True)
+    ]
+
+
+class _Library:
+    def __init__(self, home: Path, *parts: str) -> None:
+        os.environ["ORT_DISABLE_TELEMETRY"] = "1"
+        self._genai = importlib.import_module("onnxruntime_genai")
+        config = self._genai.Config(str(home / FILES))
+        config.overlay(
+            json.dumps({"model": {part: {"session_options": {"intra_op_num_threads": 1}} for part in parts}})
+        )
+        self._model = self._genai.Model(config)
+        self._tokenizer = self._genai.Tokenizer(self._model)
+        self._processor: Any = self._model.create_multimodal_processor() if "encoder" in parts else None
+
+    def chat(self) -> Iterator[str]:
+        prompt = self._tokenizer.encode(self._tokenizer.apply_chat_template(json.dumps(_MESSAGES)))
+        generator = self._generator(len(prompt) + _TOKENS)
+        generator.append_tokens(prompt)
+        yield from self._pieces(generator)
+
+    def transcribe(self, wav: bytes) -> Iterator[str]:
+        prompt, generator = "<|startoftranscript|><|en|><|transcribe|><|notimestamps|>", self._generator(_TOKENS)
+        inputs = self._processor([prompt], audios=self._genai.Audios.open_bytes(wav))
+        generator.set_inputs(inputs)
+        yield from self._pieces(generator)
+
+    def _generator(self, max_length: int) -> Any:
+        params = self._genai.GeneratorParams(self._model)
+        params.set_search_options(max_length=max_length, do_sample=False)
+        return self._genai.Generator(self._model, params)
+
+    def _pieces(self, generator: Any) -> Iterator[str]:
+        stream = self._tokenizer.create_stream()
+        while not generator.is_done():
+            generator.generate_next_token()
+            yield stream.decode(generator.get_next_tokens()[0])
