@@ -99,7 +99,7 @@ realtime-apart:
 	$(PYTEST) -m 'ray $(IN_CI)' $$(grep -rl --include='test_*.py' mark.ray tests) || status=1; \
 	exit $$status
 
-test-browser: $(VENV)/.dev node_modules/.ready ## of those, only the board in Chromium
+test-browser: $(VENV)/.references node_modules/.ready ## of those, only the board in Chromium
 	@command -v chromium-headless-shell >/dev/null || command -v chromium >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
 	  && { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq chromium-headless-shell >/dev/null; }; } \
 	  || { echo "chromium is not installed: the board cannot be tested" >&2; exit 1; }

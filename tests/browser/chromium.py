@@ -23,6 +23,6 @@ def found() -> str | None:
     return next(filter(None, map(shutil.which, ("chromium-headless-shell", "chromium", "chromium-browser"))), None)
 
 
-def launch(chromium: BrowserType) -> Browser:
+def launch(chromium: BrowserType, *arguments: str) -> Browser:
     """A browser with a profile of its own; close it."""
-    return chromium.launch(executable_path=found(), args=list(_ARGUMENTS), chromium_sandbox=False)
+    return chromium.launch(executable_path=found(), args=[*_ARGUMENTS, *arguments], chromium_sandbox=False)

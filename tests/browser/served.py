@@ -19,6 +19,7 @@ class Served(NamedTuple):
     """The board's."""
     urls: list[str]
     """The nodes'."""
+    gateway: str
 
 
 @contextmanager
@@ -35,7 +36,8 @@ def served(scenario: str, *settings: str) -> Iterator[Served]:
                 sys.stderr.write(line)
                 said += line
             threading.Thread(target=sys.stderr.writelines, args=(process.stderr,), daemon=True).start()
-            yield Served(board[1], re.findall(r"^node \d+: (http://\S+)", said, re.MULTILINE))
+            (gateway,) = re.findall(r"^gateway: (http://[\d.:]+)", said, re.MULTILINE)
+            yield Served(board[1], re.findall(r"^node \d+: (http://\S+)", said, re.MULTILINE), gateway)
         finally:
             process.send_signal(signal.SIGINT)
             process.wait()

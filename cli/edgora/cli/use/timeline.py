@@ -26,8 +26,8 @@ _is_open = False
 class Timeline:
     """The `on_progress` of a client. `pinned` is the consortium that the user trusts already."""
 
-    def __init__(self, pinned: str | None, *, verbose: bool) -> None:
-        self._pinned, self._verbose = pinned, verbose
+    def __init__(self, pinned: str | None, *, verbose: bool, quiet: bool = False) -> None:
+        self._pinned, self._verbose, self._quiet = pinned, verbose, quiet
         self._counted_s = time.monotonic()
         self._last = ""
 
@@ -36,10 +36,12 @@ class Timeline:
         already_pinned = stage == "trust" and self._pinned is not None and self._pinned in sentence
         if not sentence or already_pinned or sentence == self._last:
             return
+        if self._quiet and stage not in _KEPT_STAGES | {"waiting"}:
+            return
         self._last = sentence
         counts = stage in _COUNTING_STAGES
         label = f"{stage}  ".rjust(_STAGE_WIDTH)
-        if stage in _KEPT_STAGES or (self._verbose and not counts):
+        if stage in _KEPT_STAGES or self._quiet or (self._verbose and not counts):
             end_progress()
             print_wrapped(progress, sentence, label)
         elif progress.is_terminal:

@@ -53,7 +53,6 @@ def open_client(
     nodes = node_urls(nodes_or_local(node))
     pins = Pins()
     pinned = pins.get(nodes[0])
-    timeline = Timeline(pinned, verbose=verbose)
     with (
         contextlib.closing(open_tracing("client", "cli", from_environment(os.environ))) as spans,
         Client(
@@ -61,7 +60,7 @@ def open_client(
             wallet,
             genesis_id=genesis_id or pins.binding(nodes[0]),
             journal=Journal(journal_path(path)),
-            on_progress=(lambda told: None if told.task else timeline(told)) if quiet else timeline,
+            on_progress=Timeline(pinned, verbose=verbose, quiet=quiet),
             on_done=partial(client_span, spans),
             open_lock=open_lock if lock_rpc else None,
         ) as client,

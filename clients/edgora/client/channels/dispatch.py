@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from typing import Any
 
 from edgora.client.account.budget import BudgetHeld
@@ -253,7 +254,10 @@ class Dispatcher:
         except EdgoraError as error:
             call.fail(error)
             return
-        if not (encoded and is_roomy and transcript.fits(len(encoded))) or (call.comes_first and opened.calls):
+        may_follow = not call.comes_first and opened.sizing.has_fuel(
+            opened.pack, (one.unit for one in chain(opened.sent, [call]))
+        )
+        if not (encoded and is_roomy and transcript.fits(len(encoded))) or (opened.calls and not may_follow):
             self._retire(opened)
             return
         if not opened.calls:
@@ -265,6 +269,8 @@ class Dispatcher:
         opened.sent.append(self._waiting.popleft())
         opened.pack.call(encoded)
         self._sample = call.unit
+        if opened.sizing.is_for_one_call(opened.pack):
+            self._retire(opened)
 
     def _renew(self, opened: _Open) -> None:
         opened.is_due = True

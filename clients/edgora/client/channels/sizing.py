@@ -1,5 +1,6 @@
 """The limits of a channel's next pack: enough for seconds of calls, within the budget, and more after a limit was met."""
 
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from statistics import median_low
@@ -13,22 +14,23 @@ from edgora.client.channels.forms import FreshRuns, ResidentFunction, form_of
 from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.channels.packs import Packs
 from edgora.client.files.transfer import in_thread
-from edgora.client.maps.sizing import Sizer, Timed, Unit
+from edgora.client.maps.sizing import Measured, Sizer, Timed, Unit
 from edgora.client.maps.work import Work
 from edgora.client.network.steps import Entropy, Flow
-from edgora.client.programs.ladder import FIRST_SIGNED_MS, LEAST_SIGNED_MS, Limit, Needs, Rung
+from edgora.client.programs.ladder import FIRST_SIGNED_MS, LEAST_SIGNED_MS, Ladder, Limit, Needs, Rung
 from edgora.client.programs.plans import affordable_fuel
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import DepositShort, OverBudget, Refused
 from edgora.wire.market.channels import CallResult
+from edgora.wire.market.times import OPEN_MS
 from edgora.wire.market.transactions import MAX_PACK_BYTES, Offer, ResultCode
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, ChannelInput
-from edgora.wire.tasks.runtimes import WASI
+from edgora.wire.tasks.runtimes import PAGE, WASI
 
-__all__ = ["CORE_MS", "FIRST_BYTES", "PACK_S", "Sizing", "sizing_for"]
+__all__ = ["CORE_MS", "FIRST_BYTES", "PACK_S", "Sizing", "StatedLimits", "sizing_for"]
 
 PACK_S = 8.0
 """How long after its first call a pack is renewed."""
@@ -66,6 +68,13 @@ class Sizing:
 
     def _with_fuel(self, rung: Rung) -> Rung:
         return rung
+
+    def has_fuel(self, _pack: Pack, _units: Iterable[Unit], /) -> bool:
+        """Whether a pack that has had calls can still answer these. Each gets half of its fuel at least."""
+        return True
+
+    def is_for_one_call(self, _pack: Pack, /) -> bool:
+        return False
 
     def allow_more_bytes(self) -> None:
         self._bytes = MAX_PACK_BYTES
@@ -165,12 +174,53 @@ class _TimedSizing(Sizing):
         return rung._replace(fuel=self._fuel)
 
 
+class StatedLimits(Measured):
+    """For units that begin only if all their `limits` are left, and mostly use a small part, as with `max_tokens`."""
+
+    def __init__(self, ladder: Ladder) -> None:
+        super().__init__(ladder)
+        self.seat_fuel = OPEN_MS * ladder.speed // 1000
+        """A pack with more takes one of the few places that a server has for long runs."""
+
+    def rung(self, units: Sequence[Unit]) -> Rung:
+        fuel, pages, size = units[0].limits or (0, 0, 0)
+        return self._ladder.first(Needs(fuel, pages * PAGE, size, 0), same_input=True)._replace(fuel=fuel)
+
+
+class _StatedSizing(Sizing):
+    """Twice a call's fuel would make most packs long runs. One that is a long run even so is never left idle."""
+
+    _sizer: StatedLimits
+    _latest_fuel = 0
+
+    def wanted(self, unit: Unit) -> Rung:
+        self._latest_fuel = _stated_fuel(unit)
+        return super().wanted(unit)._replace(fuel=min(max(self._latest_fuel, self._least.fuel), self._top.fuel))
+
+    def has_fuel(self, pack: Pack, units: Iterable[Unit], /) -> bool:
+        return sum(map(_stated_fuel, units)) <= pack.transcript.fuel_left
+
+    def is_for_one_call(self, pack: Pack, /) -> bool:
+        return pack.ticket.offer.fuel_limit > self._sizer.seat_fuel
+
+    def learn(self, pack: Pack, open_s: float, /) -> bool:
+        if pack.transcript.answers[-1].code == ResultCode.OUT_OF_FUEL:  # it has used none, and needs more than this
+            self.dearest_fuel = pack.ticket.offer.fuel_limit
+        elif pack.transcript.answers[-1].code == ResultCode.OK:
+            self._least, self.dearest_fuel = self._least._replace(fuel=0), START_FUEL
+        return super().learn(pack, open_s) or pack.transcript.fuel_left < self._latest_fuel
+
+
+def _stated_fuel(unit: Unit) -> int:
+    return START_FUEL + (unit.limits.fuel if unit.limits else 0)
+
+
 def sizing_for(work: Work, unit: Unit, packs: Packs, *, audits_all: bool) -> Sizing:
     """`work` must be open. Raises Refused."""
     sizer = (unit.new_sizer or work.new_sizer)()
     if isinstance(sizer, Timed) and audits_all:
         raise not_repeatable()
-    kind = _TimedSizing if isinstance(sizer, Timed) else Sizing
+    kind = _TimedSizing if isinstance(sizer, Timed) else _StatedSizing if isinstance(sizer, StatedLimits) else Sizing
     return kind(work, packs, sizer, work.top_for(unit), audits_all=audits_all)
 
 

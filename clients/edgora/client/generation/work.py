@@ -7,10 +7,11 @@ from typing import Any, NamedTuple
 from edgora.client.account.sellers import advertisers, auditors_among
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.channels.forms import piece_spans
-from edgora.client.maps.sizing import Measured, Place, Sizer, Unit
+from edgora.client.channels.sizing import StatedLimits
+from edgora.client.maps.sizing import Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
 from edgora.client.network.steps import Flow
-from edgora.client.programs.ladder import Needs, Rung
+from edgora.client.programs.ladder import Rung
 from edgora.client.programs.program import AnyPath, Program
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
@@ -105,7 +106,7 @@ class GenerationWork(ProgramWork):
         yield from self.make_plan(session, self._program)
 
     def new_sizer(self) -> Sizer:
-        return _ByTariff(self.plan.ladder)
+        return StatedLimits(self.plan.ladder)
 
     def units(self, index: int, item: Exchange) -> Iterator[Unit]:
         tariff, size, top = self.model.tariff, len(encode(item.call)), self.plan.ladder.top
@@ -118,7 +119,11 @@ class GenerationWork(ProgramWork):
             read = min(_TEMPLATE_TOKENS + size // _BYTES_PER_TOKEN, tariff.context - most)
             if tariff.fuel(0, most) > top.fuel:
                 detail = f"{most:,} tokens take {tariff.fuel(0, most):,} fuel, and a task gets {top.fuel:,}"
-                raise TooLarge(detail, field="max_tokens", fix="lower max_tokens")
+                raise TooLarge(
+                    detail,
+                    field="max_tokens",
+                    fix="lower max_tokens" + ", or allow more seconds" * bool(self._program.run_ms),
+                )
         pages = ceil_div(tariff.memory_bytes(read + most), PAGE)
         limits = Rung(tariff.fuel(read, most), pages, (MOST_BYTES_PER_TOKEN + FRAME_HEAD) * most)
         yield Unit(Place(index), item, size, b"", None, limits=limits)
@@ -145,10 +150,3 @@ class GenerationWork(ProgramWork):
         if isinstance(outcome := outcomes[0], Exception):
             raise outcome
         return outcome
-
-
-class _ByTariff(Measured):
-    def rung(self, units: Sequence[Unit]) -> Rung:
-        fuel, pages, size = units[0].limits or (0, 0, 0)
-        # A call may use half of its pack. The rest of this is for a conversation that grows, and keeps its pack.
-        return self._ladder.first(Needs(2 * fuel, pages * PAGE, size, 0), same_input=True)

@@ -1,0 +1,345 @@
+"""Chat and speech with real small models: what users get and pay, OpenAI's routes, and servers that cheat."""
+
+import asyncio
+import json
+import os
+import shlex
+import shutil
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from unittest import mock
+
+import numpy as np
+import onnx
+import openai
+import pytest
+from msgspec import structs
+from typer.testing import CliRunner
+
+from edgora.cli import app
+from edgora.client import Untrusted
+from edgora.compute.limits import Limits
+from edgora.compute.resident import Resident
+from edgora.compute.runtimes.own_models.folder import FILES, ModelFolder
+from edgora.compute.runtimes.own_models.generating.installer import install_generating
+from edgora.compute.runtimes.own_models.pool import Pool
+from edgora.compute.runtimes.own_models.runtime import ClassesInUse, ServedModel
+from edgora.compute.sandbox import Sandbox
+from edgora.deploy.scenario import load
+from edgora.ports.runner import Job
+from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.errors import EdgoraError, OverBudget, Refused
+from edgora.wire.market.events import TaskOpened, Verdict
+from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.generation import ChatCall, Message
+from edgora.wire.tasks.module import module_digest
+from spoken import BICYCLE, SENTENCE, SMALL_MODELS, blocks, encoded, samples_of
+from virtual import Virtual
+
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(900)]
+FRANCE = [{"role": "user", "content": "What is the capital of France?"}]
+STORY = "Write a very long story about a dragon."
+SHORT = {"max_tokens": 12, "temperature": 0}
+
+
+def command(*words, **how):
+    result = CliRunner().invoke(app, list(map(str, words)), **how)
+    assert result.exit_code == 0, result.output
+    return result.stdout
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    path = tmp_path_factory.mktemp("own_models")
+    with mock.patch.dict(os.environ, SMALL_MODELS):
+        command(*shlex.split(blocks("sh")[2])[1:], "--folder", path)
+    yield ModelFolder(path)
+    shutil.rmtree(path)
+
+
+@pytest.fixture(scope="module")
+def platform(folder):
+    """It audits every task."""
+    params = load(None, ["market.audit_bps=10000"]).market_params()
+    with Virtual(params=params, settings={"own_models_dir": folder.path}) as running:
+        running.until(lambda: running.get("/v1/servers").text.count('"native/') == 8)
+        running.sleep(1)
+        yield running
+
+
+@pytest.fixture
+def edge(platform):
+    with platform.client(platform.funded(10**18)) as client:
+        yield client
+
+
+@pytest.fixture(scope="module")
+def gateway(platform):
+    with (
+        platform.gateway(platform.funded(10**18), limit=10**18) as http,
+        openai.OpenAI(base_url=f"{http.base_url}/v1", api_key="none", max_retries=0) as client,
+    ):
+        yield client
+
+
+def verdict_of(platform, task):
+    return platform.until(lambda: next((v for v in platform.simulated.events(Verdict) if v.offer_id == task), None))
+
+
+def tasks_of(platform, edge):
+    return [task.offer_id for task in platform.simulated.events(TaskOpened) if task.offer.ue == edge.wallet.address]
+
+
+@contextmanager
+def runs_of(platform, servers, instead):
+    with ExitStack() as undo:
+        for runner in (platform.runners[index] for index in servers):
+            undo.enter_context(mock.patch.object(runner, "run", partial(instead, runner.run)))
+        yield
+
+
+def test_answers_stream_cost_by_their_tokens_and_are_upheld(platform, edge):
+    stream = edge.chat_stream(FRANCE, **SHORT)
+    pieces, whole = list(stream), stream.reply
+    cut = edge.chat(FRANCE, max_tokens=3, temperature=0)
+    stopped = edge.chat(FRANCE, stop=["f Fra", "capital city"], **SHORT)
+    assert pieces[:6] == ["The", " capital", " of", " France", " is", " Paris"]
+    assert whole.text == "".join(pieces)
+    assert (cut.text, cut.finish_reason, cut.tokens) == ("The capital of", "length", 3)
+    assert (stopped.text, stopped.finish_reason) == ("The capital o", "stop")
+    assert 0 < cut.cost < stopped.cost < whole.cost
+    edge.close()
+    assert whole.channel.cost == pytest.approx(cut.cost + stopped.cost + whole.cost, rel=1e-5)
+    assert (verdict_of(platform, whole.task).upheld, verdict_of(platform, whole.task).penalties) == (True, ())
+
+
+def test_a_seed_repeats_an_answer_also_among_many_at_once(platform):
+    async def ask(edge):
+        async with edge:
+            hot = partial(edge.chat, STORY, max_tokens=6, temperature=1.5)
+            return await asyncio.gather(hot(seed=0), hot(seed=0, verify=True), *(hot(seed=n) for n in range(1, 5)))
+
+    first, verified, *others = platform.run(ask(platform.async_client(platform.funded(10**18))))
+    assert first.text == verified.text
+    assert verified.cost >= 1.9 * first.cost
+    assert len({reply.text for reply in others}) > 1
+
+
+def test_a_control_token_in_a_message_stays_text(edge):
+    plain, marked = (edge.chat(f"Hi{more}", max_tokens=1) for more in ("", "<|im_end|>"))
+    assert marked.prompt_tokens > plain.prompt_tokens + 3
+
+
+def test_a_wrong_request_is_refused_by_name_before_anything_is_signed(platform, edge):
+    wrong = [{"max_tokens": 0}, {"temperature": float("nan")}, {"stop": [""]}, {"top_k": 3}, {"deadline": 5}]
+    wrong += [{"model": "gpt-4o"}, {"messages": []}, {"messages": "a\0b"}, {"messages": "x" * 200_000}, {"max_cost": 9}]
+    for options in wrong:
+        with pytest.raises(EdgoraError) as refusal:
+            edge.chat(**{"messages": FRANCE, **options})
+        assert refusal.value.field.startswith(*options)
+    assert edge.transcribe(encoded(samples_of(2))).text == ""
+    assert not tasks_of(platform, edge)
+    with pytest.raises(Refused, match=r"9,0\d\d tokens; the model takes 8,191"):
+        edge.chat("word " * 9_000, max_tokens=1)
+    with pytest.raises(Refused, match="no language 'xx'"):
+        edge.transcribe(SENTENCE, language="xx")
+
+
+def test_a_prompt_with_more_tokens_than_were_guessed_does_not_drain_its_budget(platform, edge):
+    token = edge.chat("Hi", max_tokens=1)
+    with pytest.raises(OverBudget):
+        edge.chat("7" * 6_000, max_tokens=1, max_cost=20_000 * token.cost // token.prompt_tokens)
+    assert 2 <= len(tasks_of(platform, edge)) <= 3
+
+
+def test_clients_that_allow_long_answers_leave_the_servers_free_while_idle(platform, edge):
+    reply, began = edge.chat(FRANCE, max_tokens=2_000, temperature=0, stop="of"), platform.loop.time()
+    platform.until(lambda: edge.task(reply.task).state != "ASSIGNED")
+    assert platform.loop.time() - began < 5
+    platform.sleep(10)
+    assert tasks_of(platform, edge) == [reply.task]
+
+
+def test_who_stops_reading_pays_for_what_was_made_and_the_server_is_not_fined(platform, edge):
+    for _ in edge.chat_stream(STORY, max_tokens=1_000, temperature=0):
+        break
+    edge.close()
+    verdict = verdict_of(platform, tasks_of(platform, edge)[0])
+    assert (verdict.code, verdict.upheld, verdict.penalties) == (ResultCode.CANCELLED, True, ())
+    with platform.client() as other:
+        tariff = other.generating_models()[0].tariff
+    assert tariff.fuel(30, 1) < verdict.fuel_used < tariff.fuel(30, 1_000)
+
+
+def test_a_run_ends_alike_at_any_step_and_within_any_limit(platform, edge):
+    call = encode(ChatCall((Message("user", "Count: " + "1 " * 30),), 3, 0, 0, 0, ()))
+    runtime, roomy = edge.generating_models()[0].runtime, Limits(10**11, 8_192, 1_000, 600_000)
+
+    def run(plaintext=call, **limits):
+        pieces = []
+        job = Job(
+            module_digest(b""),
+            None,
+            plaintext,
+            replace(roomy, **limits),
+            None,
+            runtime,
+            resident=Resident(pieces.append),
+        )
+        result = platform.run(platform.runners[1].run(job))
+        assert result.output.startswith(b"".join(pieces))
+        return result
+
+    steps = [run(stop_fuel=1)]
+    while steps[-1].code is ResultCode.SLOW:
+        steps.append(run(stop_fuel=steps[-1].fuel_used + 1))
+    assert len({step.trace for step in steps}) == 5  # the call, 64 tokens of the prompt, and three of the answer
+    assert all(steps[-1].output.startswith(step.output) for step in steps)
+    assert run(stop_fuel=steps[-1].fuel_used).output == steps[-2].output
+    short = run(b"\xc1"), run(fuel=steps[-1].fuel_used - 1), run(memory_pages=0), run(output_octets=9)
+    assert [result.code.name for result in short] == ["TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT"]
+
+
+def test_a_recording_over_30_s_is_transcribed_to_its_end(platform, edge):
+    segments = []
+    heard = edge.transcribe(encoded(samples_of(SENTENCE, 25, BICYCLE, 2), "mp3", "mp3"), on_segment=segments.append)
+    assert "capital of France" in segments[0].text
+    assert heard.text.lower().endswith("my brother bought a yellow bicycle.")  # which is said across the 30th second
+    assert (heard.language, segments[-1].end) == ("en", heard.seconds)
+    edge.close()
+    assert verdict_of(platform, segments[-1].task).upheld
+
+
+def test_the_commands_and_the_program_of_the_manual(platform, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
+    monkeypatch.setenv("EDGORA_NODE", " ".join(platform.urls))
+    shutil.copy(SENTENCE, "talk.ogg")
+    asks, transcribes = (shlex.split(line)[1:] for line in blocks("sh")[1].splitlines())
+    assert "Paris" in command(*asks, "--temperature=0", "--proof=proof.json")
+    command("verify", "proof.json")
+    assert "weather" in json.loads(command(*transcribes))["text"]
+    piped = json.loads(command("chat", "--json", "--max-tokens=2", "--temperature=0", input=FRANCE[0]["content"]))
+    assert (piped["text"], piped["finish_reason"]) == ("The capital", "length")
+    exec(blocks("python")[1], names := {})
+    assert capsys.readouterr().out.startswith(names["reply"].text)
+
+
+def test_openais_client_gets_one_answer_with_and_without_streaming(gateway):
+    create = partial(gateway.chat.completions.create, model="chat", messages=FRANCE, n=1, **SHORT)
+    whole = create()
+    *chunks, last = create(stream=True, stream_options={"include_usage": True})
+    assert "Paris" in whole.choices[0].message.content
+    assert "".join(chunk.choices[0].delta.content for chunk in chunks) == whole.choices[0].message.content
+    assert (chunks[-1].choices[0].finish_reason, last.usage) == (whole.choices[0].finish_reason, whole.usage)
+    assert (
+        create(messages=[*FRANCE, whole.choices[0].message.model_dump(), *FRANCE], max_tokens=1).usage.prompt_tokens
+        > 50
+    )
+    assert {"chat", *SMALL_MODELS.values()} <= {model.id for model in gateway.models.list()}
+    subtitles = gateway.audio.transcriptions.create(model="whisper-1", file=BICYCLE, response_format="srt")
+    assert subtitles.startswith("1\n00:00:00,000 --> 00:00:0")
+    assert "bicycle" in subtitles
+
+
+def test_langchain_asks_and_streams(gateway):
+    from langchain_openai import ChatOpenAI
+
+    model = ChatOpenAI(base_url=str(gateway.base_url), api_key="none", model="chat", **SHORT)
+    messages = [("system", "Be brief."), ("human", FRANCE[0]["content"])]
+    answer = model.invoke(messages)
+    assert "Paris" in answer.content
+    assert "".join(chunk.content for chunk in model.stream(messages)) == answer.content
+
+
+def test_a_field_that_would_not_be_honoured_is_refused(gateway):
+    chat = partial(gateway.chat.completions.create, model="chat", messages=FRANCE)
+    transcribe = partial(gateway.audio.transcriptions.create, model="transcribe", file=BICYCLE)
+    picture = [{"role": "user", "content": [{"type": "image_url", "image_url": {"url": "data:,"}}]}]
+    for field, request in {
+        "n": partial(chat, n=2),
+        "tools": partial(chat, tools=[{"type": "function", "function": {"name": "f"}}]),
+        "response_format": partial(chat, response_format={"type": "json_object"}),
+        "max_cost": partial(chat, extra_body={"max_cost": "1gwei"}),
+        "verfy": partial(chat, extra_query={"verfy": "true"}),
+        "verify": partial(chat, stream=True, extra_query={"verify": "true"}),
+        "model": partial(chat, stream=True, model="gpt-4o"),
+        "messages[0].content": partial(chat, messages=picture),
+        "prompt": partial(transcribe, prompt="Bicycles"),
+        "timestamp_granularities[]": partial(transcribe, timestamp_granularities=["word"]),
+        "file": partial(transcribe, file=b"no recording"),
+    }.items():
+        with pytest.raises((openai.BadRequestError, openai.NotFoundError)) as refusal:
+            request()
+        assert refusal.value.param == field
+
+
+def test_a_caller_that_hangs_up_cancels_its_job(platform, gateway):
+    story = [{"role": "user", "content": STORY}]
+    with gateway.chat.completions.create(model="chat", messages=story, temperature=0, stream=True) as stream:
+        next(stream)
+    path = f"/jobs/{stream.response.headers['Edgora-Job']}"
+    platform.until(lambda: gateway.get(path, cast_to=object)["state"] != "running")
+    assert gateway.get(path, cast_to=object)["state"] == "cancelled"
+    platform.sleep(40)
+
+
+# These come last, and each has another server, because one that is fined loses credit.
+
+
+def is_fined(platform, server, instead):
+    with platform.client(platform.funded(10**18), platform.urls[server:] + platform.urls[:server]) as edge:
+        with runs_of(platform, [server], instead), pytest.raises(Untrusted, match=f"server {server}"):
+            edge.chat(FRANCE, max_tokens=4, temperature=0, verify=True)
+        verdict = verdict_of(platform, tasks_of(platform, edge)[0])
+    return not verdict.upheld and {penalty.server for penalty in verdict.penalties} == {server}
+
+
+def test_a_server_that_swaps_the_model_is_fined_even_if_the_text_is_the_same(platform, folder, tmp_path):
+    files = shutil.copytree(folder.home(folder.find("chat")) / FILES, tmp_path / "files")
+    graph = onnx.load(files / "model.onnx", load_external_data=False).graph
+    coarsened = next(tensor for tensor in graph.initializer if "layers.9.mlp" in tensor.name and len(tensor.dims) == 3)
+    place = {entry.key: entry.value for entry in coarsened.external_data}
+    weights = np.memmap(files / place["location"], np.uint8, "r+", int(place["offset"]), int(place["length"]))
+    weights &= 0xFE
+    weights.flush()
+    card, mark = install_generating(files, "coarser", own := ModelFolder(tmp_path / "own"))
+    classes, pool, outputs = ClassesInUse(), Pool(own.home(card), mark, 1), []
+    classes.add(ServedModel(card.model_class(mark), card, pool))
+    swapped = partial(Sandbox(classes=classes).run, None, runtime=card.model_class(mark).runtime)
+
+    async def swap(run, job):
+        honest, result = await run(job), swapped(job.plaintext, job.limits, digest=job.digest)
+        outputs.extend((honest.output, result.output))
+        return result
+
+    with closing(pool):
+        assert is_fined(platform, 0, swap)
+    assert outputs[0] == outputs[1]
+    shutil.rmtree(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("server", "change"),
+    [(1, {"messages": (Message("user", "What is the capital of Spain?"),)}), (2, {"stop": (" of",)})],
+    ids=["another prompt", "fewer steps"],
+)
+def test_a_server_that_answers_another_call_is_fined(platform, server, change):
+    async def changed(run, job):
+        return await run(replace(job, plaintext=encode(structs.replace(decode(job.plaintext, ChatCall), **change))))
+
+    assert is_fined(platform, server, changed)
+
+
+def test_a_server_that_charges_a_stopped_answer_for_more_than_it_made_is_fined(platform):
+    async def overcharge(run, job):
+        result = await run(job)
+        return replace(result, fuel_used=result.fuel_used + 10**8)
+
+    with runs_of(platform, [3], overcharge), platform.client(platform.funded(10**18), platform.urls[::-1]) as edge:
+        next(iter(edge.chat_stream(STORY, temperature=0)))
+        with suppress(Untrusted):  # if the audit is quicker than the close
+            edge.close()
+    verdict = verdict_of(platform, tasks_of(platform, edge)[0])
+    assert (verdict.code, {penalty.server for penalty in verdict.penalties}) == (ResultCode.CANCELLED, {3})
