@@ -6,10 +6,12 @@ from pathlib import Path
 
 import av
 import numpy as np
+from typer.testing import CliRunner
 
+from edgora.cli import app
 from edgora.deploy.benchmarks.work.generation import SENTENCE
 
-__all__ = ["BICYCLE", "RATE", "SENTENCE", "SMALL_MODELS", "blocks", "encoded", "samples_of"]
+__all__ = ["BICYCLE", "RATE", "SENTENCE", "SMALL_MODELS", "blocks", "command", "encoded", "samples_of"]
 
 SMALL_MODELS = {
     "EDGORA_CHAT_MODEL": "HuggingFaceTB/SmolLM2-135M-Instruct",
@@ -22,6 +24,12 @@ RATE = 48_000
 def blocks(kind):
     page = (Path(__file__).parents[1] / "docs" / "chat.md").read_text()
     return re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL)
+
+
+def command(*words, **how):
+    result = CliRunner().invoke(app, list(map(str, words)), **how)
+    assert result.exit_code == 0, result.output
+    return result.stdout
 
 
 def samples_of(*parts):

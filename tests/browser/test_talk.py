@@ -1,7 +1,9 @@
-"""The platform of `make chat`, with smaller models: the manual's first program, and a phone that is spoken to."""
+"""The platform of `make chat`, with smaller models: the manual's programs, and a phone that is spoken to."""
 
+import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -13,7 +15,7 @@ from playwright.sync_api import expect
 from browser import chromium
 from browser.conftest import ENDLESS_MS
 from browser.served import served
-from spoken import SENTENCE, SMALL_MODELS, blocks, encoded, samples_of
+from spoken import SENTENCE, SMALL_MODELS, blocks, command, encoded, samples_of
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(900)]
 
@@ -46,6 +48,21 @@ def test_the_first_program_streams_as_soon_as_the_platform_is_there(platform, tm
     assert len(pieces) > 5
     assert re.search("sky|blue|light", "".join(pieces))
     assert "capital of France" in heard
+
+
+def test_the_commands_and_the_program_of_the_manual(platform, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
+    monkeypatch.setenv("EDGORA_NODE", " ".join(platform.urls))
+    shutil.copy(SENTENCE, "talk.ogg")
+    asks, transcribes = (shlex.split(line)[1:] for line in blocks("sh")[1].splitlines())
+    assert "Paris" in command(*asks, "--temperature=0", "--proof=proof.json")
+    command("verify", "proof.json")
+    assert "weather" in json.loads(command(*transcribes))["text"]
+    piped = json.loads(command("chat", "--json", "--max-tokens=2", "--temperature=0", input=asks[1]))
+    assert (piped["text"], piped["finish_reason"]) == ("The capital", "length")
+    exec(blocks("python")[1], names := {})
+    assert capsys.readouterr().out.startswith(names["reply"].text)
 
 
 def test_a_phone_gets_the_text_of_a_spoken_sentence_and_an_answer_with_its_price_and_check(platform, page, shot):

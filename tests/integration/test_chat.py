@@ -1,7 +1,6 @@
 """Chat and speech with real small models: what users get and pay, OpenAI's routes, and servers that cheat."""
 
 import asyncio
-import json
 import os
 import shlex
 import shutil
@@ -15,9 +14,7 @@ import onnx
 import openai
 import pytest
 from msgspec import structs
-from typer.testing import CliRunner
 
-from edgora.cli import app
 from edgora.client import Untrusted
 from edgora.compute.limits import Limits
 from edgora.compute.resident import Resident
@@ -32,9 +29,9 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, OverBudget, Refused
 from edgora.wire.market.events import TaskOpened, Verdict
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.generation import ChatCall, Message
+from edgora.wire.tasks.generation import ChatCall, Message, SpeechCall
 from edgora.wire.tasks.module import module_digest
-from spoken import BICYCLE, SENTENCE, SMALL_MODELS, blocks, encoded, samples_of
+from spoken import BICYCLE, SENTENCE, SMALL_MODELS, blocks, command, encoded, samples_of
 from virtual import Virtual
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(900)]
@@ -43,10 +40,27 @@ STORY = "Write a very long story about a dragon."
 SHORT = {"max_tokens": 12, "temperature": 0}
 
 
-def command(*words, **how):
-    result = CliRunner().invoke(app, list(map(str, words)), **how)
-    assert result.exit_code == 0, result.output
-    return result.stdout
+class Awaited:
+    """An AsyncClient whose calls are awaited on the platform. A blocking client's channels know no virtual time."""
+
+    def __init__(self, platform, nearest=0):
+        urls = platform.urls[nearest:] + platform.urls[:nearest]
+        self._run, self._client = platform.run, platform.async_client(platform.funded(10**18), urls)
+        self.wallet, self.close = self._client.wallet, self.aclose
+
+    def __getattr__(self, name):
+        return lambda *args, **options: self._run(getattr(self._client, name)(*args, **options))
+
+    def read(self, most_pieces, messages, **options):
+        async def read():
+            pieces = []
+            async for piece in (stream := self._client.chat_stream(messages, **options)):
+                pieces.append(piece)
+                if len(pieces) == most_pieces:
+                    break
+            return pieces, stream.reply
+
+        return self._run(read())
 
 
 @pytest.fixture(scope="module")
@@ -70,7 +84,7 @@ def platform(folder):
 
 @pytest.fixture
 def edge(platform):
-    with platform.client(platform.funded(10**18)) as client:
+    with closing(Awaited(platform)) as client:
         yield client
 
 
@@ -100,8 +114,7 @@ def runs_of(platform, servers, instead):
 
 
 def test_answers_stream_cost_by_their_tokens_and_are_upheld(platform, edge):
-    stream = edge.chat_stream(FRANCE, **SHORT)
-    pieces, whole = list(stream), stream.reply
+    pieces, whole = edge.read(99, FRANCE, **SHORT)
     cut = edge.chat(FRANCE, max_tokens=3, temperature=0)
     stopped = edge.chat(FRANCE, stop=["f Fra", "capital city"], **SHORT)
     assert pieces[:6] == ["The", " capital", " of", " France", " is", " Paris"]
@@ -162,13 +175,10 @@ def test_clients_that_allow_long_answers_leave_the_servers_free_while_idle(platf
 
 
 def test_who_stops_reading_pays_for_what_was_made_and_the_server_is_not_fined(platform, edge):
-    for _ in edge.chat_stream(STORY, max_tokens=1_000, temperature=0):
-        break
-    edge.close()
+    edge.read(1, STORY, max_tokens=1_000, temperature=0)
     verdict = verdict_of(platform, tasks_of(platform, edge)[0])
     assert (verdict.code, verdict.upheld, verdict.penalties) == (ResultCode.CANCELLED, True, ())
-    with platform.client() as other:
-        tariff = other.generating_models()[0].tariff
+    tariff = edge.generating_models()[0].tariff
     assert tariff.fuel(30, 1) < verdict.fuel_used < tariff.fuel(30, 1_000)
 
 
@@ -211,19 +221,14 @@ def test_a_recording_over_30_s_is_transcribed_to_its_end(platform, edge):
     assert verdict_of(platform, segments[-1].task).upheld
 
 
-def test_the_commands_and_the_program_of_the_manual(platform, tmp_path, monkeypatch, capsys):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
-    monkeypatch.setenv("EDGORA_NODE", " ".join(platform.urls))
-    shutil.copy(SENTENCE, "talk.ogg")
-    asks, transcribes = (shlex.split(line)[1:] for line in blocks("sh")[1].splitlines())
-    assert "Paris" in command(*asks, "--temperature=0", "--proof=proof.json")
-    command("verify", "proof.json")
-    assert "weather" in json.loads(command(*transcribes))["text"]
-    piped = json.loads(command("chat", "--json", "--max-tokens=2", "--temperature=0", input=FRANCE[0]["content"]))
-    assert (piped["text"], piped["finish_reason"]) == ("The capital", "length")
-    exec(blocks("python")[1], names := {})
-    assert capsys.readouterr().out.startswith(names["reply"].text)
+def test_what_the_model_leaves_of_a_window_is_sent_again(platform, edge):
+    async def ends_early(run, job):
+        call = decode(job.plaintext, SpeechCall)
+        return await run(replace(job, plaintext=encode(SpeechCall(call.samples[: 5 * 32_000], ""))))
+
+    with runs_of(platform, range(4), ends_early):
+        first, second = edge.transcribe(encoded(samples_of(SENTENCE, 1.5, BICYCLE)), verify=True).segments
+    assert ("France" in first.text, "bicycle" in second.text, first.end) == (True, True, second.start)
 
 
 def test_openais_client_gets_one_answer_with_and_without_streaming(gateway):
@@ -289,7 +294,7 @@ def test_a_caller_that_hangs_up_cancels_its_job(platform, gateway):
 
 
 def is_fined(platform, server, instead):
-    with platform.client(platform.funded(10**18), platform.urls[server:] + platform.urls[:server]) as edge:
+    with closing(Awaited(platform, server)) as edge:
         with runs_of(platform, [server], instead), pytest.raises(Untrusted, match=f"server {server}"):
             edge.chat(FRANCE, max_tokens=4, temperature=0, verify=True)
         verdict = verdict_of(platform, tasks_of(platform, edge)[0])
@@ -337,8 +342,8 @@ def test_a_server_that_charges_a_stopped_answer_for_more_than_it_made_is_fined(p
         result = await run(job)
         return replace(result, fuel_used=result.fuel_used + 10**8)
 
-    with runs_of(platform, [3], overcharge), platform.client(platform.funded(10**18), platform.urls[::-1]) as edge:
-        next(iter(edge.chat_stream(STORY, temperature=0)))
+    with runs_of(platform, [3], overcharge), closing(Awaited(platform, 3)) as edge:
+        edge.read(1, STORY, temperature=0)
         with suppress(Untrusted):  # if the audit is quicker than the close
             edge.close()
     verdict = verdict_of(platform, tasks_of(platform, edge)[0])

@@ -42,6 +42,11 @@ def test_a_long_recording_is_cut_in_its_pauses_and_loses_no_sample():
     assert first.samples + second.samples + last.samples == file[-70 * 32_000 :]
 
 
+def test_joined_files_are_read_to_their_end():
+    joined = b"".join(encoded(tone(1), "mp3", "mp3", rate) for rate in (16_000, 44_100))
+    assert Recording(joined).seconds == pytest.approx(2, abs=0.2)
+
+
 def test_what_is_no_recording_is_refused_and_a_playlist_opens_no_file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "other.wav").write_bytes(wav := encoded(tone(1)))

@@ -35,7 +35,8 @@ _MOST_ALIKE = 4
 _MOST_KEPT = 16
 _MOST_PACKS = 100
 """Then a channel is replaced, so that its proof stays small."""
-_SHORTEST_HALVED = 12 * SAMPLE_RATE
+_MOST_PARTS = 6
+"""Each part of a window is paid as a whole one."""
 _CHOOSING = threading.RLock()
 
 
@@ -180,19 +181,21 @@ async def _pieces(near: Any, exchange: Exchange) -> AsyncGenerator[str, None]:
 
 
 async def _segments(near: Any, window: "AudioWindow", language: str) -> list[Segment]:
-    """A window with more words than the model can write at once is sent again in two parts."""
-    if window.is_silent:
-        return []
-    exchange, length = Exchange(SpeechCall(window.samples, language)), window.end - window.start
-    async for _ in _pieces(near, exchange):
-        pass
-    assert exchange.answer is not None
-    text, ending, cost, _server, task = exchange.answer
-    is_cut = ending.reason == "length"
-    if is_cut and length >= _SHORTEST_HALVED:
-        halves = window.cut(length // 3, 2 * length // 3)
-        if parts := [segment for half in halves for segment in await _segments(near, half, language)]:
-            return [parts[0]._replace(cost=Wei(parts[0].cost + cost)), *parts[1:]]
-    return [
-        Segment(window.start / SAMPLE_RATE, window.end / SAMPLE_RATE, text.strip(), ending.language, is_cut, cost, task)
-    ]
+    """Whisper can end before its window does, as where the language changes. The rest is then sent again."""
+    segments: list[Segment] = []
+    left = None if window.is_silent else window
+    while left is not None:
+        exchange = Exchange(SpeechCall(left.samples, language))
+        async for _ in _pieces(near, exchange):
+            pass
+        assert exchange.answer is not None
+        text, ending, cost, _server, task = exchange.answer
+        is_open = ending.reason == "length"
+        rest = left.unheard(ending.heard_ms, is_announced=is_open) if ending.heard_ms else None
+        is_cut = (is_open and not ending.heard_ms) or (rest is not None and len(segments) + 1 == _MOST_PARTS)
+        start, left = left.start, None if is_cut else rest
+        end = window.end if left is None else left.start
+        segments.append(
+            Segment(start / SAMPLE_RATE, end / SAMPLE_RATE, text.strip(), ending.language, is_cut, cost, task)
+        )
+    return segments

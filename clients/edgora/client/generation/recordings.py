@@ -19,6 +19,8 @@ _OPTIONS: Final = {
     "protocol_whitelist": "none",
 }
 """A playlist would have FFmpeg open the files and addresses that it names."""
+_TAGS: Final = (b"ID3", b"TAG", b"APETAGEX", b"LYRICS")
+"""Where MP3 files were joined, these stand between the sound."""
 _FIX: Final = "give WAV, MP3, M4A, OGG, WebM or FLAC"
 _PAUSE_SAMPLES: Final = SAMPLE_RATE // 4
 _LEAST_LAST_SAMPLES: Final = 2 * SAMPLE_RATE
@@ -39,6 +41,16 @@ class AudioWindow(NamedTuple):
     def is_silent(self) -> bool:
         values = np.frombuffer(self.samples, "<i2")
         return int(values.max()) - int(values.min()) < 2 * _SILENCE
+
+    def unheard(self, heard_ms: int, *, is_announced: bool) -> "AudioWindow | None":
+        """Return the rest, if the model has announced more, or if a second of it is nearly as loud as what was heard."""
+        at = heard_ms * SAMPLE_RATE // 1000
+        rest = AudioWindow(self.start + at, self.samples[2 * at :])
+        if not (quarters := (rest.end - rest.start) // _PAUSE_SAMPLES) or rest.is_silent:
+            return None
+        values = np.frombuffer(self.samples, "<i2")
+        loudness = values[at : at + quarters * _PAUSE_SAMPLES].reshape(quarters, -1).std(axis=1)
+        return rest if is_announced or np.count_nonzero(4 * loudness > values[:at].std()) >= 4 else None
 
     def cut(self, earliest: int, latest: int) -> tuple["AudioWindow", "AudioWindow"]:
         """Return its two parts before and after the quietest moment between these samples of it."""
@@ -85,13 +97,22 @@ class Recording:
                 io.BytesIO(self._source) if isinstance(self._source, bytes) else self._source.open("rb") as file,
                 av.open(file, "r", container_options=_OPTIONS, metadata_errors="ignore") as container,
             ):
-                for frame in _resampled(container.decode(audio=0)) if container.streams.audio else ():
+                for frame in _resampled(_frames(container)) if container.streams.audio else ():
                     yield frame.to_ndarray().astype("<i2").tobytes()
         except av.FFmpegError as error:
             detail = f"{self._name} is damaged, or is no recording: {error.strerror}"
             raise Refused(detail, field="file", fix=_FIX) from None
         except OSError as error:
             raise Refused(f"{self._name}: {error.strerror}", field="file") from None
+
+
+def _frames(container: av.container.InputContainer) -> Iterator[av.AudioFrame]:
+    for packet in container.demux(stream := container.streams.audio[0]):
+        try:
+            yield from stream.decode(packet)
+        except av.InvalidDataError:
+            if not bytes(packet).startswith(_TAGS):
+                raise
 
 
 def _resampled(frames: Iterator[av.AudioFrame]) -> Iterator[av.AudioFrame]:

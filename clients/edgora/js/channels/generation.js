@@ -12,6 +12,7 @@ import { pack, unpack } from "../wire/msgpack.js";
 const ENGINE = /^\w+ name=(\S+) context=(\d+) window=(\d+) prompt=(\d+) token=(\d+) pair=(\d+) memory=(\d+) cache=(\d+)$/;
 const [BEGIN_FUEL, FRAME_HEAD, MOST_BYTES_PER_TOKEN, TEMPLATE_TOKENS] = [1_000_000, 5, 16, 256];
 const WINDOW_SAMPLES = 30 * 16_000;
+const [QUARTER_SAMPLES, MOST_PARTS] = [4_000, 6];
 const MAX_SEED = 2 ** 31 - 1;
 
 /** Return the largest model with this skill that enough validators list. @param {import("../account/session.js").Session} session @param {string} skill */
@@ -54,6 +55,14 @@ function speechCall({ samples, language = "", ...others }) {
   return { maxTokens: Infinity, plaintext: pack([new Uint8Array(whole.buffer), language]) };
 }
 
+/** As `AudioWindow.unheard` of the Python client. @param {Float32Array} samples @param {number} heardMs @param {boolean} isAnnounced */
+function unheard(samples, heardMs, isAnnounced) {
+  const loudness = (/** @type {Float32Array} */ part) => Math.sqrt(part.reduce((sum, sample) => sum + sample * sample, 0) / part.length);
+  const [heard, rest] = [loudness(samples.subarray(0, 16 * heardMs)), samples.subarray(16 * heardMs)];
+  const quarters = Array.from({ length: Math.floor(rest.length / QUARTER_SAMPLES) }, (_, n) => loudness(rest.subarray(n * QUARTER_SAMPLES, (n + 1) * QUARTER_SAMPLES)));
+  return (isAnnounced ? quarters.some(Boolean) : quarters.filter((one) => 4 * one > heard).length >= 4) ? rest : null;
+}
+
 /** Return the text of the frames that are complete, and the body of the frame after them. @param {Uint8Array<ArrayBuffer>} output */
 function readFrames(output) {
   const [view, decoder] = [new DataView(output.buffer, output.byteOffset), new TextDecoder("utf-8", { ignoreBOM: true })];
@@ -71,7 +80,8 @@ function readFrames(output) {
 export async function generationWork({ session }, skill, { maxCost, maxPrice, audit, ...others }) {
   refuseOthers(others);
   const { runtime, name, context, window, prompt, token, pair, memory, cache } = await chooseModel(session, skill);
-  return async (/** @type {any} */ input, send) => {
+  /** @type {import("./work.js").Work} */
+  const once = async (/** @type {any} */ input, send) => {
     const { onText, ...asked } = typeof input === "string" ? /** @type {any} */ ({ messages: [{ role: "user", content: input }] }) : input ?? {};
     const { plaintext, maxTokens } = (skill === "chat" ? chatCall : speechCall)(asked);
     const most = Math.min(maxTokens, context);
@@ -83,7 +93,18 @@ export async function generationWork({ session }, skill, { maxCost, maxPrice, au
     const { certified, output, log, cost, task } = await send({ label: "", module: new Uint8Array(), plaintext, runtime, ...limits }, onPiece);
     if (certified.codeName !== "OK") throw refused(log?.stderr || log?.reason || `${name} ended with ${certified.codeName}`, { field: skill === "chat" ? "messages" : "samples" });
     const { text, ending } = readFrames(output);
-    const [finishReason, promptTokens, tokens, language] = /** @type {any[]} */ (unpack(ending));
-    return { text: skill === "chat" ? text : text.trim(), finishReason, promptTokens: Number(promptTokens), tokens: Number(tokens), language, model: name, cost, server: certified.executor, task };
+    const [finishReason, promptTokens, tokens, language, heardMs] = /** @type {any[]} */ (unpack(ending));
+    return { text: skill === "chat" ? text : text.trim(), finishReason, promptTokens: Number(promptTokens), tokens: Number(tokens), language, heardMs: Number(heardMs), model: name, cost, server: certified.executor, task };
+  };
+  return async (/** @type {any} */ input, send) => {
+    let [last, samples] = [await once(input, send), input.samples];
+    // Whisper can end before its window does. The rest is then sent again.
+    for (let parts = 1; last.heardMs; parts += 1) {
+      samples = unheard(samples, last.heardMs, last.finishReason === "length");
+      if (!samples || parts === MOST_PARTS) return { ...last, finishReason: samples ? "length" : "stop" };
+      const more = await once({ ...input, samples }, send);
+      last = { ...more, text: `${last.text} ${more.text}`.trim(), language: last.language, tokens: last.tokens + more.tokens, cost: last.cost + more.cost };
+    }
+    return last;
   };
 }

@@ -80,6 +80,8 @@ class Ending(WireStruct, frozen=True):
     prompt_tokens: U32
     tokens: U32
     language: str = ""
+    heard_ms: U32 = 0
+    """Where in its window the text of speech ends. 0 if the model has not said."""
 
 
 def text_frame(text: str) -> bytes:

@@ -4,6 +4,7 @@ import io
 import math
 import re
 import wave
+from collections.abc import Sequence
 from hashlib import shake_128
 from typing import Any, Final
 
@@ -19,6 +20,7 @@ __all__ = ["SpeechModel", "as_wav"]
 
 _NO_SPEECH, _UNSURE = math.log(0.6), -1.0
 """A window is silent if the model says so with this log probability, and those of its text are below that on average."""
+_TICK_MS, _LATEST_START_TICKS = 20, 50
 _START: Final = "<|startoftranscript|>"
 
 
@@ -39,11 +41,10 @@ class SpeechModel:
         self._processor = loaded.model.create_multimodal_processor()
         controls, settings = loaded.control_tokens(), loaded.settings("generation_config.json")
         self._languages = {name[2:-2]: id for name, id in controls.items() if re.fullmatch(r"<\|[a-z]{2,3}\|>", name)}
-        self._task = controls["<|transcribe|>"], controls["<|notimestamps|>"]
+        self._task, self._time = controls["<|transcribe|>"], controls["<|notimestamps|>"] + 1
         self._no_speech = controls.get("<|nospeech|>") or controls["<|nocaptions|>"]
         self._end = controls["<|endoftext|>"]
         self._never = list(settings.get("suppress_tokens") or ())
-        self._not_first = list(settings.get("begin_suppress_tokens") or ())
 
     def prepare(self, plaintext: bytes) -> PreparedCall:
         """Raises Refused or WireError."""
@@ -60,25 +61,57 @@ class SpeechModel:
         first = _logits(generator)
         language = call.language or max(self._languages, key=lambda name: first[self._languages[name]])
         # Left to itself, the model may choose to translate.
-        forced = self._languages[language], *self._task
+        forced = self._languages[language], self._task
         for count, token in enumerate(forced, 1):
             yield Step(0, count, logits := _logits(generator))
             _take(generator, token, len(logits))
-        may_be_silent = _log_probability(first, self._no_speech) > _NO_SPEECH
-        stream, text, sureness = loaded.tokenizer.create_stream(), "", []
+        may_be_silent = float(first[self._no_speech]) - _log_sum(first) > _NO_SPEECH
+        tokens: list[int] = []
+        sureness = 0.0
         while True:
             count += 1
-            logits = _logits(generator)
-            logits[self._never + ([] if sureness else self._not_first)] = logits[self._end + 1 :] = -np.inf
-            token = int(logits.argmax())
-            sureness.append(_log_probability(logits, token) if may_be_silent else 0)
-            text += "" if token == self._end else loaded.text_of(stream, token)
+            self._forbid(logits := _logits(generator), tokens)
+            tokens.append(token := int(logits.argmax()))
+            sureness += float(logits[token]) - _log_sum(logits) if may_be_silent else 0
             if token == self._end or count == self._context:
-                is_silent = math.fsum(sureness) < _UNSURE * len(sureness)
-                yield Step(0, count, logits, "" if is_silent else text)
-                return Ending("stop" if token == self._end or is_silent else "length", 0, count, language)
+                break
             yield Step(0, count, logits)
             _take(generator, token, len(logits))
+        if may_be_silent and (token != self._end or sureness < _UNSURE * len(tokens)):
+            tokens = [self._end]
+        text, is_whole, heard_ms = self._written(tokens)
+        yield Step(0, count, logits, text)
+        return Ending("stop" if is_whole else "length", 0, count, language, heard_ms)
+
+    def _forbid(self, logits: Array, tokens: Sequence[int]) -> None:
+        """Each phrase stands between two times. Without them, nobody would see that the model has ended early."""
+        time = self._time
+        times = [token for token in tokens if token >= time]
+        logits[self._never] = logits[self._end + 1 : time] = -np.inf
+        if not tokens:
+            logits[:time] = logits[time + _LATEST_START_TICKS + 1 :] = -np.inf
+        elif len(times) % 2 == 0:  # between two phrases
+            logits[: self._end] = logits[time : times[-1]] = -np.inf
+        elif tokens[-1] >= time:
+            logits[time:] = -np.inf
+        else:
+            logits[time : times[-1] + 1] = -np.inf
+        if _log_sum(logits[time:]) > float(logits[:time].max()):
+            logits[:time] = -np.inf
+
+    def _written(self, tokens: Sequence[int]) -> tuple[str, bool, int]:
+        """Return the text, whether the model takes that for all, and the time at which it ends, or 0."""
+        times = [at for at, token in enumerate(tokens) if token >= self._time]
+        closings, has_ended, heard_ms = times[1::2], tokens[-1] == self._end, 0
+        if closings and (not has_ended or tokens[-2] >= self._time):
+            has_ended &= len(times) % 2 == 0  # or else it has seen another phrase begin
+            tokens, heard_ms = tokens[: closings[-1]], _TICK_MS * (tokens[closings[-1]] - self._time)
+        stream = self._loaded.tokenizer.create_stream()
+        return (
+            "".join(self._loaded.text_of(stream, token) for token in tokens if token < self._end),
+            has_ended,
+            heard_ms,
+        )
 
 
 def _logits(generator: Any) -> Array:
@@ -93,9 +126,8 @@ def _take(generator: Any, token: int, vocabulary: int) -> None:
     generator.generate_next_token()
 
 
-def _log_probability(logits: Array, token: int) -> float:
+def _log_sum(logits: Array) -> float:
     """Without numpy's sum and exp, whose bits depend on its version. Tokens that are far less likely add nothing."""
-    top = float(logits.max())
-    return (
-        float(logits[token]) - top - math.log(math.fsum(math.exp(x - top) for x in logits[logits > top - 16].tolist()))
-    )
+    if (top := float(logits.max())) == -math.inf:
+        return top
+    return top + math.log(math.fsum(math.exp(x - top) for x in logits[logits > top - 16].tolist()))
