@@ -83,6 +83,11 @@ def models(found: Any) -> Iterator[str]:
     yield table(head, ([row["model"], row["runtime"], *row["pays_from"].values()] for row in found["rows"]))
 
 
+def chat(found: Any) -> Iterator[str]:
+    head = "model | median | onnxruntime-genai | Edgora | goal | met"
+    yield table(head, columns(found["generating"], "model what alone edgora goal holds"))
+
+
 def programs(found: Any) -> Iterator[str]:
     yield table(
         "seconds | native | sandbox alone | first time | again",

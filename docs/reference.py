@@ -53,6 +53,7 @@ INTERNAL_MEMBERS = {
         kind: {"__init__"}
         for kind in (edgora.Map, edgora.AsyncMap, edgora.Executor, edgora.Channel, edgora.AsyncChannel)
     },
+    edgora.ChatStream: {"__init__"},
     edgora.MemoryJournal: {"note"},
     edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint", "known_needs"},
     edgora.Outputs: {"__init__", "trust", "is_shared"},
