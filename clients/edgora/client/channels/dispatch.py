@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from typing import Any
 
 from edgora.client.account.budget import BudgetHeld
@@ -18,7 +19,7 @@ from edgora.client.account.session import CACHE_TTL_MS, get_listing
 from edgora.client.amounts import format_bytes
 from edgora.client.channels import audits
 from edgora.client.channels.checks import Checks
-from edgora.client.channels.forms import FreshRuns, ResidentFunction, piece_spans
+from edgora.client.channels.forms import FreshRuns, piece_spans
 from edgora.client.channels.pack import Pack
 from edgora.client.channels.packs import ClientAccess, Packs
 from edgora.client.channels.sizing import PACK_S, Sizing, sizing_for
@@ -253,7 +254,10 @@ class Dispatcher:
         except EdgoraError as error:
             call.fail(error)
             return
-        if not (encoded and is_roomy and transcript.fits(len(encoded))) or (call.comes_first and opened.calls):
+        may_follow = not call.comes_first and opened.sizing.has_fuel(
+            opened.pack, (one.unit for one in chain(opened.sent, [call]))
+        )
+        if not (encoded and is_roomy and transcript.fits(len(encoded))) or (opened.calls and not may_follow):
             self._retire(opened)
             return
         if not opened.calls:
@@ -265,6 +269,8 @@ class Dispatcher:
         opened.sent.append(self._waiting.popleft())
         opened.pack.call(encoded)
         self._sample = call.unit
+        if opened.sizing.is_for_one_call(opened.pack):
+            self._retire(opened)
 
     def _renew(self, opened: _Open) -> None:
         opened.is_due = True
@@ -398,7 +404,7 @@ class Dispatcher:
 
     def _on_piece(self, opened: _Open, output: bytes | bytearray) -> None:
         call, form = opened.sent[0] if opened.sent else None, opened.form
-        if call is None or call.on_piece is None or call.outcome.done() or not isinstance(form, ResidentFunction):
+        if call is None or call.on_piece is None or call.outcome.done():
             return
         if call.is_repeat and len(output) >= len(call.shown):
             if not output.startswith(call.shown):
