@@ -144,7 +144,7 @@ def trades(found: Any) -> Iterator[str]:
 
 TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
     each.__name__: each
-    for each in (calls, packages, models, programs, tasks, ledger, recovery, virtual, agreement, gas, trades)
+    for each in (calls, packages, models, chat, programs, tasks, ledger, recovery, virtual, agreement, gas, trades)
 }
 
 
