@@ -133,9 +133,9 @@ async def test_history_that_expired_unread_is_named_and_skipped_only_on_request(
 
 async def test_a_ledger_that_takes_no_facts_is_not_blamed_on_the_chain(node: Node) -> None:
     async def no_quorum(*_: object) -> SimpleNamespace:
-        raise Unavailable("the consensus half is away")
+        raise Unavailable("the consensus process is away")
 
     node.told.submit_tx, validator = no_quorum, node.validator(220)
     for _ in range(4):
         assert not await validator.try_poll()
-    assert (validator.unseen, validator.says) == ("", "the ledger takes no facts: the consensus half is away")
+    assert (validator.unseen, validator.says) == ("", "the ledger takes no facts: the consensus process is away")

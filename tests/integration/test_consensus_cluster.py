@@ -62,7 +62,7 @@ async def test_servers_ask_each_other_over_the_links(cluster: Cluster) -> None:
         return bytes((server,)) + request
 
     await cluster.connected(0)
-    with pytest.raises(Unavailable, match="API half"):
+    with pytest.raises(Unavailable, match="API process"):
         await cluster.nodes[0].consensus.call(3, b"x", 5_000)
     cluster.nodes[3].consensus.serve(answer)
     assert await cluster.nodes[0].consensus.call(3, b"hello", 5_000) == b"\x00hello"

@@ -131,7 +131,7 @@ async def test_four_processes_commit_through_their_sockets_and_survive_kills(pro
     assert f"in use by process {processes.running[0].pid}" in said
     assert "never copy a data directory" in said
 
-    # API halves ask each other through both processes.
+    # API processes ask each other through both processes.
     async def answer(server: int, request: bytes) -> bytes:
         return bytes((server,)) + request
 

@@ -16,7 +16,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.simulated import SimulatedPlatform, sandbox_runner
 from edgora.deploy.simulated.seeds import Entropy, known_sealing_key
 from edgora.gateway.access import AccessMiddleware
-from edgora.gateway.jobs import Job, Jobs
+from edgora.gateway.jobs import GatewayJob, Jobs
 from edgora.gateway.server import serve
 from edgora.gateway.settings import GatewaySettings
 from edgora.ports.runner import Runner
@@ -114,7 +114,7 @@ class Virtual(Hosted):
             async with self._time_passes():
                 await asyncio.wait([task])
 
-        def start_followed(*args: Any, **options: Any) -> Job:
+        def start_followed(*args: Any, **options: Any) -> GatewayJob:
             """Nothing tells that a caller waits at its socket. If time always passed, a slow one would be timed out."""
             job = start(*args, **options)
             self.loop.create_task(follow(job.task))

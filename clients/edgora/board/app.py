@@ -35,7 +35,7 @@ from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
 from edgora.adapters.net.http_relay import HttpRelay
 from edgora.board.faults import fault_routes
 from edgora.board.kernels import shipped_kernels
-from edgora.board.models import ModelShelf, model_routes
+from edgora.board.models import ServedModels, model_routes
 from edgora.board.nodes import BoardNode, BoardNodes
 from edgora.board.problems import answer_problem
 from edgora.board.relay import calls_route, relay_route
@@ -106,7 +106,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
     """Build the board's application. `faults` holds the fault panel's routes, if the scenario allows faults."""
     static = StaticFiles(directory=STATIC)
     kernels = shipped_kernels()
-    shelf = ModelShelf(settings.models)
+    shelf = ServedModels(settings.models)
     relay = HttpRelay() if settings.certificate else None  # with TLS, the page reaches the nodes through the board
     phone_link = None
     if settings.phones_url:

@@ -31,7 +31,7 @@ from edgora.client.models.sources import ready_folder
 from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest
 
-__all__ = ["BoardModel", "ModelShelf", "model_routes"]
+__all__ = ["BoardModel", "ServedModels", "model_routes"]
 
 _INPUT_BYTES: Final = 2**21
 """Enough for one photo as a detector takes it."""
@@ -48,7 +48,7 @@ class BoardModel:
     """Whether the board was started with it, and has it. The page then begins with it."""
 
 
-class ModelShelf:
+class ServedModels:
     """Where each task's model is on this machine. Its methods block, and may be called from several threads."""
 
     def __init__(self, sources: Iterable[str] = ()) -> None:
@@ -150,7 +150,7 @@ def _describe(folder: Path) -> bytes:
     return msgspec.json.encode(document)
 
 
-def model_routes(shelf: ModelShelf) -> list[Route]:
+def model_routes(shelf: ServedModels) -> list[Route]:
     """Return the routes. They are plain functions, which Starlette runs in threads."""
 
     def describe(request: Request) -> Response:

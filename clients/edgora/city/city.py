@@ -18,7 +18,7 @@ from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.radio import Channel, Fading, PathLoss, distances
 from edgora.city.channel import FADING, HANDOVER, PATH_LOSS, SHADOWING, Handover, Shadowing
 from edgora.city.energy import ENERGY, Batteries, Energy
-from edgora.city.jobs import Job, draw_jobs
+from edgora.city.jobs import DecidedTask, draw_jobs
 from edgora.city.mobility import MOBILITY, Crowd, Follow, Mobility, Point
 from edgora.city.models import make_model
 from edgora.city.settings import CitySettings, Workload
@@ -93,12 +93,12 @@ class City:
         self._step(0)  # a wrong model is refused before anything runs
 
     @cached_property
-    def jobs(self) -> list[Job]:
+    def jobs(self) -> list[DecidedTask]:
         """The tasks of the scenario's workloads, in order of arrival."""
         slowest = min(site.speed for site in self.sites)
         return draw_jobs(self._workloads, self.settings.seconds, self.ues, self._seed, slowest)
 
-    def first_calls(self) -> list[Job]:
+    def first_calls(self) -> list[DecidedTask]:
         """Return each phone's first task of each workload that has channels."""
         return sorted({(job.ue, job.workload): job for job in reversed(self.jobs) if job.is_call}.values())
 

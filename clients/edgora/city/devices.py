@@ -15,7 +15,7 @@ from edgora.allocator.registry import PolicyError
 from edgora.city.choices import DEVICE_POLICIES, Answer, Anywhere, DevicePolicy, DeviceView
 from edgora.city.city import City
 from edgora.city.energy import Batteries
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.city.models import make_model
 from edgora.city.settings import DeviceSettings
 from edgora.wire.errors import Refused
@@ -68,7 +68,7 @@ class Devices:
 
     # ---- deciding
 
-    def view(self, job: Job, now_ms: float, plan: UeShare | None) -> DeviceView:
+    def view(self, job: DecidedTask, now_ms: float, plan: UeShare | None) -> DeviceView:
         city, energy, ue = self._city, self._city.energy, job.ue
         rate, power_w = (
             (city.rate(ue, now_ms), city.phones.power_w) if plan is None else (plan.rate_up, plan.power_up_uw / 1e6)
@@ -105,7 +105,7 @@ class Devices:
             rng=self._rng,
         )
 
-    def choose(self, job: Job, now_ms: float, plan: UeShare | None, answer: Answer | None = None) -> Choice:
+    def choose(self, job: DecidedTask, now_ms: float, plan: UeShare | None, answer: Answer | None = None) -> Choice:
         """Ask the policy, unless an agent has given the `answer`. Raises PolicyError."""
         if answer is None and plan is None and not job.is_call and type(self._policy) is Anywhere:
             return WHOLE  # a view would take a third of an ideal run's time
@@ -118,13 +118,13 @@ class Devices:
             detail = f"device.policy {self._settings.policy} failed at task {job.number}: {why}"
             raise PolicyError(detail, field="device.policy") from error
 
-    def sent(self, part: Job, choice: Choice) -> None:
+    def sent(self, part: DecidedTask, choice: Choice) -> None:
         """Note that a server's part is on its way. `ended` must follow."""
         if choice.server is not None:
             self._sent_tasks[choice.server] += 1
             self._sent_fuel[choice.server] += part.fuel
 
-    def ended(self, part: Job, choice: Choice, back_ms: float | None) -> None:
+    def ended(self, part: DecidedTask, choice: Choice, back_ms: float | None) -> None:
         """Note when the part is back. One that never comes counts as late."""
         if (server := choice.server) is not None:
             self._sent_tasks[server] -= 1
@@ -135,7 +135,7 @@ class Devices:
 
     # ---- queues
 
-    def compute(self, job: Job, fuel: float, now_ms: float, plan: UeShare | None) -> float | None:
+    def compute(self, job: DecidedTask, fuel: float, now_ms: float, plan: UeShare | None) -> float | None:
         """Queue the phone's own part, and return when it ends; None if that is too late to begin it."""
         done_ms = max(now_ms, self._cpu_free_ms[job.ue]) + 1000 * fuel / self.speed(plan)
         if job.is_firm and done_ms > job.at_ms + job.deadline_ms:
@@ -144,7 +144,7 @@ class Devices:
         return done_ms
 
     def transmit(
-        self, job: Job, bits: float, now_ms: float, plan: UeShare | None, *, up: bool
+        self, job: DecidedTask, bits: float, now_ms: float, plan: UeShare | None, *, up: bool
     ) -> tuple[float, float, bool]:
         """Take the phone's link once it is free. Return the air time, when it ends, and whether all got through."""
         free_ms, ue, due_ms = self._up_free_ms if up else self._down_free_ms, job.ue, job.at_ms + job.deadline_ms
@@ -162,7 +162,7 @@ class Devices:
         return air_ms, free_ms[ue], is_through
 
 
-def _checked(answer: Any, job: Job, view: DeviceView) -> Choice:
+def _checked(answer: Any, job: DecidedTask, view: DeviceView) -> Choice:
     place, share = answer if isinstance(answer, tuple) and len(answer) == 2 else (answer, 1.0)
     if not (issubclass(type(place), str | int | np.integer) and issubclass(type(share), Real) and 0 <= share <= 1):
         raise Refused(f"it answers {answer!r:.60}: return a place, or (place, share) with a share within 0..1")

@@ -14,7 +14,7 @@ from edgora.city.sizes import SIZES, Sizes
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
 
-__all__ = ["MAX_JOBS", "Job", "draw_jobs"]
+__all__ = ["MAX_JOBS", "DecidedTask", "draw_jobs"]
 
 MAX_JOBS = 1_000_000
 """The most tasks of a run. Their records take about a gigabyte."""
@@ -30,7 +30,7 @@ _RANGES = {
 """What an offer can state."""
 
 
-class Job(NamedTuple):
+class DecidedTask(NamedTuple):
     """A task as its phone wants it done."""
 
     number: int
@@ -56,7 +56,7 @@ class Job(NamedTuple):
     after: tuple[int, ...] = ()
     """The numbers of the tasks whose results it waits for."""
 
-    def part(self, share: float) -> "Job":
+    def part(self, share: float) -> "DecidedTask":
         """Return what a server gets of a task that is split."""
         if share == 1:
             return self
@@ -73,7 +73,9 @@ class _Times(NamedTuple):
     """The position of each among all that its model gave."""
 
 
-def draw_jobs(workloads: Sequence[Workload], seconds: float, ues: int, seed: int, slowest: int = 1) -> list[Job]:
+def draw_jobs(
+    workloads: Sequence[Workload], seconds: float, ues: int, seed: int, slowest: int = 1
+) -> list[DecidedTask]:
     """Draw all tasks of a run, in order of arrival. A change to one workload leaves the others' tasks as they are.
 
     `slowest` is the speed of the slowest server.
@@ -89,7 +91,7 @@ def draw_jobs(workloads: Sequence[Workload], seconds: float, ues: int, seed: int
     order = np.argsort(np.concatenate([drawn.at_ms for drawn in times]), kind="stable")
     ends = np.cumsum([len(drawn.rows) for drawn in times])
     numbers = [part.tolist() for part in np.split(np.argsort(order), ends[:-1])]
-    jobs: list[Job] = []
+    jobs: list[DecidedTask] = []
     deadlines: list[tuple[Ints, bool]] = []
     for index, (workload, root, drawn) in enumerate(zip(workloads, roots, times, strict=True)):
         fuel, sent, returned, deadline_ms, price = _draw_terms(workload, index, drawn.rows, seed, slowest)
@@ -98,7 +100,7 @@ def draw_jobs(workloads: Sequence[Workload], seconds: float, ues: int, seed: int
             deadline_ms, is_firm = deadlines[root]
         deadlines.append((deadline_ms, is_firm))
         jobs += map(
-            Job,
+            DecidedTask,
             numbers[index],
             drawn.at_ms.tolist(),
             drawn.ues.tolist(),

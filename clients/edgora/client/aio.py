@@ -31,6 +31,7 @@ from edgora.client.network.steps import (
     AcquireMutex,
     Flow,
     Http,
+    InThread,
     NextEvent,
     Now,
     OpenLock,
@@ -41,7 +42,6 @@ from edgora.client.network.steps import (
     Together,
     UnixTime,
     Unreachable,
-    Work,
 )
 from edgora.client.operations import Items, Operations
 from edgora.client.programs.plans import Plan
@@ -254,7 +254,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
                         answer = loop_ms()
                     case Pause(ms):
                         await asyncio.sleep(ms / 1000)
-                    case Work(call):
+                    case InThread(call):
                         answer = await asyncio.to_thread(call)
                     case Together(flows):
                         answer = await self._together(flows)

@@ -39,6 +39,7 @@ from edgora.client.network.steps import (
     AcquireMutex,
     Flow,
     Http,
+    InThread,
     NextEvent,
     OpenLock,
     Pause,
@@ -48,7 +49,6 @@ from edgora.client.network.steps import (
     Together,
     UnixTime,
     Unreachable,
-    Work,
 )
 from edgora.client.operations import Items, Operations
 from edgora.client.programs.plans import Plan
@@ -277,7 +277,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
                             events = None
                     case Pause(ms):
                         time.sleep(ms / 1000)
-                    case Work(call):
+                    case InThread(call):
                         answer = call()
                     case Together(flows):
                         answer = self._together(flows)

@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
 from edgora.client.tools import format_money
-from edgora.gateway.jobs import Job, Jobs, JobState, Work
+from edgora.gateway.jobs import GatewayJob, JobPlan, Jobs, JobState
 from edgora.gateway.problems import problem_of, problem_response
 from edgora.gateway.spool import Folder
 from edgora.wire.errors import Conflict
@@ -44,7 +44,7 @@ class JobBody(BaseModel):
     files: dict[str, str] = Field(description="The path of each file that a program wrote.")
 
 
-def describe(job: Job) -> JobBody:
+def describe(job: GatewayJob) -> JobBody:
     path, output, cost = f"/v1/jobs/{job.id}", job.output, sum(job.costs.values())
     return JobBody(
         id=job.id,
@@ -65,7 +65,7 @@ def describe(job: Job) -> JobBody:
     )
 
 
-async def answer_when_done(request: Request, jobs: Jobs, name: str, work: Work, body: Folder) -> Response:
+async def answer_when_done(request: Request, jobs: Jobs, name: str, work: JobPlan, body: Folder) -> Response:
     """Run a job, and answer with its result or its error. A caller that hangs up cancels it."""
     job = jobs.start(name, work, body, is_awaited=True)
     hung_up = asyncio.ensure_future(request.receive())  # the body is read, so nothing else can come
@@ -102,7 +102,7 @@ def _chunks(file: BinaryIO) -> Iterator[bytes]:
             yield chunk
 
 
-async def event_stream(job: Job, last: int) -> AsyncIterator[bytes]:
+async def event_stream(job: GatewayJob, last: int) -> AsyncIterator[bytes]:
     """Server-sent events after the id `last`, until the job has ended."""
     while not job.has_ended or last < job.events[-1].id:
         events = await job.events_after(last, _KEEP_ALIVE_S)

@@ -12,7 +12,7 @@ from edgora.gateway.answers import answer_when_done
 from edgora.gateway.catalogue import Catalogue
 from edgora.gateway.fields import sort_fields
 from edgora.gateway.generation import generating_names
-from edgora.gateway.jobs import Jobs, Output, Work
+from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.models import Models, TextOptions, keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
@@ -80,7 +80,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
                 vectors = await models.embed(entry, given, asked.input, output, asked)
                 await asyncio.to_thread(_keep_response, output, asked, vectors)
 
-            work = Work(run, MEMORY_PER_JSON_BYTE * body.size)
+            work = JobPlan(run, MEMORY_PER_JSON_BYTE * body.size)
             return await answer_when_done(request, jobs, "embeddings", work, body)
 
     return routes

@@ -17,7 +17,7 @@ from pydantic import BaseModel, ConfigDict
 from edgora.client import ChatReply, Segment, Transcription
 from edgora.gateway.answers import JOB_HEADERS, answer_when_done
 from edgora.gateway.channels import ChannelUse
-from edgora.gateway.jobs import Job, Jobs, Output, Work
+from edgora.gateway.jobs import GatewayJob, JobPlan, Jobs, Output
 from edgora.gateway.models import keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.problems import problem_of, problem_response
@@ -164,8 +164,8 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
                 keep_json(output, completion.end(reply))
 
             if asked.stream:
-                return await _streamed(request, jobs, Work(run, 0), body, completion.events)
-            return await answer_when_done(request, jobs, "chat", Work(run, 0), body)
+                return await _streamed(request, jobs, JobPlan(run, 0), body, completion.events)
+            return await answer_when_done(request, jobs, "chat", JobPlan(run, 0), body)
 
     @routes.post("/audio/transcriptions", openapi_extra={"requestBody": {"content": _FORM_BODY}})
     async def create_transcription(request: Request, limits: Annotated[_GenerationLimits, Query()]) -> Response:
@@ -196,7 +196,7 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
                 output.in_channel.channel = heard.channel
                 _keep_transcription(output, heard, asked.response_format)
 
-            return await answer_when_done(request, jobs, "transcribe", Work(run, 0), body)
+            return await answer_when_done(request, jobs, "transcribe", JobPlan(run, 0), body)
 
     return routes
 
@@ -236,7 +236,9 @@ class _Completion:
         return {**self._head, "object": "chat.completion", "choices": [choice], "usage": usage, "edgora": own}
 
 
-async def _streamed(request: Request, jobs: Jobs, work: Work, body: Folder, events: asyncio.Queue[bytes]) -> Response:
+async def _streamed(
+    request: Request, jobs: Jobs, work: JobPlan, body: Folder, events: asyncio.Queue[bytes]
+) -> Response:
     """The head waits for the first event, so that a refusal has its status. A caller that hangs up cancels the job."""
     job = jobs.start("chat", work, body, is_awaited=False)
     hung_up = asyncio.ensure_future(request.receive())  # the body is read, so nothing else can come
@@ -255,7 +257,7 @@ async def _streamed(request: Request, jobs: Jobs, work: Work, body: Folder, even
     return StreamingResponse(lines(first), headers=headers, media_type="text/event-stream")
 
 
-def _failure(request: Request, job: Job) -> Response:
+def _failure(request: Request, job: GatewayJob) -> Response:
     return problem_response(job.problem or problem_of(Conflict("the job was cancelled")), request.scope["path"])
 
 

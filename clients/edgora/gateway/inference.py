@@ -13,7 +13,7 @@ from pydantic import BaseModel, Field
 from edgora.gateway.answers import answer_when_done
 from edgora.gateway.catalogue import READY_MODELS, Catalogue, Entry
 from edgora.gateway.fields import sort_fields
-from edgora.gateway.jobs import Jobs, Output, Work
+from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.models import Models, keep_answer, keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
@@ -165,7 +165,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
                 await asyncio.to_thread(keep_answer, output, outputs)
 
             memory = MEMORY_PER_JSON_BYTE * head + _MEMORY_PER_BINARY_BYTE * body.size
-            return await answer_when_done(request, jobs, name, Work(run, memory), body)
+            return await answer_when_done(request, jobs, name, JobPlan(run, memory), body)
 
     return routes
 

@@ -21,7 +21,7 @@ from edgora.gateway.spool import Folder, Spool
 from edgora.wire.errors import NotFound, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
-__all__ = ["Event", "Job", "JobState", "Jobs", "Output", "Work"]
+__all__ = ["Event", "GatewayJob", "JobPlan", "JobState", "Jobs", "Output"]
 
 JobState = Literal["queued", "running", "succeeded", "failed", "cancelled"]
 
@@ -61,13 +61,13 @@ class Output:
     in_channel: ChannelUse = field(default_factory=ChannelUse)
 
 
-class Work(NamedTuple):
+class JobPlan(NamedTuple):
     run: Callable[["Jobs", Output], Awaitable[None]]
     memory: int
     """An estimate of the bytes that it needs."""
 
 
-class Job:
+class GatewayJob:
     task: "asyncio.Task[None]"
 
     def __init__(self, name: str, output: Output, *, is_awaited: bool) -> None:
@@ -119,7 +119,7 @@ class Job:
         await asyncio.wait([self.task])
 
 
-_job = ContextVar[Job]("job")
+_job = ContextVar[GatewayJob]("job")
 
 
 class _Memory:
@@ -161,13 +161,13 @@ class Jobs:
             nodes, wallet, genesis_id=genesis_id, budget=self.budget, on_progress=self._tell, inside=inside
         )
         self.channels = Channels(self.client, by_default=settings.channels)
-        self.all: dict[str, Job] = {}
+        self.all: dict[str, GatewayJob] = {}
         self._memory = _Memory()
         self._is_closed = self._is_connected = False
         self._connecting, self._needs_play_money = asyncio.Lock(), settings.is_play
         self._own_paths = re.compile(re.escape(str(spool.root)) + r"/\w+/")
 
-    def get(self, job_id: str) -> Job:
+    def get(self, job_id: str) -> GatewayJob:
         if job_id not in self.all:
             fix = "a gateway keeps its newest jobs, and none over a restart"
             raise NotFound(f"there is no job {job_id[:80]!r}", field="id", fix=fix)
@@ -179,10 +179,10 @@ class Jobs:
         if sum(not job.has_ended for job in self.all.values()) >= _MOST_UNFINISHED:
             raise TooMany(f"{_MOST_UNFINISHED} jobs are unfinished", retry_after_s=5, fix="send it again later")
 
-    def start(self, name: str, work: Work, body: Folder, *, is_awaited: bool) -> Job:
+    def start(self, name: str, work: JobPlan, body: Folder, *, is_awaited: bool) -> GatewayJob:
         """`body` is removed when the job ends."""
         self.check_room()
-        job = Job(name, Output(self.spool.folder()), is_awaited=is_awaited)
+        job = GatewayJob(name, Output(self.spool.folder()), is_awaited=is_awaited)
 
         def end(_: object) -> None:  # also for a task that is cancelled before it begins
             body.remove()
@@ -194,7 +194,7 @@ class Jobs:
         self.all[job.id] = job
         return job
 
-    def forget(self, job: Job) -> None:
+    def forget(self, job: GatewayJob) -> None:
         self.all.pop(job.id, None)
         job.output.folder.remove()
 
@@ -231,7 +231,7 @@ class Jobs:
             await asyncio.wait_for(self.channels.close(), patience_s)
         await self.client.aclose()
 
-    async def _run(self, job: Job, work: Work) -> None:
+    async def _run(self, job: GatewayJob, work: JobPlan) -> None:
         _job.set(job)
         try:
             async with self._memory.taken(work.memory):
@@ -265,7 +265,7 @@ class Jobs:
         if update.sentence and (job := _job.get(None)) is not None:
             job.tell(update.stage, self._own_paths.sub("", update.sentence))
 
-    def _forget_oldest(self, newest: Job) -> None:
+    def _forget_oldest(self, newest: GatewayJob) -> None:
         in_use = {task for job in self.all.values() if not job.has_ended for task in job.bill.costs}
         self.client.journal.trim(_KEPT_TASKS, in_use)
         ended = [job for job in self.all.values() if job.has_ended and not job.is_awaited and job is not newest]

@@ -17,7 +17,7 @@ from edgora.client.tools import read_card, require_libraries
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.channels import Channels
 from edgora.gateway.fields import TRUNCATED_HEADER, listed
-from edgora.gateway.jobs import Jobs, Output, Work
+from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.options import Limits, RunOptions
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_memory
 from edgora.gateway.spool import Part
@@ -131,7 +131,7 @@ class Models:
         output.proof, output.headers[RUNTIME_HEADER] = way.get("proof"), str(vectors.runtime)
         return vectors
 
-    def work(self, entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
+    def work(self, entry: Entry, options: RunOptions, parts: Sequence[Part]) -> JobPlan:
         """The work of POST /v1/run."""
         options.refuse(entry.name, "arg", "env", "output")
         file, extra = only_file(entry.name, parts), options.model_extra or {}
@@ -147,7 +147,7 @@ class Models:
                 await asyncio.to_thread(keep_json, output, [item._asdict() for item in found])
                 await asyncio.to_thread(keep_answer, output, found)
 
-            return Work(look, picture_memory(file))
+            return JobPlan(look, picture_memory(file))
         options.refuse(
             entry.name, *(name for name in extra if entry.kind != "embed" or name not in TextOptions.model_fields)
         )
@@ -163,7 +163,7 @@ class Models:
             await asyncio.to_thread(_keep_arrays, output, outputs)
             await asyncio.to_thread(keep_answer, output, outputs)
 
-        return Work(embed if entry.kind == "embed" else run, MEMORY_PER_JSON_BYTE * file.stat().st_size)
+        return JobPlan(embed if entry.kind == "embed" else run, MEMORY_PER_JSON_BYTE * file.stat().st_size)
 
     async def _source(self, entry: Entry) -> Path:
         """Return the model's file or folder. The first request for a default model downloads it."""

@@ -12,7 +12,7 @@ import msgspec
 from edgora.client import KernelResult, Program, ProgramFailed, Result
 from edgora.client.tools import KernelInput, KernelWork, budget_of, check_file, document_of, script_program
 from edgora.gateway.catalogue import Entry
-from edgora.gateway.jobs import Jobs, Output, Work
+from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.options import RunOptions
 from edgora.gateway.spool import Part
 from edgora.kernels.bundled import result_suffix
@@ -50,7 +50,7 @@ def _within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
         raise
 
 
-def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
+def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> JobPlan:
     options.refuse(entry.name, "memory", "arg", "env", "output")
     own, file, asked = options.model_extra or {}, only_file(entry.name, parts), budget_of(options.max_cost)
     kernel = KernelWork(
@@ -82,7 +82,7 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wor
         await asyncio.to_thread(_keep_kernel_result, result, output)
         result.check()
 
-    return Work(run, picture_memory(file) if is_picture else MEMORY_PER_JSON_BYTE * file.stat().st_size)
+    return JobPlan(run, picture_memory(file) if is_picture else MEMORY_PER_JSON_BYTE * file.stat().st_size)
 
 
 def _keep_kernel_result(result: KernelResult, output: Output) -> None:
@@ -93,7 +93,7 @@ def _keep_kernel_result(result: KernelResult, output: Output) -> None:
         output.proof = proof
 
 
-def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Work:
+def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> JobPlan:
     assert entry.path is not None
     options.refuse(entry.name, *options.model_extra or ())
     env = {}
@@ -143,7 +143,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Wo
                 raise NotFound(detail, field="output", fix="the job has all that it wrote")
             output.content = output.files[options.output]
 
-    return Work(run, 2 * entry.path.stat().st_size)
+    return JobPlan(run, 2 * entry.path.stat().st_size)
 
 
 def _keep_program_result(jobs: Jobs, result: Result, output: Output) -> None:

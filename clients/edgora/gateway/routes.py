@@ -14,7 +14,7 @@ from edgora.client.tools import MAX_MODULE_FILE, format_money, largest_file
 from edgora.gateway.answers import JobBody, answer_when_done, describe, event_stream, file_response
 from edgora.gateway.catalogue import Catalogue, Entry, Kind
 from edgora.gateway.fields import refuse_repeats
-from edgora.gateway.jobs import Job, Jobs
+from edgora.gateway.jobs import GatewayJob, Jobs
 from edgora.gateway.models import Models
 from edgora.gateway.options import RunOptions
 from edgora.gateway.programs import kernel_work, program_work
@@ -183,12 +183,12 @@ def _program_body(entry: Entry) -> ProgramBody:
     return ProgramBody(name=entry.name, kind=entry.kind, summary=summary, uploaded=entry.upload is not None)
 
 
-async def _ended(jobs: Jobs, job_id: str) -> Job:
+async def _ended(jobs: Jobs, job_id: str) -> GatewayJob:
     await asyncio.wait([jobs.get(job_id).task])
     return jobs.get(job_id)  # it may be forgotten by now
 
 
-def _present(job: Job, path: Path | None, what: str) -> Path:
+def _present(job: GatewayJob, path: Path | None, what: str) -> Path:
     if path is not None:
         return path
     if job.state == "succeeded":

@@ -175,5 +175,5 @@ def _disk_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        fix = "make room, or start the gateway with TMPDIR on a larger disk"
+        fix = "free some disk space, or start the gateway with TMPDIR on a larger disk"
         raise NoSpace(f"the gateway cannot write to its disk: {error.strerror}", fix=fix) from None

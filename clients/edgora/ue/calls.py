@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, cast
 
 from edgora.allocator.outcomes import TaskOutcome
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.client import AsyncClient, Delivery, Order, Ticket
 from edgora.client.account.orders import most_fuel
 from edgora.client.account.session import Session
@@ -14,7 +14,7 @@ from edgora.client.channels.sizing import CORE_MS
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, ProgramWork
 from edgora.client.network.steps import Flow
-from edgora.client.programs.ladder import Rung
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.ue.roaming import Roaming
 from edgora.wire.errors import RuleRefused
 from edgora.wire.market.times import OPEN_MS
@@ -38,17 +38,19 @@ class _Orders(ProgramWork):
     def open(self, session: Session, _first: Order, /) -> Flow[None]:
         self._most_fuel = yield from most_fuel(session)
 
-    def top_for(self, _unit: Unit, /) -> Rung:
-        return Rung(self._most_fuel, MAX_PAGES, MAX_PACK_BYTES)
+    def top_for(self, _unit: Unit, /) -> AttemptLimits:
+        return AttemptLimits(self._most_fuel, MAX_PAGES, MAX_PACK_BYTES)
 
     def new_sizer(self) -> Sizer:
         return Declared(self._most_fuel)
 
     def units(self, index: int, item: Order) -> Iterator[Unit]:
-        limits = Rung(max(self._least_fuel, item.fuel_limit), max(_LEAST_PAGES, item.memory_pages), item.output_octets)
+        limits = AttemptLimits(
+            max(self._least_fuel, item.fuel_limit), max(_LEAST_PAGES, item.memory_pages), item.output_octets
+        )
         yield Unit(Place(index, 0, 1), item, len(item.plaintext), b"", limits=limits)
 
-    def draft(self, units: Sequence[Unit], _rung: Rung, _run: str, /) -> Draft:
+    def draft(self, units: Sequence[Unit], _rung: AttemptLimits, _run: str, /) -> Draft:
         return Draft(lambda _: units[0].payload)
 
     def outcomes(self, _units: Sequence[Unit], _ticket: Ticket, delivery: Delivery, /) -> Sequence[Delivery]:
@@ -70,7 +72,7 @@ class Calls:
         async with self._turn:
             await self._answer(order, price)
 
-    async def call(self, order: Order, part: Job, row: TaskOutcome) -> Delivery:
+    async def call(self, order: Order, part: DecidedTask, row: TaskOutcome) -> Delivery:
         """Return the answer, and enter the wait for it into `row`. Raises EdgoraError."""
         roaming, was_open = self._roaming, self.channel.server is not None
         began_ms, compute_ms = roaming.now_ms(), 1000 * part.fuel / roaming.city.sites[self._server].speed

@@ -26,7 +26,7 @@ import httpx2
 
 from edgora.allocator.fleet.plan_messages import UeShare
 from edgora.allocator.registry import PolicyError
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.city.settings import MIN_FUEL
 from edgora.client import AsyncClient, Delivery, Done, Order, Tell, Ticket, Wallet
 from edgora.client.keys.trust import hex0x, unhex
@@ -149,7 +149,7 @@ class Equipment:
             self._channels[workload, server] = Calls(self.client, roaming, workload, server)
         return self._channels[workload, server]
 
-    async def open_channel(self, roaming: Roaming, job: Job) -> None:
+    async def open_channel(self, roaming: Roaming, job: DecidedTask) -> None:
         """Open the channel for such tasks to the phone's own server, as an application does when it starts."""
         order = job_task(job._replace(fuel=MIN_FUEL)).order
         with contextlib.suppress(Refused):  # the tasks will meet this refusal, and record it
@@ -256,7 +256,7 @@ class Equipment:
             changed(record)
 
     async def _play_job(
-        self, job: Job, active: _ActiveTask, planned: tuple[int, UeShare] | None, *, awaits_end: bool
+        self, job: DecidedTask, active: _ActiveTask, planned: tuple[int, UeShare] | None, *, awaits_end: bool
     ) -> None:
         """Play the task of a workload. Raises PolicyError if the device policy fails."""
         record, cell = active.record, self._cell
@@ -284,7 +284,7 @@ class Equipment:
         record.done = True
         active.on_change(record)
 
-    async def _compute_part(self, roaming: Roaming, part: Job, source: int, at_source: bool) -> None:
+    async def _compute_part(self, roaming: Roaming, part: DecidedTask, source: int, at_source: bool) -> None:
         active, drawn = _active_task.get(), job_task(part, roaming.fuel_scale)
         record = active.record
         active.record_stage("sealing", "SEALING")

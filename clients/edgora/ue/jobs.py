@@ -8,21 +8,23 @@ from collections.abc import Awaitable, Callable
 
 from edgora.allocator.fleet.plan_messages import UeShare
 from edgora.city.devices import Choice
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.ue.records import FollowedPlan, TaskRecord
 from edgora.ue.roaming import CellLink
 from edgora.ue.workload import air_bits
 
 __all__ = ["JobRun"]
 
-Remote = Callable[[Job, int, bool], Awaitable[None]]
+Remote = Callable[[DecidedTask, int, bool], Awaitable[None]]
 """Has a part computed, given its source and whether only that may compute it. Raises EdgoraError."""
 
 
 class JobRun:
     """One task. It fills the task's row, except for what only the ledger knows."""
 
-    def __init__(self, job: Job, record: TaskRecord, cell: CellLink, planned: tuple[int, UeShare] | None) -> None:
+    def __init__(
+        self, job: DecidedTask, record: TaskRecord, cell: CellLink, planned: tuple[int, UeShare] | None
+    ) -> None:
         self._job, self._record, self._cell, self._roaming = job, record, cell, cell.roaming
         self._books, self._devices, self._row = cell.roaming.books, cell.roaming.books.devices, cell.roaming.row(record)
         self._wave, self._plan = planned[0] if planned else 0, planned[1] if planned else None

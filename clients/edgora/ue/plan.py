@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
 
 import msgspec
 
+from edgora.ports.runner import Job
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
-    from edgora.city.jobs import Job
+    from edgora.city.jobs import DecidedTask
 
 __all__ = [
     "Arrival",
@@ -178,7 +179,7 @@ class Arrival(NamedTuple):
     """The task of a workload. It has its own sizes, price and deadline."""
 
     @classmethod
-    def of(cls, job: "Job") -> "Arrival":
+    def of(cls, job: "DecidedTask") -> "Arrival":
         return cls(int(job.at_ms), job.ue, job.workload, job.number, margin=0, fate="settle", job=job)
 
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.city.settings import MIN_FUEL
 from edgora.client import Order
 from edgora.client.kernels import demo_input, order_for_input
@@ -44,7 +44,7 @@ def draw_task(kernel: str, seed: int, *, is_long: bool = False) -> DrawnTask:
     return DrawnTask(kernel, order_for_input(kernel, plaintext), check)
 
 
-def job_task(job: Job, fuel_scale: int = 1) -> DrawnTask:
+def job_task(job: DecidedTask, fuel_scale: int = 1) -> DrawnTask:
     """Return a task with the fuel and the input size of a workload's job: arithmetic, with zeros as its data.
 
     Its output has 8 bytes, whatever the job states. The offer, and so the market, has the stated size. It has the

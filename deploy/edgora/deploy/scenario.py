@@ -323,7 +323,7 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         """Return the server of a node. One without a table of its own is paced if the others are."""
         if index < len(self.servers):
             return self.servers[index]
-        if self.servers and index < _MIN_NODES:  # it has room for no task
+        if self.servers and index < _MIN_NODES:  # it has capacity for no task
             fastest = max(self.servers, key=lambda server: server.speed or 0)  # so that it can audit every task
             return msgspec.structs.replace(
                 self.servers[0], speed=self.servers[0].speed and fastest.speed, capacity=1, slots=1, radio=False

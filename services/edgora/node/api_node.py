@@ -1,7 +1,7 @@
-"""Assembles the API half of a node, which follows the ledger, performs the duties and serves REST (ledger.md 1).
+"""Assembles the API process of a node, which follows the ledger, performs the duties and serves REST (ledger.md 1).
 
-A duty is a background job for the market. The node's other half, the consensus half, orders and stores blocks.
-`node.app` runs one API half in its own process. The embedded platform runs four in one process.
+A duty is a background job for the market. The node's other half, the consensus process, orders and stores blocks.
+`node.app` runs one API process in its own process. The embedded platform runs four in one process.
 """
 
 import asyncio
@@ -78,7 +78,7 @@ __all__ = [
 
 _log = logging.getLogger("edgora.node")
 RECONNECT_S = 0.2
-"""The pause before the follower tries again to reach the consensus half."""
+"""The pause before the follower tries again to reach the consensus process."""
 _STARTUP_CHUNK_BLOCKS = 256
 """The number of blocks that `ApiNode.start` applies before it yields to the event loop."""
 MoreDuties = Callable[[Member], Sequence[Duty]]
@@ -117,7 +117,7 @@ def create_runner(
 
 
 class Disk(NamedTuple):
-    """What an API half keeps in its folder. `ApiNode.stop` closes it."""
+    """What an API process keeps in its folder. `ApiNode.stop` closes it."""
 
     journal: JournalDb
     blobs: BlobFiles
@@ -138,11 +138,11 @@ def open_disk(settings: NodeSettings) -> Disk:
 
 @dataclass(frozen=True, slots=True)
 class Ports:
-    """The ports of an API half. `ApiNode.stop` closes the runner; the caller closes all other ports."""
+    """The ports of an API process. `ApiNode.stop` closes the runner; the caller closes all other ports."""
 
     consensus: Consensus
     store: BlockReader
-    """Read access to the block store of the consensus half."""
+    """Read access to the block store of the consensus process."""
     chain: Chain
     bus: Bus
     runner: Runner
@@ -165,7 +165,7 @@ class Ports:
 
 
 class ApiNode:
-    """The API half of one node. The caller serves `app` over HTTP.
+    """The API process of one node. The caller serves `app` over HTTP.
 
     If an error stops the node, the future `failed` raises that error.
     """
@@ -311,7 +311,7 @@ class ApiNode:
         ]
         for job in jobs + [partial(supervise, duty) for duty in self.duties]:
             self._background.start(self._run_guarded(job))
-        _log.info("API half is up", extra={"height": self.follower.height})
+        _log.info("API process is up", extra={"height": self.follower.height})
 
     async def _send_first_noop(self) -> None:
         """Send a NOOP transaction if this key has never sent one, or if this node has no certified state.
@@ -329,19 +329,19 @@ class ApiNode:
             await self._outbox.send(Kind.NOOP, b"")
 
     async def _follow(self) -> None:
-        """Follow the ledger, and retry while the consensus half restarts."""
+        """Follow the ledger, and retry while the consensus process restarts."""
         while True:
             try:
                 await self.follower.run(self._ports.consensus)
             except Unavailable as error:
-                _log.warning("the consensus half is away", extra={"detail": error.detail})
+                _log.warning("the consensus process is away", extra={"detail": error.detail})
             await asyncio.sleep(RECONNECT_S)
 
     async def _run_guarded(self, work: Callable[[], Awaitable[None]]) -> None:
         try:
             await work()
         except Exception as error:
-            _log.critical("the API half stops", exc_info=error)
+            _log.critical("the API process stops", exc_info=error)
             if self.failed is not None and not self.failed.done():
                 self.failed.set_exception(error)
                 self.failed.exception()  # marks the exception as retrieved, so awaiting `failed` is optional

@@ -1,6 +1,6 @@
 """The two processes of a node: `python -m edgora.node.app api [--config FILE]` and `... consensus --config FILE`.
 
-`consensus.assembly` assembles the consensus half, which orders and stores blocks. `api_node` assembles the API half,
+`consensus.assembly` assembles the consensus process, which orders and stores blocks. `api_node` assembles the API process,
 which follows those blocks and serves clients. The halves communicate over a Unix socket.
 """
 
@@ -56,11 +56,11 @@ __all__ = ["ApiNode", "MoreDuties", "NodeKeys", "main", "no_extra_duties"]
 
 _log = logging.getLogger("edgora.node")
 _STORE_POLL_S = 1
-"""The interval at which the API half looks for the block store of the consensus half."""
+"""The interval at which the API process looks for the block store of the consensus process."""
 
 
 async def _open_store(settings: NodeSettings, genesis: Genesis, stop: asyncio.Event) -> SqliteReader | None:
-    """Open the block store of the consensus half once it is readable. Return None if `stop` is set first."""
+    """Open the block store of the consensus process once it is readable. Return None if `stop` is set first."""
     path = settings.store_file or settings.consensus_socket.parent / "consensus" / "blocks.sqlite"
     while not stop.is_set():
         if path.exists():
@@ -72,7 +72,7 @@ async def _open_store(settings: NodeSettings, genesis: Genesis, stop: asyncio.Ev
             async with asyncio.timeout(_STORE_POLL_S):
                 await stop.wait()
         except TimeoutError:
-            _log.info("waiting for the consensus half's block store", extra={"path": str(path)})
+            _log.info("waiting for the consensus process's block store", extra={"path": str(path)})
     return None
 
 
@@ -85,7 +85,7 @@ def _open_bus(settings: NodeSettings) -> Bus:
 
 
 async def run_api(settings: NodeSettings) -> None:
-    """Run an API half until SIGTERM or SIGINT. Raises any error that stops the node earlier."""
+    """Run an API process until SIGTERM or SIGINT. Raises any error that stops the node earlier."""
     genesis = read_genesis(settings.genesis_file)
     faucet_file = settings.deployer_key_file  # the development faucet pays from the contract deployer's account
     keys = NodeKeys(
@@ -169,7 +169,7 @@ def main(arguments: list[str] | None = None) -> int:
     """Run one half of a node and return the exit status. `arguments` defaults to the command line."""
     parser = argparse.ArgumentParser(prog="edgora.node.app", description="One half of an Edgora node.")
     parser.add_argument("half", choices=["api", "consensus"])
-    parser.add_argument("--config", type=Path, help="TOML settings file; the API half also reads EDGORA_* variables")
+    parser.add_argument("--config", type=Path, help="TOML settings file; the API process also reads EDGORA_* variables")
     args = parser.parse_args(arguments)
     if args.half == "consensus":
         return consensus_process.main(arguments=[] if args.config is None else ["--config", str(args.config)])

@@ -1,6 +1,6 @@
-"""Runs the consensus half as its own process: `python -m edgora.node.consensus_app --config FILE`.
+"""Runs the consensus process as its own process: `python -m edgora.node.consensus_app --config FILE`.
 
-A node has two halves. This one orders and stores blocks, and serves the API half over a Unix socket. The module
+A node has two halves. This one orders and stores blocks, and serves the API process over a Unix socket. The module
 `consensus.assembly` assembles its parts.
 """
 
@@ -58,7 +58,7 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The file with the Ed25519 secret key, 32 bytes in hex."""
     data_dir: str
     socket: str
-    """The path of the Unix socket that the API half connects to."""
+    """The path of the Unix socket that the API process connects to."""
     endpoints: tuple[str, ...]
     """The host:port at which other validators reach each validator of the genesis document, by index."""
     bind: str = ""
@@ -78,7 +78,7 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """
     log_level: str = "INFO"
     history_bytes: int = HISTORY_BYTES
-    """The API half's `limits.history_bytes`, of which the block store gets its share."""
+    """The API process's `limits.history_bytes`, of which the block store gets its share."""
     delays_ms: tuple[int, ...] = ()
     """For experiments: an added one-way delay to each validator, by index."""
 
@@ -104,7 +104,7 @@ def _parse_bind(text: str) -> LinkEndpoint | None:
 async def run(
     config: ConsensusConfig, make_application: Callable[[Genesis], Application] = Market.from_genesis
 ) -> None:
-    """Run the consensus half until SIGTERM or SIGINT. Raises any error that stops the replica earlier."""
+    """Run the consensus process until SIGTERM or SIGINT. Raises any error that stops the replica earlier."""
     genesis = read_genesis(Path(config.genesis_file))
     validator_count = len(genesis.validators)
     if len(config.endpoints) != validator_count:
@@ -160,7 +160,7 @@ def main(
 ) -> int:
     """Run the consensus process and return its exit status. `arguments` defaults to the command line."""
     parser = argparse.ArgumentParser(
-        prog="edgora.node.consensus_app", description="The consensus half of an Edgora node."
+        prog="edgora.node.consensus_app", description="The consensus process of an Edgora node."
     )
     parser.add_argument("--config", type=Path, required=True, help="TOML file; see ConsensusConfig")
     args = parser.parse_args(arguments)

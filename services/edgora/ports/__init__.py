@@ -15,7 +15,7 @@ journal        a node's small local values
 Communication:
 
 transport      the links between validators
-consensus      a node's consensus half, as its API half sees it
+consensus      a node's consensus process, as its API process sees it
 bus            the messages between a node and its allocators
 chain          the contract on the EVM chain
 

@@ -1,4 +1,4 @@
-"""The storage behind a node's archive: the records of past tasks, rounds and batches that the API half serves."""
+"""The storage behind a node's archive: the records of past tasks, rounds and batches that the API process serves."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum

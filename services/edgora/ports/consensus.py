@@ -1,7 +1,7 @@
-"""The consensus half of a node as its API half sees it (ledger.md 1).
+"""The consensus process of a node as its API process sees it (ledger.md 1).
 
 The two halves are either two processes that talk over a Unix socket, or two objects in one embedded process. The
-consensus half orders, executes and stores blocks. The API half reads the stored blocks (`ports.store`) and keeps its
+consensus process orders, executes and stores blocks. The API process reads the stored blocks (`ports.store`) and keeps its
 own copy of the state up to date.
 """
 
@@ -138,7 +138,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
 
 
 PeerHandler = Callable[[int, bytes], Awaitable[bytes]]
-"""A callback in the API half. It takes the calling server's id and the request, and returns the answer."""
+"""A callback in the API process. It takes the calling server's id and the request, and returns the answer."""
 
 
 class Consensus(Protocol):
@@ -156,7 +156,7 @@ class Consensus(Protocol):
         ...
 
     async def call(self, server: int, request: bytes, timeout_ms: int) -> bytes:
-        """Send a request to another node's API half and return its answer, which is at most 4 MiB.
+        """Send a request to another node's API process and return its answer, which is at most 4 MiB.
 
         The request uses the authenticated link of the sync traffic class. Raises `wire.errors.Unavailable` if the node
         is unreachable, times out or refuses.

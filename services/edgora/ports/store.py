@@ -1,4 +1,4 @@
-"""The block store. A node's consensus half, which orders blocks, writes it. The API half, which serves them, reads it.
+"""The block store. A node's consensus process, which orders blocks, writes it. The API process, which serves them, reads it.
 
 It holds blocks, receipts, certificates, events and snapshots. The only writer is the driver, which runs the replica. It
 uses one database transaction per block. There may be any number of readers, including some in other processes.
@@ -96,7 +96,7 @@ class BlockReader(Protocol):
         ...
 
     def newest_snapshot(self) -> SnapshotImage | None:
-        """The snapshot from which a replica boots. The API half also starts from it, and applies the later blocks."""
+        """The snapshot from which a replica boots. The API process also starts from it, and applies the later blocks."""
         ...
 
 

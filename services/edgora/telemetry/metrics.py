@@ -3,7 +3,7 @@
 Each node has its own registry, so several nodes can run in one process. Label values are names of event types, kinds,
 codes and states, so users cannot increase the label cardinality.
 
-A node has two halves. The consensus half commits blocks. The API half applies them and serves these metrics.
+A node has two halves. The consensus process commits blocks. The API process applies them and serves these metrics.
 """
 
 from collections import OrderedDict, defaultdict
@@ -47,7 +47,7 @@ class NodeMetrics:
         registry = self.registry
         self._events = Counter("edgora_events", "Ledger events by type", ["type"], registry=registry)
         self._receipts = Counter("edgora_receipts", "Receipts by kind and code", ["kind", "code"], registry=registry)
-        self._blocks = Counter("edgora_blocks", "Blocks applied by the API half", registry=registry)
+        self._blocks = Counter("edgora_blocks", "Blocks applied by the API process", registry=registry)
         self._results = Counter("edgora_results", "Results filed by executors", ["code"], registry=registry)
         self._ended_tasks = Counter("edgora_tasks_ended", "Tasks by how they ended", ["state"], registry=registry)
         self._rounds = Counter("edgora_rounds", "Rounds by the policy that won", ["policy"], registry=registry)
@@ -73,15 +73,15 @@ class NodeMetrics:
         self._gauges = {
             name: Gauge(f"edgora_{name}", text, registry=registry)
             for name, text in (
-                ("height", "Height that the API half has applied"),
-                ("committed_height", "Height that the consensus half has committed"),
+                ("height", "Height that the API process has applied"),
+                ("committed_height", "Height that the consensus process has committed"),
                 ("view", "View of the replica"),
                 ("view_changes", "View changes since the start"),
                 ("pool_txs", "Transactions waiting in the pool"),
                 ("connected_validators", "Validators with a link, ourselves included"),
                 ("validators", "Validators of the epoch"),
                 ("quorum", "Votes that a decision needs"),
-                ("consensus_reached", "1 while this node's consensus half answers its API half"),
+                ("consensus_reached", "1 while this node's consensus process answers its API process"),
                 ("waiting_seconds", "How long consensus has waited for what edgora_waiting names"),
                 ("alarm", "1 if the replica has stopped voting for good"),
                 ("running_tasks", "Tasks that this node is running"),
@@ -181,7 +181,7 @@ class NodeMetrics:
             self._gauges[name].set(value)
 
     def set_status(self, status: ConsensusStatus, *, running: int, streams: int) -> None:
-        """Set the gauges of the consensus half. Call it before each scrape.
+        """Set the gauges of the consensus process. Call it before each scrape.
 
         `running` is the number of tasks that this node is running, and `streams` that of its open event streams.
         """

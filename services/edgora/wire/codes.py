@@ -169,8 +169,11 @@ class Code(_ReceiptCode):
     TASK_TWICE = 87, "task index {0} is there twice; place every task at most once"
     PAIRS_UNSORTED = 88, "the pairs are not ascending at task index {0}; sort them"
     SERVER_NOT_IN_ROUND = 89, "server {0} is not in the instance"
-    PAIR_NOT_OK = 90, "task index {0} may not go to server {1}: price, room, time, source or an exclusion forbids it"
-    ROOM_EXCEEDED = 91, "the plan puts weight {1} on server {0}, which has room for {2}"
+    PAIR_NOT_OK = (
+        90,
+        "task index {0} may not go to server {1}: price, capacity, time, source or an exclusion forbids it",
+    )
+    ROOM_EXCEEDED = 91, "the plan puts weight {1} on server {0}, which has capacity for {2}"
     VALUE_WRONG = 92, "the claimed value is not the plan's; recompute it in integers"
     BELOW_FLOOR = 93, "the plan's value {0} gwei is below the floor of {1} gwei that greedy sets"
     DUPLICATE_PLAN = 94, "an equal plan was accepted from server {0}; nothing to do"

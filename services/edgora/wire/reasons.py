@@ -73,8 +73,8 @@ SENTENCES = {
     "EVERY_ASK_ABOVE_PRICE": "every ask is above its price of {0:,} gwei/Mfuel, the lowest is {1:,}",
     "EVERY_FINE_ASK_ABOVE_PRICE": "every ask is above its price of {0:price} gwei/Mfuel, the lowest is {1:price}",
     "NO_ENGINE": "too few servers could audit it: {0} validators have the same engine for its runtime, {1} are needed",
-    "NO_ROOM_YET": "no server has room for {0:,} fuel now",
-    "ROOM_EXPECTED": "no server has room for {0:,} fuel now, the first room is expected at {1:unix_ms}",
+    "NO_ROOM_YET": "no server has capacity for {0:,} fuel now",
+    "ROOM_EXPECTED": "no server has capacity for {0:,} fuel now, the first is expected to have it at {1:unix_ms}",
     "NOTHING_FITS": "no live server may take it: price, time, its source or an earlier failure forbid each",
     "ROUND_OPEN": "round {0} has been open for {1:,} ms, with {2} proposals",
     "NEXT_ROUND": "the next round opens within {0:,} ms",
@@ -129,9 +129,9 @@ SENTENCES = {
     "SOURCE_NOT_LIVE": "source {0} has no live advert, so nothing is known of its uplink",
     "ASK_ABOVE_PRICE": "its ask of {0:,} is above the price of {1:,} gwei/Mfuel",
     "TOO_SLOW": "it would be done at {0:unix_ms}, after the deadline of {1:unix_ms}",
-    "NO_ROOM": "the task weighs {0:,} fuel, it has room for {1:,}",
+    "NO_ROOM": "the task weighs {0:,} fuel, it has capacity for {1:,}",
     "LESS_VALUE": "worth {0:,} gwei there, {1:,} gwei where it went",
-    "ROOM_TAKEN": "the task weighs {0:,} fuel, the plan left {1:,} of its room",
+    "ROOM_TAKEN": "the task weighs {0:,} fuel, the plan left {1:,} of its capacity",
     "NOT_CHOSEN": "worth {0:,} gwei there, the winning plan left it out",
     # how an allocation round ended
     "WORTH_MORE": "worth {0:,} gwei, the built-in greedy {1:,}",
@@ -151,7 +151,7 @@ SENTENCES = {
     "EXPIRY": "the money behind one of {0:,} ended tasks was about to expire",
     "IDLE": "nothing else was under way, {0:,} ended tasks waited",
     "WORTH": "settling {0:,} ended tasks costs at most a tenth of what they pay",
-    "TOO_LARGE": "it is empty, and replaces a batch of {0:,} gas: the chain has room for {1:,}",
+    "TOO_LARGE": "it is empty, and replaces a batch of {0:,} gas: the chain has capacity for {1:,}",
 }
 STANDING_SENTENCES = {
     "LATE": "one of its tasks was late",

@@ -130,7 +130,7 @@ _THIRD = replace(
     changes="A longer offer names a runtime, files and processor time, and allows minutes and gigabytes. "
     "Prices and asks have three decimals. "
     "Adverts list cores, memory, limits and runtimes; an engine counts while enough validators have it. "
-    "Memory is allocated, and long tasks leave room for short ones. "
+    "Memory is allocated, and long tasks leave capacity for short ones. "
     "A run that is slow for its fuel is paid by its time if auditors find the same. "
     "A running task can be cancelled, and a user can have a result verified. "
     "Validators measure gas on the chain: fees and the size of batches follow it, and one too large is withdrawn. "

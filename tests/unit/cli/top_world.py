@@ -323,9 +323,9 @@ def why(about: rest.Task) -> rest.Why:
 
 
 def without_consensus(found: Picture) -> Picture:
-    """The same, but the answering node's consensus half is away."""
+    """The same, but the answering node's consensus process is away."""
     views = [
-        msgspec.structs.replace(v, status=None, problem="answers HTTP 503: the consensus half is away")
+        msgspec.structs.replace(v, status=None, problem="answers HTTP 503: the consensus process is away")
         if v.url == found.node
         else v
         for v in found.nodes

@@ -8,7 +8,7 @@ from msgspec.structs import asdict
 
 from edgora.client.maps.schedule import Ending, Schedule
 from edgora.client.maps.sizing import Declared, Place, Unit
-from edgora.client.programs.ladder import Ladder, Needs, Rung
+from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
 from edgora.client.programs.tops import payable_run_ms
 from edgora.client.tasks.losses import blames_source, is_lost, may_repeat
 from edgora.wire.market.transactions import MarketParams
@@ -47,7 +47,7 @@ def losses() -> Iterator[dict[str, Any]]:
 def ladders() -> Iterator[dict[str, Any]]:
     deadlines = (None, *product((700, 2_000, 30_000, 700_000), (28_000, 600_000), (12_500_000,), (False, True)))
     for seconds, fixed, needs, deadline in product((1, 30, 2_400), ((), *zip(LIMITS)), NEEDS, deadlines):
-        top = Rung(seconds * SPEED, 32_768, 256 * MIB)
+        top = AttemptLimits(seconds * SPEED, 32_768, 256 * MIB)
         ladder = Ladder(top=top, speed=SPEED, start_pages=17, input_bytes=10_000, fixed=frozenset(fixed))
         ladder, run_ms = ladder.within(*deadline[:3], is_paced=deadline[3]) if deadline else (ladder, None)
         first, names = ladder.first(), ("fuel", "memoryBytes", "outputBytes", "runMs", "spent", "tooLittleBytes")
@@ -73,5 +73,5 @@ def vouchers() -> Iterator[dict[str, Any]]:
         }
 
 
-def _rung(rung: Rung | None) -> Any:
+def _rung(rung: AttemptLimits | None) -> Any:
     return rung and dict(zip(LIMITS.values(), rung, strict=True))

@@ -238,7 +238,7 @@ def test_an_archive_writes_nothing_outside_the_home(tmp_path) -> None:
 
 
 def told(home, folder) -> dict[str, object]:
-    """What the consensus half of this home would be started with."""
+    """What the consensus process of this home would be started with."""
     node_children(
         LaunchConfig(
             home=home,

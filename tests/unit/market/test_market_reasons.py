@@ -49,7 +49,7 @@ def test_an_open_task_says_what_is_missing():
     w.block(w.advert_tx(0, ask=60), w.advert_tx(3, capacity=0, ask=150), after_ms=100)
     assert words(w, offer_id).startswith("no live server may take it")
     w.block(w.advert_tx(0, ask=60, capacity=10**6), w.advert_tx(3, ask=150), after_ms=100)
-    assert words(w, offer_id) == "no server has room for 10,000,000 fuel now"
+    assert words(w, offer_id) == "no server has capacity for 10,000,000 fuel now"
     w.advertise(0, ask=60, slots=1)
     assert reasons(w, offer_id) == ["ROUND_OPEN"]
     w.run(40)
@@ -58,7 +58,7 @@ def test_an_open_task_says_what_is_missing():
     second = w.submit(ue, flags=0, source=3)
     first = w.task(offer_id)
     assert words(w, second) == (
-        f"no server has room for 10,000,000 fuel now, the first room is expected at {utc(first.assigned_ms + first.expected_ms)}"
+        f"no server has capacity for 10,000,000 fuel now, the first is expected to have it at {utc(first.assigned_ms + first.expected_ms)}"
     )
     w.file(offer_id)
     w.run_until(lambda: w.market.round_state() is None and w.task(second).state == TaskState.ASSIGNED)

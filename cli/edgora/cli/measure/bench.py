@@ -419,12 +419,12 @@ def bench_history(
     labels = {
         "execute_ms": "to execute a task, processor ms",
         "store_ms": "to store it",
-        "follow_ms": "to follow it in the API half",
+        "follow_ms": "to follow it in the API process",
         "snapshot_ms": "to store a snapshot of the state",
         "find_ms": "to find an old task",
         "list_ms": "to list the newest 50",
         "start_ms": "to follow again after a restart",
-        "memory_mib": "memory of both halves, MiB",
+        "memory_mib": "memory of both processes, MiB",
         "disk_mib": "disk, MiB",
     }
     rows = [(label, *(getattr(costs, name) for costs in result.costs)) for name, label in labels.items()]

@@ -3,7 +3,7 @@
 All values come from the nodes' responses. Ages use the answering node's clock, because ledger time does not advance
 while the ledger is idle. Untrusted text is sanitised, because terminals interpret control characters.
 
-A node is two processes. Its API half can still answer while its consensus half, which knows the status, is down.
+A node is two processes. Its API process can still answer while its consensus process, which knows the status, is down.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -86,7 +86,7 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def status(self) -> rest.Status | None:
-        """The status of the answering node, or None while its consensus half is unreachable."""
+        """The status of the answering node, or None while its consensus process is unreachable."""
         return next((probe.status for probe in self.nodes if probe.url == self.node), None)
 
     @property
@@ -254,7 +254,7 @@ class VoterRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def voter_rows(picture: Picture) -> list[VoterRow]:
-    """Return one row per validator, or no rows while the answering node's consensus half is unreachable."""
+    """Return one row per validator, or no rows while the answering node's consensus process is unreachable."""
     status = picture.status
     if status is None:
         return []

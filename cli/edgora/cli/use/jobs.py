@@ -19,12 +19,12 @@ from edgora.wire.errors import Refused
 __all__ = [
     "Env",
     "Files",
-    "Job",
     "Memory",
     "MemoryPages",
     "OutDir",
     "ProgramCommand",
     "PublicFiles",
+    "SubmitOptions",
     "takes_job",
     "words_of",
 ]
@@ -85,7 +85,7 @@ def _limit(name: str, text: str, metavar: str | None = None) -> Any:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Job:
+class SubmitOptions:
     """Each field but `words` is an option or an argument of the commands."""
 
     file: Annotated[
@@ -178,7 +178,7 @@ class Job:
         of_programs = (self.files, self.public_files, self.env, self.words, self.verify, self.memory, self.max_cost)
         return self.fuel_limit is not None and self.seconds is None and not any(of_programs) and not self.is_script
 
-    def checked(self) -> "Job":
+    def checked(self) -> "SubmitOptions":
         """Return the job with FILE in its place, if that followed `--`. Raises Refused for options that do not fit."""
         if (
             self.kernel is None
@@ -237,14 +237,16 @@ def words_of(context: typer.Context) -> Sequence[str]:
 
 
 def takes_job(command: Callable[..., T]) -> Callable[..., T]:
-    """Let typer see the fields of `Job` in place of a command's first parameter."""
+    """Let typer see the fields of `SubmitOptions` in place of a command's first parameter."""
     signature = inspect.signature(command)
     kind = inspect.Parameter.POSITIONAL_OR_KEYWORD
-    options = [inspect.Parameter(f.name, kind, default=f.default, annotation=f.type) for f in fields(Job)[:-1]]
+    options = [
+        inspect.Parameter(f.name, kind, default=f.default, annotation=f.type) for f in fields(SubmitOptions)[:-1]
+    ]
 
     @functools.wraps(command)
     def run(context: typer.Context, **given: Any) -> T:
-        job = Job(**{option.name: given.pop(option.name) for option in options}, words=words_of(context))
+        job = SubmitOptions(**{option.name: given.pop(option.name) for option in options}, words=words_of(context))
         return command(job, **given)
 
     context = inspect.Parameter("context", kind, annotation=typer.Context)

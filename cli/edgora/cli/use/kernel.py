@@ -12,7 +12,7 @@ from rich.console import Console
 
 from edgora.cli.options import Json
 from edgora.cli.output import build_table, cli_command, console, print_json, progress
-from edgora.cli.use.jobs import Env, Files, Job, Memory, MemoryPages, OutDir
+from edgora.cli.use.jobs import Env, Files, Memory, MemoryPages, OutDir, SubmitOptions
 from edgora.cli.use.programs import STDOUT, build_program, check_out_dir, write_stdout
 from edgora.cli.use.submit import check_writable, print_log
 from edgora.client import Program
@@ -66,7 +66,7 @@ def kernel_check(
     Shows how the run ended, the fuel and memory that it used, and its output. Exits with 0 if the run succeeded, 1 if
     it failed, and 2 if no server would accept the module.
     """
-    job = Job(
+    job = SubmitOptions(
         file=data,
         module=file,
         arg=[f"args={args}"] if args else None,
@@ -166,7 +166,7 @@ def _save(output: ProgramOutput, out: Path | None, out_dir: Path | None, *, is_o
             out.write_bytes(content)
 
 
-def _submit_command(job: Job, out: Path | None, out_dir: Path | None) -> Sequence[str]:
+def _submit_command(job: SubmitOptions, out: Path | None, out_dir: Path | None) -> Sequence[str]:
     options = [
         ("--module", job.module),
         *(("--arg", value) for value in job.arg or ()),

@@ -12,7 +12,7 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, cli_command, console, print_wrapped, progress
-from edgora.cli.use.jobs import Job, ProgramCommand, takes_job
+from edgora.cli.use.jobs import ProgramCommand, SubmitOptions, takes_job
 from edgora.cli.use.programs import build_program, check_out_dir
 from edgora.cli.use.submit import ProofFile, check_writable, kernel_work
 from edgora.cli.use.ue_client import open_client
@@ -49,7 +49,7 @@ _SUFFIX = re.compile(r"\.(?:[A-Za-z][A-Za-z0-9]{0,7}|7z|3[a-z]{2})")
 @cli_command(needs_extra="chain")
 @takes_job
 def map_folder(
-    job: Job,
+    job: SubmitOptions,
     out_dir: Annotated[Path | None, typer.Option("--out-dir", help="Save the results in this folder.")] = None,
     pattern: Annotated[str, typer.Option("--glob", help="Take only the files that match, such as '*.jpg'.")] = "*",
     proof: ProofFile = None,

@@ -11,7 +11,7 @@ from rich.table import Table
 
 from edgora.cli.options import parse_pairs
 from edgora.cli.output import COLUMNS, build_table, progress, sanitise
-from edgora.cli.use.jobs import Job
+from edgora.cli.use.jobs import SubmitOptions
 from edgora.cli.use.orders import read_input, read_module
 from edgora.client import Plan, Program, Result
 from edgora.client.tools import exact_price, format_bytes, format_money, format_ms, hex0x, script_program
@@ -38,7 +38,7 @@ _MAX_SHOWN_BYTES = 2**20
 _SHORT_LINES = 24
 
 
-def build_program(job: Job, *, lock: bool = False) -> Program:
+def build_program(job: SubmitOptions, *, lock: bool = False) -> Program:
     """Raises Refused for anything that can be found wrong without a platform."""
     assert job.module is not None
     options = parse_pairs(job.arg, "arg", field="arg")

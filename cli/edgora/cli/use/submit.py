@@ -26,7 +26,7 @@ from edgora.cli.output import (
     progress,
     refuse_dash,
 )
-from edgora.cli.use.jobs import Job, OutDir, ProgramCommand, takes_job
+from edgora.cli.use.jobs import OutDir, ProgramCommand, SubmitOptions, takes_job
 from edgora.cli.use.orders import read_input
 from edgora.cli.use.programs import (
     STDOUT,
@@ -104,7 +104,9 @@ RawFlag = Annotated[
 
 @cli_command()
 @takes_job
-def quote(job: Job, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None) -> CommandResult:
+def quote(
+    job: SubmitOptions, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None
+) -> CommandResult:
     """Show the maximum cost and the expected time of a computation.
 
     Nothing is signed or submitted.
@@ -132,7 +134,7 @@ def quote(job: Job, node: NodeUrls = None, key: KeyFile = None, genesis_id: Gene
     return CommandResult({"label": "", "tasks": 1} | _quote_document(plan.quote) | limits, plan_table(program, plan))
 
 
-def kernel_work(job: Job, *, lock: bool = False) -> KernelWork:
+def kernel_work(job: SubmitOptions, *, lock: bool = False) -> KernelWork:
     assert job.kernel is not None
     return KernelWork(
         job.kernel,
@@ -146,7 +148,7 @@ def kernel_work(job: Job, *, lock: bool = False) -> KernelWork:
     )
 
 
-def _read_kernel_job(job: Job, *, lock: bool = False) -> tuple[KernelWork, KernelInput]:
+def _read_kernel_job(job: SubmitOptions, *, lock: bool = False) -> tuple[KernelWork, KernelInput]:
     work = kernel_work(job, lock=lock)
     budget_of(job.max_cost)  # raises Refused, before a platform is asked
     if job.file is None:
@@ -158,7 +160,7 @@ def _read_kernel_job(job: Job, *, lock: bool = False) -> tuple[KernelWork, Kerne
     return work, work.read(content)
 
 
-def _kernel_quote(client: Client, job: Job, work: KernelWork, given: KernelInput) -> Quote:
+def _kernel_quote(client: Client, job: SubmitOptions, work: KernelWork, given: KernelInput) -> Quote:
     return client.quote_kernel(work, given).within(budget_of(job.max_cost))
 
 
@@ -180,7 +182,7 @@ def _quote_document(total: Quote) -> dict[str, Any]:
     }
 
 
-def _quote_table(job: Job, tasks: int, total: Quote) -> Table:
+def _quote_table(job: SubmitOptions, tasks: int, total: Quote) -> Table:
     rows = [] if tasks == 1 else [("tasks", f"{tasks} tiles of one picture")]
     rows += [
         ("fuel limit", f"{total.fuel_limit:,}"),
@@ -272,7 +274,7 @@ class Outputs:
 @cli_command(needs_extra="chain")
 @takes_job
 def submit(
-    job: Job,
+    job: SubmitOptions,
     out: ResultFile = None,
     out_dir: OutDir = None,
     proof: ProofFile = None,
@@ -372,7 +374,7 @@ def _run_program(
 
 def _run_kernel(
     client: Client,
-    job: Job,
+    job: SubmitOptions,
     work: KernelWork,
     given: KernelInput,
     outputs: Outputs,

@@ -317,7 +317,7 @@ def _choose_validator(session: Session, live: Sequence[Seller], order: Order) ->
 def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
     """Return the largest `fuel_limit` that one task can have now.
 
-    At this limit, one live server has room for the task and enough servers can audit it in time.
+    At this limit, one live server has capacity for the task and enough servers can audit it in time.
     """
 
     def compute_limit() -> Flow[int]:

@@ -26,8 +26,8 @@ from edgora.client.channels.sizing import PACK_S, Sizing, sizing_for
 from edgora.client.functions.calls import Outcome
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.sizing import Unit
-from edgora.client.maps.work import TaskFailed, Work
-from edgora.client.programs.ladder import Rung
+from edgora.client.maps.work import Computation, TaskFailed
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import NoResult
 from edgora.client.tasks.losses import is_lost
 from edgora.wire.errors import DepositShort, EdgoraError, OverBudget, Refused, TooLarge, Unavailable
@@ -69,7 +69,7 @@ class _Open:
 
     pack: Pack
     form: FreshRuns
-    rung: Rung
+    rung: AttemptLimits
     sizing: Sizing
     sent: deque[_Call] = field(default_factory=deque)
     calls: int = 0
@@ -83,7 +83,7 @@ class _Open:
 class Dispatcher:
     """Use it from one event loop."""
 
-    def __init__(self, client: ClientAccess, work: Work, budget: int | None, *, audits_all: bool) -> None:
+    def __init__(self, client: ClientAccess, work: Computation, budget: int | None, *, audits_all: bool) -> None:
         self.work, self.packs, self._audits_all = work, Packs(client, work.name, budget), audits_all
         self.checks = Checks(self.packs, self._fail)
         self.server: int | None = None

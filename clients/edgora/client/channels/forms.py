@@ -1,4 +1,4 @@
-"""What a channel sends for an item of a map's `Work`, and what it makes of the answer."""
+"""What a channel sends for an item of a map's `Computation`, and what it makes of the answer."""
 
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -9,8 +9,8 @@ from edgora.client.files import Uploaded
 from edgora.client.functions.calls import Batch, Outcome, stages_of
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.sizing import Unit
-from edgora.client.maps.work import Draft, Work
-from edgora.client.programs.ladder import Rung
+from edgora.client.maps.work import Computation, Draft
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
@@ -46,7 +46,7 @@ class _Uncertified(Delivery):
 class FreshRuns:
     """The calls of one pack, each of which is a run of its own."""
 
-    work: Work
+    work: Computation
     draft: Draft
     uploaded: Sequence[Uploaded] = ()
 
@@ -54,7 +54,7 @@ class FreshRuns:
         """Return the call that starts a resident program, or nothing."""
         return b""
 
-    def encode(self, unit: Unit, rung: Rung, unix_ms: int) -> bytes | None:  # noqa: ARG002 - the draft has the time
+    def encode(self, unit: Unit, rung: AttemptLimits, unix_ms: int) -> bytes | None:  # noqa: ARG002 - the draft has the time
         """Return None if the unit needs what this pack lacks."""
         draft = self.work.draft([unit], rung, "")
         if [file.fingerprint for file in draft.files] != [file.fingerprint for file in self.draft.files]:
@@ -82,7 +82,7 @@ class ResidentFunction(FreshRuns):
     def start(self) -> bytes:
         return self.draft.order(self.uploaded).plaintext
 
-    def encode(self, unit: Unit, rung: Rung, unix_ms: int) -> bytes | None:  # noqa: ARG002 - they are the pack's
+    def encode(self, unit: Unit, rung: AttemptLimits, unix_ms: int) -> bytes | None:  # noqa: ARG002 - they are the pack's
         function, arguments = unit.payload
         head = bytes((function.is_generator,)) + unix_ms.to_bytes(6)
         return head + arguments if unit.group == self.group and stages_of(arguments) <= self.stages else None
@@ -107,7 +107,7 @@ def piece_spans(output: bytes | bytearray, position: int) -> Iterator[tuple[int,
         yield start, position
 
 
-def form_of(work: Work, unit: Unit, rung: Rung) -> FreshRuns:
+def form_of(work: Computation, unit: Unit, rung: AttemptLimits) -> FreshRuns:
     """Return the form of a pack for this unit and those like it. This may block."""
     if isinstance(work, FunctionWork):
         batch = work.resident(unit)

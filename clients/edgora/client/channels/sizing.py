@@ -15,9 +15,9 @@ from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.channels.packs import Packs
 from edgora.client.files.transfer import in_thread
 from edgora.client.maps.sizing import Measured, Sizer, Timed, Unit
-from edgora.client.maps.work import Work
+from edgora.client.maps.work import Computation
 from edgora.client.network.steps import Entropy, Flow
-from edgora.client.programs.ladder import FIRST_SIGNED_MS, LEAST_SIGNED_MS, Ladder, Limit, Needs, Rung
+from edgora.client.programs.ladder import FIRST_SIGNED_MS, LEAST_SIGNED_MS, AttemptLimits, Ladder, Limit, Needs
 from edgora.client.programs.plans import affordable_fuel
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.codec import encode
@@ -41,32 +41,32 @@ FIRST_BYTES = 16 * 2**20
 _AT_LIMIT = frozenset((ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUTPUT))
 
 
-def _larger(one: Rung, other: Rung) -> Rung:
-    return Rung(*map(max, one, other))
+def _larger(one: AttemptLimits, other: AttemptLimits) -> AttemptLimits:
+    return AttemptLimits(*map(max, one, other))
 
 
 class Sizing:
     """For the units of one kind."""
 
-    def __init__(self, work: Work, packs: Packs, sizer: Sizer, top: Rung, *, audits_all: bool) -> None:
+    def __init__(self, work: Computation, packs: Packs, sizer: Sizer, top: AttemptLimits, *, audits_all: bool) -> None:
         self._work, self._packs, self._audits_all, self._sizer = work, packs, audits_all, sizer
         self._top = top._replace(output_bytes=min(top.output_bytes, MAX_PACK_BYTES))
-        self._least, self._bytes = Rung(0, 0, 0), FIRST_BYTES
+        self._least, self._bytes = AttemptLimits(0, 0, 0), FIRST_BYTES
         self.dearest_fuel = START_FUEL
         """Of the calls so far."""
 
-    def wanted(self, unit: Unit) -> Rung:
+    def wanted(self, unit: Unit) -> AttemptLimits:
         """Return the least limits of a pack in which the unit may come last."""
         fuel, pages, size = unit.limits or (0, 0, 0)
-        wanted = _larger(self._least, Rung(2 * (fuel + 2 * START_FUEL), pages, 3 * max(size, unit.size)))
-        return Rung(*map(min, wanted, self._top))
+        wanted = _larger(self._least, AttemptLimits(2 * (fuel + 2 * START_FUEL), pages, 3 * max(size, unit.size)))
+        return AttemptLimits(*map(min, wanted, self._top))
 
     def learn(self, pack: Pack, _open_s: float, /) -> bool:
         """Note a pack's latest answer, so long after its first call. Return whether its fuel calls for the next pack."""
         self.dearest_fuel = max(self.dearest_fuel, pack.transcript.answers[-1].fuel)
         return 3 * pack.transcript.fuel > pack.ticket.offer.fuel_limit
 
-    def _with_fuel(self, rung: Rung) -> Rung:
+    def _with_fuel(self, rung: AttemptLimits) -> AttemptLimits:
         return rung
 
     def has_fuel(self, _pack: Pack, _units: Iterable[Unit], /) -> bool:
@@ -81,7 +81,7 @@ class Sizing:
 
     def raise_limit(self, offer: Offer, met: Limit, answer: CallResult, log: RunLog) -> bool:
         """Return whether later packs get more of what a call has lacked."""
-        rung = Rung.of(offer)
+        rung = AttemptLimits.of(offer)
         needs = Needs(answer.fuel, log.memory_wanted, max(log.output_wanted, rung.output_bytes), log.cpu_ms)
         above = self._sizer.above(rung, met, needs)
         if above is None or (met == "output" and rung.output_bytes >= self._top.output_bytes):
@@ -89,7 +89,7 @@ class Sizing:
         self._least = _larger(self._least, above if met == "fuel" else above._replace(fuel=0))
         return True
 
-    async def order(self, unit: Unit, *, is_alone: bool) -> tuple[Pack, FreshRuns, Rung]:
+    async def order(self, unit: Unit, *, is_alone: bool) -> tuple[Pack, FreshRuns, AttemptLimits]:
         """Put a pack for such units on the ledger. Return also the limits that it would have with enough money.
 
         Beside another pack, it takes at most half of what is left. Raises EdgoraError.
@@ -97,10 +97,10 @@ class Sizing:
         packs, sellers = self._packs, await self._packs.sellers()
         fuel = median_low(min(CORE_MS * s.advert.speed // 1000, s.room // _SHARE_OF_SERVER) for s in sellers)
         wanted, first = self.wanted(unit), self._sizer.rung([unit])
-        roomy = Rung(
+        roomy = AttemptLimits(
             fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes
         )  # the next item may be a little larger
-        rung = Rung(*map(min, _larger(wanted, self._with_fuel(_larger(first, roomy))), self._top))
+        rung = AttemptLimits(*map(min, _larger(wanted, self._with_fuel(_larger(first, roomy))), self._top))
         left = None if packs.budget is None else packs.budget - packs.committed
         try:
             return *await self._order_within(unit, rung, left, is_alone=is_alone), rung
@@ -111,7 +111,9 @@ class Sizing:
             except OverBudget:
                 raise short from None
 
-    async def _order_within(self, unit: Unit, rung: Rung, wei: int | None, *, is_alone: bool) -> tuple[Pack, FreshRuns]:
+    async def _order_within(
+        self, unit: Unit, rung: AttemptLimits, wei: int | None, *, is_alone: bool
+    ) -> tuple[Pack, FreshRuns]:
         packs, run = self._packs, self._packs.client.run
         form: FreshRuns = await run(in_thread(partial(form_of, self._work, unit, rung)))
         quote, form.uploaded = await packs.quote(self._as_pack(form.draft.order(None), rung), form.draft.files)
@@ -135,7 +137,7 @@ class Sizing:
         order = replace(self._as_pack(form.draft.order(form.uploaded), rung), plaintext=encode(given))
         return await packs.submit(PackTerms(order, form.draft.files, given, signer), quote), form
 
-    def _as_pack(self, order: Order, rung: Rung) -> Order:
+    def _as_pack(self, order: Order, rung: AttemptLimits) -> Order:
         for name, is_set in (("verify", order.verify), ("deadline", order.patience_ms), ("lock", order.lock)):
             if is_set:
                 raise Refused(f"a channel cannot keep to {name}=", field=name, fix=_INSTEAD[name])
@@ -170,7 +172,7 @@ class _TimedSizing(Sizing):
             self._least = self._least._replace(fuel=0)  # the call that needed it has had its turn
         return is_worn
 
-    def _with_fuel(self, rung: Rung) -> Rung:
+    def _with_fuel(self, rung: AttemptLimits) -> AttemptLimits:
         return rung._replace(fuel=self._fuel)
 
 
@@ -182,7 +184,7 @@ class StatedLimits(Measured):
         self.seat_fuel = OPEN_MS * ladder.speed // 1000
         """A pack with more takes one of the few places that a server has for long runs."""
 
-    def rung(self, units: Sequence[Unit]) -> Rung:
+    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         fuel, pages, size = units[0].limits or (0, 0, 0)
         return self._ladder.first(Needs(fuel, pages * PAGE, size, 0), same_input=True)._replace(fuel=fuel)
 
@@ -193,7 +195,7 @@ class _StatedSizing(Sizing):
     _sizer: StatedLimits
     _latest_fuel = 0
 
-    def wanted(self, unit: Unit) -> Rung:
+    def wanted(self, unit: Unit) -> AttemptLimits:
         self._latest_fuel = _stated_fuel(unit)
         return super().wanted(unit)._replace(fuel=min(max(self._latest_fuel, self._least.fuel), self._top.fuel))
 
@@ -215,7 +217,7 @@ def _stated_fuel(unit: Unit) -> int:
     return START_FUEL + (unit.limits.fuel if unit.limits else 0)
 
 
-def sizing_for(work: Work, unit: Unit, packs: Packs, *, audits_all: bool) -> Sizing:
+def sizing_for(work: Computation, unit: Unit, packs: Packs, *, audits_all: bool) -> Sizing:
     """`work` must be open. Raises Refused."""
     sizer = (unit.new_sizer or work.new_sizer)()
     if isinstance(sizer, Timed) and audits_all:

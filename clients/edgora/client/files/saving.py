@@ -25,7 +25,9 @@ def save_files(folder: str | os.PathLike[str], files: Mapping[str, bytes]) -> li
             _replace(target, content)
     except OSError as error:
         detail = f"{str(error.filename or root)!r} cannot be written: {error.strerror}"
-        raise Refused(detail, field="out_dir", fix="name a folder that you can write to, with enough room") from None
+        raise Refused(
+            detail, field="out_dir", fix="name a folder that you can write to, with enough disk space"
+        ) from None
     return targets
 
 

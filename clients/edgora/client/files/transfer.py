@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TypeVar
 
-from edgora.client.network.steps import Flow, Now, Tell, Work
+from edgora.client.network.steps import Flow, InThread, Now, Tell
 
 __all__ = ["CHUNK_TIMEOUT_MS", "Meter", "Window", "in_thread", "shown_bytes"]
 
@@ -16,7 +16,7 @@ _TELL_EVERY_MS = 250
 
 
 def in_thread(call: Callable[[], T]) -> Flow[T]:
-    result: T = yield Work(call)
+    result: T = yield InThread(call)
     return result
 
 

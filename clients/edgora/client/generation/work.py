@@ -11,7 +11,7 @@ from edgora.client.channels.sizing import StatedLimits
 from edgora.client.maps.sizing import Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
 from edgora.client.network.steps import Flow
-from edgora.client.programs.ladder import Rung
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.program import AnyPath, Program
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
@@ -125,10 +125,10 @@ class GenerationWork(ProgramWork):
                     fix="lower max_tokens" + ", or allow more seconds" * bool(self._program.run_ms),
                 )
         pages = ceil_div(tariff.memory_bytes(read + most), PAGE)
-        limits = Rung(tariff.fuel(read, most), pages, (MOST_BYTES_PER_TOKEN + FRAME_HEAD) * most)
+        limits = AttemptLimits(tariff.fuel(read, most), pages, (MOST_BYTES_PER_TOKEN + FRAME_HEAD) * most)
         yield Unit(Place(index), item, size, b"", None, limits=limits)
 
-    def draft(self, units: Sequence[Unit], rung: Rung, _run: str) -> Draft:
+    def draft(self, units: Sequence[Unit], rung: AttemptLimits, _run: str) -> Draft:
         plaintext = encode(units[0].payload.call)
         return Draft(lambda uploaded: replace(self.order(self._program, rung, uploaded), plaintext=plaintext))
 

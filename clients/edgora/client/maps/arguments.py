@@ -15,7 +15,7 @@ from edgora.client.maps.driver import Driver, Settings
 from edgora.client.maps.kernels import KernelWork
 from edgora.client.maps.modules import ModuleWork
 from edgora.client.maps.progress import MapProgress, has_screen
-from edgora.client.maps.work import ProgramWork, Work
+from edgora.client.maps.work import Computation, ProgramWork
 from edgora.client.programs.program import Program
 from edgora.client.tasks.journal import Journal, MemoryJournal
 from edgora.kernels import names
@@ -139,7 +139,7 @@ def _of_a_task(limits: Limits) -> Limits:
     return replace(limits, max_cost=None)
 
 
-def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channel: bool = False) -> Work:
+def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channel: bool = False) -> Computation:
     if callable(what):
         kwargs = options.pop("kwargs", None)
         with_kwargs = partial(what, **kwargs) if kwargs else what
@@ -148,7 +148,7 @@ def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channe
         refuse_unknown(options, "a function", fix="its own keywords go into kwargs={...}")
         return FunctionWork(function, _of_a_task(limits).keywords(options))
     if isinstance(what, ProgramWork):
-        return cast("Work", what)
+        return cast("Computation", what)
     if isinstance(what, Program | KernelWork):
         for name in sorted(options):
             raise Refused(f"{name}= is not an option for a Program", field=name, fix="give it to the Program")

@@ -15,10 +15,10 @@ from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x, newest_epoch
 from edgora.client.maps.memory import ResultFolder, units_field
 from edgora.client.maps.schedule import Attempt, Ending, Seen
-from edgora.client.maps.work import Draft, TaskFailed, Work
+from edgora.client.maps.work import Computation, Draft, TaskFailed
 from edgora.client.network.nodes import demote_node, get, learn_epochs
 from edgora.client.network.steps import Flow, Http, Now, ReadJournal, Reply, Tell, UnixTime, WriteJournal
-from edgora.client.programs.ladder import Rung
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.results import ProgramFailed, needs_of, result_of
 from edgora.client.tasks.delivery import Delivery, NoResult, await_delivery, longest_wait_ms, most_cost
@@ -57,7 +57,7 @@ class Accepted(NamedTuple):
     attempt: Attempt
     now_ms: int
     reserve: int
-    rung: Rung
+    rung: AttemptLimits
 
 
 class ShortOfMoney(NamedTuple):
@@ -87,7 +87,7 @@ class Attempts:
     """What the attempts of one map share. Their flows run side by side."""
 
     session: Session
-    work: Work
+    work: Computation
     map_id: str
     remark: Mapping[str, str]
     patience_ms: int | None
@@ -183,7 +183,9 @@ class Attempts:
                 return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
         self.signed[attempt] = ticket.task
-        self.report(Accepted(attempt, (yield Now()), ticket.offer.max_cost + quote.settling, Rung.of(ticket.offer)))
+        self.report(
+            Accepted(attempt, (yield Now()), ticket.offer.max_cost + quote.settling, AttemptLimits.of(ticket.offer))
+        )
         yield Tell("task", hex0x(ticket.task))
         return (yield from self._await(attempt, ticket, quote.settling))
 

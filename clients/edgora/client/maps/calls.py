@@ -10,7 +10,7 @@ from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
 from edgora.client.network.steps import Flow
 from edgora.client.programs.environments import Wanted
-from edgora.client.programs.ladder import Rung
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, result_of
 from edgora.client.tasks.delivery import Delivery
@@ -52,7 +52,7 @@ class CallWork:
     def planned_for(self, unit: Unit) -> ProgramWork:
         return self._plans[unit.payload.function.wanted(unit.payload.arguments)][0]
 
-    def top_for(self, unit: Unit, /) -> Rung:
+    def top_for(self, unit: Unit, /) -> AttemptLimits:
         return self.planned_for(unit).top_for(unit)
 
     def _plan_for(self, function: Function, items: Sequence[bytes]) -> Flow[None]:
@@ -80,7 +80,7 @@ class CallWork:
     def units(self, index: int, item: Any) -> Iterator[Unit]:
         yield self._unit(index, item)
 
-    def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
+    def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         function, work = units[0].payload.function, self.planned_for(units[0])
         program = function.batch(
             [unit.payload.arguments for unit in units],

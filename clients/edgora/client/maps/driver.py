@@ -23,7 +23,7 @@ from edgora.client.maps.proof import ProofWriter
 from edgora.client.maps.resuming import with_outgrown, without_old_costs
 from edgora.client.maps.schedule import Schedule
 from edgora.client.maps.sizing import Place, Unit
-from edgora.client.maps.work import Work
+from edgora.client.maps.work import Computation
 from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, WriteJournal
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.units import ceil_div
@@ -112,7 +112,7 @@ class Settings:
 
 
 class Driver:
-    def __init__(self, session: Session, work: Work, settings: Settings, journal: Path | None) -> None:
+    def __init__(self, session: Session, work: Computation, settings: Settings, journal: Path | None) -> None:
         self._session, self._work, self._settings, self._journal = session, work, settings, journal
         self.progress = MapProgress(total=settings.total)
         self._items = deque[Any]()

@@ -20,7 +20,7 @@ from edgora.client.keys.trust import Trust
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, unpacked_results
 from edgora.client.network.steps import Flow
-from edgora.client.programs.ladder import Rung
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.results import ProgramFailed, Result
 from edgora.client.proofs import ProofDocument, document_of
 from edgora.client.tasks.delivery import Delivery
@@ -45,7 +45,7 @@ _MAX_PICTURE_BYTES = 2**30
 
 
 def largest_file(kernel: str) -> int:
-    """Numbers as indented JSON take many times the room that they have in a kernel's input."""
+    """Numbers as indented JSON take many times the space that they have in a kernel's input."""
     return _MAX_PICTURE_BYTES if kernel in _PICTURE_KERNELS else 16 * MAX_INPUT
 
 
@@ -209,9 +209,9 @@ class KernelWork:
         self._may_pack &= any(seller.terms.engine(WASI) for seller in sellers)
         self._trust, _ = session.known()
 
-    def top_for(self, _unit: Unit, /) -> Rung:
+    def top_for(self, _unit: Unit, /) -> AttemptLimits:
         pages = MAX_PAGES if self._memory is None else ceil_div(self._memory, PAGE)
-        return Rung(self._fuel_limit or self._most_fuel, pages, MAX_PACK_BYTES)
+        return AttemptLimits(self._fuel_limit or self._most_fuel, pages, MAX_PACK_BYTES)
 
     def new_sizer(self) -> Sizer:
         return Declared(min(self._speed, self._most_fuel))
@@ -247,10 +247,10 @@ class KernelWork:
                 len(order.plaintext),
                 sha256(order.plaintext).digest(),
                 "" if self._may_pack and tile is None else None,
-                limits=Rung(order.fuel_limit, order.memory_pages, order.output_octets),
+                limits=AttemptLimits(order.fuel_limit, order.memory_pages, order.output_octets),
             )
 
-    def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
+    def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         calls: list[KernelCall] = [unit.payload for unit in units]
         order, tile = calls[0]
         if tile is not None:  # by this, `edgora tasks fetch` finds the other tiles

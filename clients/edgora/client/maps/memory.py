@@ -28,7 +28,7 @@ from edgora.client.keys.claims import Claims
 from edgora.client.keys.trust import salted_digest
 from edgora.client.maps.schedule import Recalled
 from edgora.client.maps.sizing import Unit
-from edgora.client.programs.ladder import Rung
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.records import Entries, Indexed, Record, all_with, open_maps
 from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, results_folder
@@ -92,7 +92,7 @@ def _recall(map_id: str, own: Mapping[bytes, Record]) -> Interrupted:
         is_free = (at == 0 or spans[at - 1][1] <= start) and (at == len(spans) or spans[at][0] >= start + count)
         if count and (is_free or is_copy):
             spans.insert(at, span)
-            rung = Rung.of(offer)
+            rung = AttemptLimits.of(offer)
             recalled.append(Recalled(start, start + count, rung, reserve, task))
         else:
             cost, most = cost + int(fields.get("cost", 0)), most + reserve
@@ -116,7 +116,7 @@ class ResultFolder:
                 file.write(delivery.output)
         except OSError as error:
             detail = f"a result cannot be kept in {self._folder}: {error.strerror}"
-            raise Refused(detail, field="journal", fix="make room on its disk, and run the same again") from None
+            raise Refused(detail, field="journal", fix="free some space on its disk, and run the same again") from None
 
     def read(self, ticket: Ticket) -> Delivery | None:
         """Return None for a result that is missing, or that a crash has left incomplete."""

@@ -12,7 +12,7 @@ from edgora.client.files import Uploaded
 from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, unpacked_results
 from edgora.client.network.steps import Flow
-from edgora.client.programs.ladder import Rung
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result
 from edgora.client.tasks.delivery import Delivery
@@ -44,7 +44,7 @@ class ModuleWork(ProgramWork):
         may_share = self.plan.seconds is not None and program.files == self._program.files
         yield Unit(Place(index), program, len(plaintext), digest, "" if may_share else None)
 
-    def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
+    def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         programs: list[Program] = [unit.payload for unit in units]
 
         def order(uploaded: Sequence[Uploaded] | None) -> Order:

@@ -11,7 +11,7 @@ from edgora.client.account.session import Session
 from edgora.client.maps.sizing import Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork
 from edgora.client.network.steps import Flow
-from edgora.client.programs.ladder import Limit, Needs, Rung
+from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result, result_of
@@ -43,7 +43,7 @@ class PlannedWork(ProgramWork):
     def units(self, index: int, item: Any) -> Iterator[Unit]:
         yield Unit(Place(index), self.program, 0, b"", group=None)
 
-    def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
+    def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         program = self.program
         remark = {"run": run, "name": program.name, "module": program.lineage, "job": self._job}
         if self.plan.seconds is None:  # before version 3 of the rules, all input is in the order
@@ -74,7 +74,7 @@ class _Planned:
     def count(self, unit: Unit, *, is_plenty: bool) -> int:
         return 1
 
-    def rung(self, units: Sequence[Unit]) -> Rung:
+    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         return self._plan.first
 
     def least_fuel(self, unit: Unit) -> int:
@@ -83,5 +83,5 @@ class _Planned:
     def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
         self._least_fuel = needs.fuel + 1  # with less, it would get no further
 
-    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+    def above(self, rung: AttemptLimits, met: Limit, needs: Needs) -> AttemptLimits | None:
         return self._plan.ladder.above(rung, met, needs)

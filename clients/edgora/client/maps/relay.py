@@ -9,7 +9,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, NamedTuple
 
-from edgora.client.network.steps import Done, Flow, OpenLock, ReadJournal, Step, Tell, Work, WriteJournal
+from edgora.client.network.steps import Done, Flow, InThread, OpenLock, ReadJournal, Step, Tell, WriteJournal
 
 __all__ = ["Relay"]
 
@@ -55,7 +55,7 @@ class Relay:
                 while True:
                     step = flow.send(answer)
                     is_users = isinstance(step, Tell | Done | OpenLock | ReadJournal | WriteJournal)
-                    answer = yield Work(partial(self._ask, _Request(step, answers))) if is_users else step
+                    answer = yield InThread(partial(self._ask, _Request(step, answers))) if is_users else step
         except StopIteration as end:
             return end.value
         finally:

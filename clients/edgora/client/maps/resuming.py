@@ -7,7 +7,7 @@ from edgora.client.maps.memory import Interrupted, units_field
 from edgora.client.maps.schedule import Recalled
 from edgora.client.maps.sizing import Unit
 from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
-from edgora.client.programs.ladder import Rung
+from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.records import all_with, newest_with
 from edgora.client.tasks.ticket import ticket_of
 
@@ -26,7 +26,7 @@ def with_outgrown(earlier: Interrupted) -> Interrupted:
         before = bisect_right(spans, start, key=lambda span: span.start)
         if not before or spans[before - 1].end <= start:
             fields = entries[task] = {**entries[task], "units": entries[task]["raised"]}
-            rung = Rung.of(ticket_of(task, fields).offer)
+            rung = AttemptLimits.of(ticket_of(task, fields).offer)
             outgrown.append(Recalled(start, start + 1, rung, int(fields["most"]), task))
             cost, most = cost - int(fields["cost"]), most - int(fields["most"])
     return Interrupted(earlier.id, [*spans, *outgrown], entries, cost, most)

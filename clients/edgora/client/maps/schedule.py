@@ -16,7 +16,7 @@ from statistics import median_low
 from typing import Any, Literal, NamedTuple
 
 from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Unit
-from edgora.client.programs.ladder import Limit, Needs, Rung
+from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
 from edgora.client.tasks.losses import REPEATS
 
 __all__ = ["Action", "Attempt", "Ending", "Recalled", "Schedule", "Seen"]
@@ -46,7 +46,7 @@ class Recalled(NamedTuple):
 
     start: int
     end: int
-    rung: Rung
+    rung: AttemptLimits
     reserve: int
     task: bytes
 
@@ -55,7 +55,7 @@ class Recalled(NamedTuple):
 class _Span:
     start: int
     end: int
-    rung: Rung | None = None
+    rung: AttemptLimits | None = None
     """With limits, the span is one pack. Without, it is cut when its turn comes."""
     least_fuel: int = 0
     is_raised: bool = False
@@ -73,7 +73,7 @@ class Attempt:
 
     span: _Span
     units: Sequence[Unit]
-    rung: Rung
+    rung: AttemptLimits
     allowance: int | None = None
     """The most that the task may reserve."""
     least_fuel: int | None = None
@@ -254,7 +254,7 @@ class Schedule:
         due += [] if self._probe_until_ms is None else [self._probe_until_ms]
         return max(0, min(due) - now_ms) if due else None
 
-    def accepted(self, attempt: Attempt, now_ms: int, reserve: int, rung: Rung) -> None:
+    def accepted(self, attempt: Attempt, now_ms: int, reserve: int, rung: AttemptLimits) -> None:
         """The attempt's task is on the ledger, with these limits."""
         self.committed += reserve - attempt.reserve
         attempt.reserve, attempt.rung = reserve, rung

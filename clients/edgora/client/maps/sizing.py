@@ -7,7 +7,7 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from edgora.client.network.steps import Flow
-from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
+from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
 from edgora.wire.tasks.packs import MAX_RUNS, START_FUEL
 
 __all__ = ["PACK_BYTES", "PACK_MS", "Declared", "Measured", "Place", "Sizer", "Timed", "Unit"]
@@ -55,7 +55,7 @@ class Unit(NamedTuple):
     """Only units of one group share a task. With None, it has a task to itself."""
     kind: str = ""
     """Units of one kind are expected to cost alike."""
-    limits: Rung | None = None
+    limits: AttemptLimits | None = None
     """What it needs at most, if that is known beforehand."""
     new_sizer: "Callable[[], Sizer] | None" = None
     """For its kind, if that is not its work's own."""
@@ -71,7 +71,7 @@ class Sizer(Protocol):
     def count(self, unit: Unit, *, is_plenty: bool) -> int:
         """Return how many units like this one a task should have. `is_plenty`: more wait than servers could take."""
 
-    def rung(self, units: Sequence[Unit]) -> Rung:
+    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         """Return the limits of a task with these units."""
 
     def least_fuel(self, unit: Unit) -> int:
@@ -80,7 +80,7 @@ class Sizer(Protocol):
     def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
         """Record what a task needed for so many units; if it was cut short by a limit, they need more."""
 
-    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+    def above(self, rung: AttemptLimits, met: Limit, needs: Needs) -> AttemptLimits | None:
         """Return the limits to try after one was met, or None if there are no higher ones."""
 
 
@@ -130,7 +130,7 @@ class Measured:
         by_output = min(_PACK_OUTPUT, self._ladder.top.output_bytes // _MARGIN) // self._output_per_unit()
         return max(1, min(by_fuel, by_output, _GROWTH * self._largest, MAX_RUNS))
 
-    def rung(self, units: Sequence[Unit]) -> Rung:
+    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         self._tasks += 1
         guessed_ms = _FIRST_MS if self.is_probing else _UNMEASURED_MS
         if self._ladder.time_left is not None:  # a task that fills its deadline expires unless a server is free at once
@@ -146,7 +146,7 @@ class Measured:
     def least_fuel(self, unit: Unit) -> int:
         return self._cheapest or 1
 
-    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+    def above(self, rung: AttemptLimits, met: Limit, needs: Needs) -> AttemptLimits | None:
         return self._ladder.above(rung, met, needs)
 
     def _fuel_of(self, ms: int) -> int:
@@ -174,7 +174,7 @@ class Measured:
 class Timed(Measured):
     """For an environment. A task pays for all of its time, so the ladder's margin is the only one."""
 
-    def rung(self, units: Sequence[Unit]) -> Rung:
+    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         self._tasks += 1
         if not self._recent:
             return self._ladder.first()
@@ -197,11 +197,11 @@ class Declared:
         by_output = _PACK_OUTPUT // (unit.limits.output_bytes + _FRAME_BYTES)
         return max(1, min(self._pack_fuel // self.least_fuel(unit), by_output, MAX_RUNS))
 
-    def rung(self, units: Sequence[Unit]) -> Rung:
-        limits = [unit.limits or Rung(1, 0, 0) for unit in units]
+    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
+        limits = [unit.limits or AttemptLimits(1, 0, 0) for unit in units]
         if len(limits) == 1:
             return limits[0]
-        return Rung(
+        return AttemptLimits(
             sum(map(self.least_fuel, units)),
             max(limit.memory_pages for limit in limits),
             sum(limit.output_bytes + _FRAME_BYTES for limit in limits),
@@ -214,5 +214,5 @@ class Declared:
     def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
         pass
 
-    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+    def above(self, rung: AttemptLimits, met: Limit, needs: Needs) -> AttemptLimits | None:
         return None

@@ -10,7 +10,7 @@ from edgora.client.files import LocalFile, Uploaded
 from edgora.client.maps.sizing import Measured, Sizer, Timed, Unit
 from edgora.client.network.steps import Flow
 from edgora.client.programs.fixes import at_limit
-from edgora.client.programs.ladder import Limit, Rung
+from edgora.client.programs.ladder import AttemptLimits, Limit
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result, limit_met, result_of
@@ -22,7 +22,7 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import PackOutput
 from edgora.wire.units import Wei
 
-__all__ = ["Draft", "Form", "ProgramWork", "TaskFailed", "Work", "unpacked_results"]
+__all__ = ["Computation", "Draft", "Form", "ProgramWork", "TaskFailed", "unpacked_results"]
 
 Form = Literal["function", "module", "kernel", "model", "channel"]
 
@@ -46,7 +46,7 @@ class TaskFailed(Exception):
         self.error, self.met = error, met
 
 
-class Work(Protocol):
+class Computation(Protocol):
     name: str
     form: Form
     fingerprint: str
@@ -58,7 +58,7 @@ class Work(Protocol):
     def open(self, session: Session, first: Any, /) -> Flow[None]:
         """Learn what the servers allow, given the first item. Raises Refused if none would take this work."""
 
-    def top_for(self, unit: Unit, /) -> Rung:
+    def top_for(self, unit: Unit, /) -> AttemptLimits:
         """Return what no task of such units exceeds, once it is open."""
 
     def new_sizer(self) -> Sizer: ...
@@ -66,7 +66,7 @@ class Work(Protocol):
     def units(self, index: int, item: Any) -> Iterator[Unit]:
         """An exception before the first unit is the item's outcome."""
 
-    def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
+    def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         """`run` is the id of the map."""
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Any]:
@@ -82,7 +82,7 @@ class ProgramWork:
     plan: Plan
     surcharge = 0
 
-    def top_for(self, _unit: Unit, /) -> Rung:
+    def top_for(self, _unit: Unit, /) -> AttemptLimits:
         return self.plan.ladder.top
 
     def make_plan(self, session: Session, program: Program) -> Flow[None]:
@@ -93,7 +93,7 @@ class ProgramWork:
             return Measured(replace(self.plan.ladder, fixed=frozenset(("fuel", "memory", "output"))))
         return (Timed if self.plan.environment else Measured)(self.plan.ladder, self.surcharge)
 
-    def order(self, program: Program, rung: Rung, uploaded: Sequence[Uploaded] | None) -> Order:
+    def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None) -> Order:
         """The price is left open, because it follows each task's input and the servers that are free."""
         return replace(self.plan.order(program, rung, uploaded), price=program.price)
 

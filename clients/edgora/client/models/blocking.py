@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from edgora.client.maps.blocking import Map
-from edgora.client.maps.work import Work
+from edgora.client.maps.work import Computation
 from edgora.client.methods import to_its_end
 from edgora.client.models.calls import Caller
 from edgora.client.models.graphs import TensorInfo
@@ -41,7 +41,7 @@ class ModelBase:
         """Whether its files were saved anew since it was opened. Open it again to run the new ones."""
         return self._caller.has_changed()
 
-    def channel_work(self, options: Mapping[str, Any]) -> tuple[Work, int | str | None]:
+    def channel_work(self, options: Mapping[str, Any]) -> tuple[Computation, int | str | None]:
         for name in sorted(options.keys() - {"outputs"}):
             raise Refused(
                 f"{name}= is not an option of a model's channel", field=name, fix="give limits to `edge.model`"

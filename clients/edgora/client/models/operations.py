@@ -12,7 +12,7 @@ from edgora.client.limits import Limits
 from edgora.client.maps.progress import MapProgress
 from edgora.client.models.calls import Caller
 from edgora.client.models.cards import Purpose
-from edgora.client.models.ready import Ready, Shelf, Vectors, check_threshold, check_top
+from edgora.client.models.ready import Ready, ReadyModels, Vectors, check_threshold, check_top
 from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo
 from edgora.client.models.work import Batching, ModelWork
 from edgora.client.network.steps import Flow
@@ -129,7 +129,7 @@ class Models(Generic[MapT]):
                     f"{name}= has no effect beside channel=", field=name, fix="give it to the channel's model"
                 )
         options = self._edge.limits.keywords(options)
-        return await self._read(partial(Shelf(self._edge.ready_models).get, task, source, options))
+        return await self._read(partial(ReadyModels(self._edge.ready_models).get, task, source, options))
 
     async def _read(self, read: Callable[[], T]) -> T:
         return await self._edge.perform(in_thread(read))

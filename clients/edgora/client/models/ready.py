@@ -22,7 +22,7 @@ from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.units import Wei
 
-__all__ = ["Batches", "Ready", "Shelf", "Vectors", "check_threshold", "check_top", "open_photo"]
+__all__ = ["Batches", "Ready", "ReadyModels", "Vectors", "check_threshold", "check_top", "open_photo"]
 
 _OUTPUTS = {"classify": {"scores"}, "detect": {"scores", "labels", "boxes"}, "embed": {"vectors"}}
 _BATCH_TOKENS = 2048
@@ -196,7 +196,7 @@ class Batches:
         return vectors
 
 
-class Shelf:
+class ReadyModels:
     """A client's ready models, so that each is read once."""
 
     def __init__(self, kept: dict[str, Ready]) -> None:

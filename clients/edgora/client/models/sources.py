@@ -213,7 +213,7 @@ def _new_folder(folder: Path) -> Iterator[Path]:
                     shutil.rmtree(folder)  # somebody has deleted a part of it
                     new.rename(folder)
     except OSError as error:
-        fix = "make room, or name another folder in EDGORA_MODEL_CACHE"
+        fix = "free some disk space, or name another folder in EDGORA_MODEL_CACHE"
         raise Unavailable(
             f"{error.filename or folder.parent}: {error.strerror or error}", field="model", fix=fix
         ) from None

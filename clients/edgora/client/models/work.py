@@ -17,7 +17,7 @@ from edgora.client.models.arrays import Arrays, checked, pack
 from edgora.client.models.calls import Caller, ModelProgram
 from edgora.client.models.results import Outputs
 from edgora.client.network.steps import Flow
-from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
+from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
 from edgora.client.programs.results import ProgramFailed
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
@@ -89,7 +89,7 @@ class ModelWork(ProgramWork):
             raise Refused(detail, field="deadline", fix="set a later one")
         yield Unit(Place(index), arrays, len(packed), sha256(packed).digest(), group, limits=limits)
 
-    def draft(self, units: Sequence[Unit], rung: Rung, run: str) -> Draft:
+    def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         items: list[Arrays] = [unit.payload for unit in units]
         if self._joins and len(items) > 1:
             items = [{name: np.concatenate([item[name] for item in items]) for name in items[0]}]
@@ -158,11 +158,11 @@ class _Tried(Measured):
         super().__init__(ladder)
         self._model_bytes = model_bytes
 
-    def rung(self, units: Sequence[Unit]) -> Rung:
+    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         rung, top = super().rung(units), self._ladder.top
         fuel = rung.fuel if self._recent else max(rung.fuel, self._ladder.first().fuel)
         pages = max(rung.memory_pages, model_pages(self._model_bytes, sum(unit.size for unit in units)))
-        return Rung(fuel, min(pages, top.memory_pages), rung.output_bytes)
+        return AttemptLimits(fuel, min(pages, top.memory_pages), rung.output_bytes)
 
 
 class _Priced:
@@ -186,7 +186,7 @@ class _Priced:
         )
         return max(1, min(1 + min(further), MAX_RUNS))
 
-    def rung(self, units: Sequence[Unit]) -> Rung:
+    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         needs = self._needs(units)
         output = self._program.output_limit(needs.output_bytes, self._output_bytes * len(units))
         return self._ladder.first(needs._replace(output_bytes=output), same_input=True)
@@ -197,7 +197,7 @@ class _Priced:
     def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:  # noqa: ARG002 - of the protocol
         self._output_bytes = max(self._output_bytes, needs.output_bytes // count)
 
-    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+    def above(self, rung: AttemptLimits, met: Limit, needs: Needs) -> AttemptLimits | None:
         return self._ladder.above(rung, met, needs)
 
     def _needs(self, units: Sequence[Unit]) -> Needs:

@@ -18,6 +18,7 @@ __all__ = [
     "Entropy",
     "Flow",
     "Http",
+    "InThread",
     "NextEvent",
     "Now",
     "OpenLock",
@@ -31,7 +32,6 @@ __all__ = [
     "Together",
     "UnixTime",
     "Unreachable",
-    "Work",
     "WriteJournal",
 ]
 
@@ -141,7 +141,7 @@ class OpenLock(NamedTuple):
     """When the lock ends, in Unix seconds."""
 
 
-class Work(NamedTuple):
+class InThread(NamedTuple):
     """Do something that blocks, such as reading or sealing a chunk, off the event loop. Answer: what `call` returns.
 
     An exception ends the flow, and reaches the client's caller.
@@ -151,7 +151,7 @@ class Work(NamedTuple):
 
 
 class Together(NamedTuple):
-    """Run several flows at once. Answer: the list of their results. An exception in one ends the flow, as for `Work`.
+    """Run several flows at once. Answer: the list of their results. An exception in one ends the flow, as for `InThread`.
 
     The blocking client runs them in threads, which take turns between steps.
     """
@@ -194,7 +194,7 @@ Step = (
     | AcquireMutex
     | ReleaseMutex
     | OpenLock
-    | Work
+    | InThread
     | Together
     | Tell
     | Done

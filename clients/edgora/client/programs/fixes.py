@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from edgora.client.amounts import format_bytes, format_money, format_ms
-from edgora.client.programs.ladder import Limit, Rung
+from edgora.client.programs.ladder import AttemptLimits, Limit
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result, limit_met
@@ -44,7 +44,7 @@ def out_of_money(result: Result, refusal: Exception, total: int, program: Progra
     return replace(result, fix=fix, over_budget=total == program.max_cost)
 
 
-def raised_limit(last: Result, rung: Rung, agreed: Plan) -> str:
+def raised_limit(last: Result, rung: AttemptLimits, agreed: Plan) -> str:
     """Name the limit that an attempt has more of than the last one."""
     if limit_met(last.delivery) == "memory":
         return f"{format_bytes(PAGE * rung.memory_pages)} of memory"

@@ -18,10 +18,10 @@ __all__ = [
     "FIRST_SIGNED_MS",
     "LEAST_SIGNED_MS",
     "LONG_OUTPUT",
+    "AttemptLimits",
     "Ladder",
     "Limit",
     "Needs",
-    "Rung",
     "TimeLeft",
     "TimedLadder",
 ]
@@ -56,7 +56,7 @@ _INPUT_BYTES_PER_MS, _INPUT_COPIES = 100_000, 8
 Limit = Literal["fuel", "memory", "output"]
 
 
-class Rung(NamedTuple):
+class AttemptLimits(NamedTuple):
     """The limits of one attempt."""
 
     fuel: int
@@ -64,7 +64,7 @@ class Rung(NamedTuple):
     output_bytes: int
 
     @classmethod
-    def of(cls, offer: Offer) -> "Rung":
+    def of(cls, offer: Offer) -> "AttemptLimits":
         return cls(offer.fuel_limit, offer.memory_pages, offer.output_octets)
 
 
@@ -102,7 +102,7 @@ class TimeLeft(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ladder:
-    top: Rung
+    top: AttemptLimits
     """What no attempt exceeds: the user's limits, or else the servers'."""
     speed: int
     """A server's fuel per second on ordinary code."""
@@ -136,12 +136,12 @@ class Ladder:
         time_left = TimeLeft(ms, uplink, 0 if is_paced else run_ms)
         return replace(self, top=self.top._replace(fuel=fuel), time_left=time_left, ends_at_deadline=is_cut), run_ms
 
-    def first(self, known: Needs | None = None, *, same_input: bool = False) -> Rung:
+    def first(self, known: Needs | None = None, *, same_input: bool = False) -> AttemptLimits:
         """Return the first attempt, given what the module needed last time."""
         output = max(_SHORT_OUTPUT, known.output_bytes if known is not None and same_input else 0)
         return self._in_time(self._first(known, same_input=same_input), self._least_fuel, output)
 
-    def _first(self, known: Needs | None, *, same_input: bool) -> Rung:
+    def _first(self, known: Needs | None, *, same_input: bool) -> AttemptLimits:
         short_fuel, fuel = self._fuel_of(_SHORT_MS), self._least_fuel
         if known is None:
             return self._rung(fuel)
@@ -154,7 +154,7 @@ class Ladder:
             )
         return self._rung(max(fuel, _LEAST_STEP * needed), 2 * known.memory_bytes, 2 * known.output_bytes)
 
-    def above(self, rung: Rung, met: Limit, needs: Needs) -> Rung | None:
+    def above(self, rung: AttemptLimits, met: Limit, needs: Needs) -> AttemptLimits | None:
         """Return the attempt that follows one which met a limit, or None if that limit is at its top."""
         fuel, memory, output = rung.fuel, rung.memory_pages * PAGE, rung.output_bytes
         if needs.memory_bytes > memory or met == "memory":  # a program that lacks memory may also spin until it ends
@@ -175,7 +175,7 @@ class Ladder:
             return None
         return None if met == "fuel" and above.fuel <= rung.fuel else above
 
-    def fuel_steps(self, first: Rung) -> list[int]:
+    def fuel_steps(self, first: AttemptLimits) -> list[int]:
         """Return the fuel of each attempt of a program that never ends."""
         steps = [first.fuel]
         while steps[-1] < self.top.fuel:
@@ -190,7 +190,7 @@ class Ladder:
     def _least_fuel(self) -> int:
         return self._fuel_of(_SHORT_MS) + self.start_fuel + _FUEL_PER_INPUT_BYTE * self.input_bytes
 
-    def _in_time(self, rung: Rung, least_fuel: int, least_output: int) -> Rung:
+    def _in_time(self, rung: AttemptLimits, least_fuel: int, least_output: int) -> AttemptLimits:
         """Cut an attempt's output and then its fuel to the deadline, but not below what it is known to need."""
         if self.time_left is None:
             return rung
@@ -200,7 +200,7 @@ class Ladder:
             output = min(output, max(least_output, (ms - running_ms) * uplink // 1000))
         if "fuel" not in self.fixed and running_ms > (rest_ms := ms - transfer_ms(output, uplink)):
             fuel = min(fuel, max(least_fuel, self._fuel_of(rest_ms)))
-        return Rung(fuel, pages, output)
+        return AttemptLimits(fuel, pages, output)
 
     def _fuel_of(self, ms: int) -> int:
         return ms * self.speed // 1000
@@ -209,14 +209,14 @@ class Ladder:
         long_fuel = self._fuel_of(_LONG_MS)
         return long_fuel if _LEAST_STEP * fuel <= long_fuel <= self.top.fuel // _LEAST_STEP else self.top.fuel
 
-    def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = False) -> Rung:
+    def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = False) -> AttemptLimits:
         """Return an attempt with at least these limits, as far as the top allows."""
         is_near_top = fuel > self.top.fuel // (1 if exact else _LEAST_STEP)  # a step that small would only waste time
         fuel = self.top.fuel if "fuel" in self.fixed or is_near_top else fuel
         is_long = fuel > _LEAST_STEP * self._fuel_of(_SHORT_MS) and not exact
         memory = max(memory, self.start_pages * PAGE + _SHORT_MEMORY, _LONG_MEMORY if is_long else 0)
         output = max(output, LONG_OUTPUT if is_long else _SHORT_OUTPUT)
-        return Rung(
+        return AttemptLimits(
             fuel,
             self.top.memory_pages if "memory" in self.fixed else min(-(-memory // PAGE), self.top.memory_pages),
             self.top.output_bytes if "output" in self.fixed else min(output, self.top.output_bytes),
@@ -238,7 +238,7 @@ class TimedLadder(Ladder):
         ladder, run_ms = super().within(deadline_ms, run_ms, uplink, is_paced=is_paced)
         return self.of(ladder, run_ms), run_ms
 
-    def _first(self, known: Needs | None, *, same_input: bool) -> Rung:
+    def _first(self, known: Needs | None, *, same_input: bool) -> AttemptLimits:
         if known is None:
             return self._rung(self._fuel_of(FIRST_SIGNED_MS + self.input_bytes // _INPUT_BYTES_PER_MS))
         memory = max(known.memory_bytes, known.least_memory_bytes)
@@ -253,7 +253,7 @@ class TimedLadder(Ladder):
     def _more_fuel(self, fuel: int) -> int:
         return max(_LEAST_STEP * fuel, self._fuel_of(FIRST_SIGNED_MS))
 
-    def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = True) -> Rung:
+    def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = True) -> AttemptLimits:
         """Memory and output cost nothing, and an attempt that lacks them is paid."""
         memory = max(memory, _LONG_MEMORY + _INPUT_COPIES * self.input_bytes)
         return super()._rung(fuel, memory, max(output, LONG_OUTPUT + self.input_bytes), exact=exact)

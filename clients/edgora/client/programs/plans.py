@@ -15,7 +15,7 @@ from edgora.client.network.steps import Flow, ReadJournal, UnixTime
 from edgora.client.programs.environments import choose_class
 from edgora.client.programs.history import Known
 from edgora.client.programs.installing import with_runtime
-from edgora.client.programs.ladder import Ladder, Needs, Rung
+from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
 from edgora.client.programs.program import Program
 from edgora.client.programs.tops import Bounds
 from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
@@ -57,7 +57,7 @@ class Plan:
     """The number of servers that would take the first attempt."""
     quote: Quote = field(repr=False)
     """The quote for the first attempt."""
-    first: Rung = field(repr=False)
+    first: AttemptLimits = field(repr=False)
     ladder: Ladder = field(repr=False)
     too_little_bytes: int = field(default=0, repr=False)
     """That of the same job's last `Needs`."""
@@ -69,7 +69,7 @@ class Plan:
         """The most that it can cost if no result comes by the deadline. See `Quote.late_cost`."""
         return self.maximum if self.quote.late_cost else Wei(0)
 
-    def order(self, program: Program, rung: Rung, uploaded: Sequence[Uploaded] | None = None) -> Order:
+    def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None = None) -> Order:
         """Return the order of an attempt. Without `uploaded` it is only good for a quote."""
         run_ms = None if self.seconds is None else round(1000 * self.seconds)
         order = _order(program, self.ladder, rung, run_ms, uploaded)
@@ -175,7 +175,7 @@ def _sent_to_taker(session: Session, quote: Quote, takers: Sequence[Seller]) -> 
     return quote
 
 
-def _first_rung(ladder: Ladder, known: Known | None) -> Rung:
+def _first_rung(ladder: Ladder, known: Known | None) -> AttemptLimits:
     return ladder.first() if known is None else ladder.first(known.needs, same_input=known.same_input and known.ended)
 
 
@@ -195,7 +195,11 @@ def _expected_cost(program: Program, known: Known, quote: Quote, speed: int) -> 
 
 
 def _order(
-    program: Program, ladder: Ladder, rung: Rung, run_ms: int | None, uploaded: Sequence[Uploaded] | None = None
+    program: Program,
+    ladder: Ladder,
+    rung: AttemptLimits,
+    run_ms: int | None,
+    uploaded: Sequence[Uploaded] | None = None,
 ) -> Order:
     """`run_ms` is the top of the ladder, and None for the classic runtime."""
     if run_ms is None:
@@ -261,7 +265,7 @@ def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow
         raise refusal
     start_pages = program.info.memory_pages
     default_pages = min(start_pages + _CLASSIC_GROWTH_PAGES, limits.memory_pages)
-    top = Rung(
+    top = AttemptLimits(
         program.fuel_limit,
         default_pages if program.memory_pages is None else program.memory_pages,
         _CLASSIC_OUTPUT_BYTES if program.output_bytes is None else program.output_bytes,

@@ -9,7 +9,7 @@ from edgora.client.account.session import Listing
 from edgora.client.amounts import format_ms
 from edgora.client.keys.trust import Trust
 from edgora.client.programs.history import Known
-from edgora.client.programs.ladder import FASTEST_CODE, LONG_OUTPUT, Ladder, Limit, Rung, TimedLadder
+from edgora.client.programs.ladder import FASTEST_CODE, LONG_OUTPUT, AttemptLimits, Ladder, Limit, TimedLadder
 from edgora.client.programs.program import Program
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
@@ -105,7 +105,7 @@ class Bounds:
             ("output", program.output_bytes),
         )
         ladder = Ladder(
-            top=Rung(fuel, memory_pages, output_bytes),
+            top=AttemptLimits(fuel, memory_pages, output_bytes),
             speed=speed,
             start_pages=program.info.memory_pages,
             input_bytes=program.input_bytes,

@@ -6,7 +6,7 @@
 import { PAGE_BYTES } from "../wire/amounts.js";
 import { budgetMs, promisedMs, transferMs } from "../wire/times.js";
 
-/** @typedef {{fuel: number, memoryPages: number, outputBytes: number}} Rung the limits of one attempt */
+/** @typedef {{fuel: number, memoryPages: number, outputBytes: number}} AttemptLimits the limits of one attempt */
 /**
  * @typedef {object} Needs what a run used, or wanted at a limit
  * @property {number} fuel
@@ -18,8 +18,8 @@ import { budgetMs, promisedMs, transferMs } from "../wire/times.js";
  */
 /**
  * @typedef {object} Ladder
- * @property {Rung} top what no attempt exceeds: the user's limits, or else the servers'
- * @property {Partial<Rung>} fixed the limits that every attempt gets in full
+ * @property {AttemptLimits} top what no attempt exceeds: the user's limits, or else the servers'
+ * @property {Partial<AttemptLimits>} fixed the limits that every attempt gets in full
  * @property {number} speed a server's fuel per second on ordinary code
  * @property {number} startPages the memory that the module has before it runs
  * @property {number} inputBytes
@@ -64,7 +64,7 @@ export function ladderWithin(ladder, deadlineMs, runMs, uplink, isPaced) {
 
 /**
  * Cut an attempt's output and then its fuel to the deadline, but not below what it is known to need.
- * @param {Ladder} ladder @param {Rung} wanted @param {number} fuel @param {number} output @returns {Rung}
+ * @param {Ladder} ladder @param {AttemptLimits} wanted @param {number} fuel @param {number} output @returns {AttemptLimits}
  */
 function inTime(ladder, wanted, fuel, output) {
   if (!ladder.timeLeft) return wanted;
@@ -76,7 +76,7 @@ function inTime(ladder, wanted, fuel, output) {
   return { ...wanted, outputBytes, fuel: isCut ? Math.min(wanted.fuel, Math.max(fuel, fuelOf(ladder, restMs))) : wanted.fuel };
 }
 
-/** An attempt with at least these limits, as far as the top allows. @param {Ladder} ladder @param {number} wanted fuel @returns {Rung} */
+/** An attempt with at least these limits, as far as the top allows. @param {Ladder} ladder @param {number} wanted fuel @returns {AttemptLimits} */
 function rung(ladder, wanted, memory = 0, output = 0, isExact = false) {
   const { top, fixed, startPages } = ladder;
   const isNearTop = !isExact && LEAST_STEP * wanted > top.fuel; // a step that small would only waste time
@@ -113,7 +113,7 @@ function moreFuel(ladder, fuel) {
 
 /**
  * The attempt after one that met a limit, or null if that limit is at its top.
- * @param {Ladder} ladder @param {Rung} tried @param {keyof Rung} met @param {Needs} needs
+ * @param {Ladder} ladder @param {AttemptLimits} tried @param {keyof AttemptLimits} met @param {Needs} needs
  */
 export function rungAbove(ladder, tried, met, needs) {
   const { top } = ladder;
@@ -127,7 +127,7 @@ export function rungAbove(ladder, tried, met, needs) {
   return above[met] <= tried[met] || (met === "outputBytes" && above.outputBytes < needs.outputBytes) ? null : above;
 }
 
-/** The fuel of each attempt of a program that never ends. @param {Ladder} ladder @param {Rung} first */
+/** The fuel of each attempt of a program that never ends. @param {Ladder} ladder @param {AttemptLimits} first */
 export function fuelSteps(ladder, first) {
   const steps = [first.fuel];
   while (steps[steps.length - 1] < ladder.top.fuel) steps.push(moreFuel(ladder, steps[steps.length - 1]));

@@ -25,7 +25,7 @@ import { WASI } from "./program.js";
 /** @import { Report, Session } from "../account/session.js" */
 /** @import { Options, Quote, Storage } from "../types/index.d.ts" */
 /** @import { Octets } from "../wire/bytes.js" */
-/** @import { Ladder, Needs, Rung } from "./ladder.js" */
+/** @import { Ladder, Needs, AttemptLimits } from "./ladder.js" */
 /** @import { Program } from "./program.js" */
 
 /** @typedef {{job: string, needs: Needs, ended: boolean}} KnownRun `ended`: the program came to its own end */
@@ -38,7 +38,7 @@ import { WASI } from "./program.js";
  * @property {number} source
  * @property {string} job names the module with all that it is given
  * @property {Ladder} ladder
- * @property {Rung} first
+ * @property {AttemptLimits} first
  * @property {number} runMs the most processor time of an attempt
  * @property {boolean} isTimed whether the user set that
  * @property {number} price gwei per Mfuel
@@ -55,7 +55,7 @@ const OUTPUT_FRAME_BYTES = 16; // what a ProgramOutput adds to stdout; a user's 
 /** @param {Octets} module */
 export const needsKey = (module) => `needs/${hex0x(moduleDigest(module))}`;
 
-/** @param {Pick<Plan, "runtime" | "module" | "plaintext" | "files" | "ladder" | "runMs"> & {source?: number}} plan @param {Rung} rung @returns {Order} */
+/** @param {Pick<Plan, "runtime" | "module" | "plaintext" | "files" | "ladder" | "runMs"> & {source?: number}} plan @param {AttemptLimits} rung @returns {Order} */
 export const orderOf = ({ runtime = WASI, module, plaintext, files, source, ladder, runMs }, { fuel, memoryPages, outputBytes }) => ({
   label: "", module, plaintext, files, source, runtime, fuelLimit: fuel, memoryPages, outputOctets: outputBytes, runMs: budgetMs(fuel, runMs, ladder.speed),
 });

@@ -7,11 +7,11 @@ import { decode } from "../wire/shapes.js";
 import { ProgramOutput } from "../wire/structures.js";
 
 /** @import { Delivery } from "../tasks/delivery.js" */
-/** @import { Needs, Rung } from "./ladder.js" */
+/** @import { Needs, AttemptLimits } from "./ladder.js" */
 
 const MAX_PATH_BYTES = 4_096;
 const MAX_NAME_BYTES = 255;
-/** @type {Record<string, keyof Rung | undefined>} a run's processor time follows its fuel */
+/** @type {Record<string, keyof AttemptLimits | undefined>} a run's processor time follows its fuel */
 const LIMIT_OF = { OUT_OF_FUEL: "fuel", SLOW: "fuel", MEMORY: "memoryPages", OUTPUT: "outputBytes" };
 
 /** The limit that a run met. Another attempt is paid for that, so the executor's log has no say in it. @param {Delivery} delivery */

@@ -17,7 +17,7 @@ import { limitMet, needsOf, reasonOf } from "./results.js";
 /** @import { Upload } from "../files/upload.js" */
 /** @import { Delivery } from "../tasks/delivery.js" */
 /** @import { Storage } from "../types/index.d.ts" */
-/** @import { Rung } from "./ladder.js" */
+/** @import { AttemptLimits } from "./ladder.js" */
 /** @import { Plan } from "./plans.js" */
 
 const SOURCES_TRIED = 3;
@@ -102,13 +102,13 @@ async function remember(storage, { module, job }, needs, ended) {
   await storage.set(needsKey(module), { job, needs: { ...needs, tooLittleBytes }, ended });
 }
 
-/** @param {Plan} plan @param {Rung} rung @param {keyof Rung} met */
+/** @param {Plan} plan @param {AttemptLimits} rung @param {keyof AttemptLimits} met */
 function describe({ ladder, runMs }, { fuel, memoryPages, outputBytes }, met) {
   if (met === "fuel") return `fuel for about ${formatMs(Math.min((1000 * fuel) / ladder.speed, runMs))}`;
   return met === "memoryPages" ? `${formatBytes(PAGE_BYTES * memoryPages)} of memory` : `${formatBytes(outputBytes)} of output`;
 }
 
-/** Say whose limit ended the run, and how to raise it. @param {Plan} plan @param {keyof Rung} met @param {Rung} tried */
+/** Say whose limit ended the run, and how to raise it. @param {Plan} plan @param {keyof AttemptLimits} met @param {AttemptLimits} tried */
 function limitFix(plan, met, tried) {
   const { top, fixed, timeLeft, endsAtDeadline } = plan.ladder;
   if (met === "fuel" && affordableFuel(plan, plan.total) <= top.fuel) return `that is what ${formatMoney(plan.total)} cover: allow more with maxCost`;

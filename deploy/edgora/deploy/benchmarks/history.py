@@ -5,7 +5,7 @@ block headers, so 100,000 tasks take minutes. Each block passes through a node's
 block store, and the follower with its archive. A snapshot is taken at each checkpoint. There is no network, and no WASM
 module runs.
 
-A node's consensus half executes and stores blocks; its API half follows them. A `Seller` is a simulated server.
+A node's consensus process executes and stores blocks; its API process follows them. A `Seller` is a simulated server.
 """
 
 import tempfile
@@ -70,11 +70,11 @@ class NodeCosts(msgspec.Struct, kw_only=True):
 
     tasks: int
     execute_ms: float
-    """Executing one task's transactions in the consensus half."""
+    """Executing one task's transactions in the consensus process."""
     store_ms: float
     """Writing one task's transactions to the block store."""
     follow_ms: float
-    """Applying one task's transactions in the API half."""
+    """Applying one task's transactions in the API process."""
     snapshot_ms: float
     """Taking and storing one snapshot."""
     find_ms: float

@@ -119,29 +119,29 @@ def bench_spine(tasks: int, modes: Sequence[str], progress: Console) -> SpineRes
     )
 
 
-class _Run(NamedTuple):
+class _MeasuredFleet(NamedTuple):
     fleet: FleetRun
     ledger_stages: Sequence[Latency]
     """The stages that ledger time or the UEs measure."""
     executor_stages: Sequence[Latency]
 
 
-async def _run_embedded(scenario: Scenario) -> _Run:
+async def _run_embedded(scenario: Scenario) -> _MeasuredFleet:
     async with Cluster(scenario) as cluster:
         await wait_live(list(cluster.urls.values()))
         return await _run_load(scenario, cluster.urls, cluster.nodes[0].consensus.store)
 
 
-async def _run_processes(scenario: Scenario, progress: Console) -> _Run:
+async def _run_processes(scenario: Scenario, progress: Console) -> _MeasuredFleet:
     async with node_processes(scenario, progress) as nodes:
         return await _run_load(scenario, nodes.urls, nodes.store)
 
 
-async def _run_load(scenario: Scenario, urls: Mapping[int, str], store: BlockReader) -> _Run:
+async def _run_load(scenario: Scenario, urls: Mapping[int, str], store: BlockReader) -> _MeasuredFleet:
     positions = {i: (scenario.server(i).x_m, scenario.server(i).y_m) for i in urls}
     arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
     run = await run_fleet(scenario.fleet, arrivals, scenario.seed, urls, positions)
-    return _Run(run, latencies(read_events(store), run.records), await _executor_stages(list(urls.values())))
+    return _MeasuredFleet(run, latencies(read_events(store), run.records), await _executor_stages(list(urls.values())))
 
 
 def _mode_result(mode: str, run: FleetRun, ledger: Sequence[Latency], executor: Sequence[Latency]) -> ModeResult:

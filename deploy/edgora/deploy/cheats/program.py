@@ -37,18 +37,18 @@ _SLOWNESS_PERCENT = (100, 105, 92, 110, 97, 90)
 """Timings of equal runs differ from server to server."""
 
 
-class _Work(NamedTuple):
+class _Behaviour(NamedTuple):
     fuel: int
     cpu_ms: int
 
 
-KINDS: Mapping[str, _Work] = {
-    "ordinary": _Work(FUEL_LIMIT // 2, 2_000),
-    "slow": _Work(FUEL_LIMIT // 4, 12_000),
-    "random": _Work(FUEL_LIMIT // 2, 2_000),
-    "two-faced": _Work(FUEL_LIMIT // 2, 2_000),
-    "tight": _Work(FUEL_LIMIT, 4_000),
-    "endless": _Work(FUEL_LIMIT // 2, 2_000_000),
+KINDS: Mapping[str, _Behaviour] = {
+    "ordinary": _Behaviour(FUEL_LIMIT // 2, 2_000),
+    "slow": _Behaviour(FUEL_LIMIT // 4, 12_000),
+    "random": _Behaviour(FUEL_LIMIT // 2, 2_000),
+    "two-faced": _Behaviour(FUEL_LIMIT // 2, 2_000),
+    "tight": _Behaviour(FUEL_LIMIT, 4_000),
+    "endless": _Behaviour(FUEL_LIMIT // 2, 2_000_000),
 }
 
 

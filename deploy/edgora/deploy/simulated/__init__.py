@@ -1,4 +1,4 @@
-"""A platform in virtual time: the real nodes' API halves with their duties, the real market and the real SDK.
+"""A platform in virtual time: the real nodes' API processes with their duties, the real market and the real SDK.
 
     async def main() -> bytes:
         async with SimulatedPlatform(seed=1, strangers=2) as platform:

@@ -243,12 +243,12 @@ class FakeConsensus:
 
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
         if self._index in self._ledger.down:
-            raise Unavailable("the consensus half is away")
+            raise Unavailable("the consensus process is away")
         return self._ledger.submit(tx, tx_hash) if self.refuse is None else Admission(False, self.refuse)
 
     async def status(self) -> ConsensusStatus:
         if self.away:
-            raise Unavailable("the consensus half is away")
+            raise Unavailable("the consensus process is away")
         ledger, height = self._ledger, self._ledger.head.height
         voters = tuple(
             VoterView(i, address, ledger.reaches(i), ledger.silent_ms(i), height, 0, False)

@@ -7,7 +7,7 @@ the SDK. Each holds a slot of its server from its assignment until it is filed, 
 from collections import OrderedDict
 
 from edgora.city.city import City
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.client.channels.sizing import CORE_MS, FIRST_BYTES, PACK_S
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Virtual
@@ -50,7 +50,7 @@ class Channels:
         for job in city.first_calls():
             timeline.at(-_HEAD_START_MS, self._channel(job, city.serving(job.ue, 0)).order)
 
-    def _channel(self, job: Job, server: int) -> "_Channel":
+    def _channel(self, job: DecidedTask, server: int) -> "_Channel":
         if (key := (job.ue, job.workload, server)) not in self._channels:
             self._channels[key] = _Channel(self, job, server)
         return self._channels[key]
@@ -60,7 +60,7 @@ class Channels:
 
 
 class _Channel:
-    def __init__(self, shared: Channels, sample: Job, server: int) -> None:
+    def __init__(self, shared: Channels, sample: DecidedTask, server: int) -> None:
         self.shared, self._sample, self.server, self._timeline = shared, sample, server, shared.timeline
         self._waiting: OrderedDict[Trip, None] = OrderedDict()
         self._current: _Pack | None = None
@@ -179,11 +179,11 @@ class _Channel:
 class _Pack:
     """It is an `offers.Offered`."""
 
-    def __init__(self, channel: _Channel, limits: Job) -> None:
+    def __init__(self, channel: _Channel, limits: DecidedTask) -> None:
         self._channel, self._shared, self.limits = channel, channel.shared, limits
         self.fuel_used, self.call_bytes, self.output_bytes = 0, 0, _PACK_BYTES
 
-    def fits(self, call: Job) -> bool:
+    def fits(self, call: DecidedTask) -> bool:
         has_fuel = 2 * max(self.fuel_used, call.fuel + START_FUEL) < self.limits.fuel
         return has_fuel and self.call_bytes + max(call.input_bytes, call.output_bytes) <= self.limits.output_bytes
 

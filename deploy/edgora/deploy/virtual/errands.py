@@ -5,7 +5,7 @@ from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from edgora.city.city import City
-from edgora.city.jobs import MAX_JOBS, Job
+from edgora.city.jobs import MAX_JOBS, DecidedTask
 from edgora.client import Order
 from edgora.client.split import splittable
 from edgora.deploy.scenario import Scenario
@@ -18,16 +18,16 @@ from edgora.wire.units import FINE_PER_WHOLE, Fuel, Millis, Octets
 if TYPE_CHECKING:
     from edgora.compute.sandbox import Sandbox
 
-__all__ = ["Errand", "errand_of", "errands_of"]
+__all__ = ["CountedTask", "errand_of", "errands_of"]
 
 _SAMPLES = 32
 """How many inputs of each kernel are run to learn their fuel. Later tasks take these in turn."""
 
 
-class Errand(NamedTuple):
+class CountedTask(NamedTuple):
     """A job, and what only running it tells."""
 
-    job: Job
+    job: DecidedTask
     fuel_used: int
     margin: int | None = None
     """What it bids above the highest ask, in place of the job's price (`Fleet.margin`)."""
@@ -42,13 +42,13 @@ class Errand(NamedTuple):
         return max(asks) + self.margin * (1 if max(asks) < FINE_PER_WHOLE else FINE_PER_WHOLE)
 
 
-def errands_of(scenario: Scenario, city: City) -> list[Errand]:
+def errands_of(scenario: Scenario, city: City) -> list[CountedTask]:
     """Return the run's tasks in order of arrival."""
     if scenario.workloads:
-        return [Errand(job, job.fuel) for job in city.jobs]
+        return [CountedTask(job, job.fuel) for job in city.jobs]
     if scenario.fleet.tasks > MAX_JOBS:
         raise Refused(f"fleet.tasks is {scenario.fleet.tasks:,}; the most is {MAX_JOBS:,}", field="fleet.tasks")
-    samples: dict[tuple[str, bool], list[Errand]] = {}
+    samples: dict[tuple[str, bool], list[CountedTask]] = {}
     errands = []
     for number, arrival in enumerate(draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)):
         known = samples.setdefault((arrival.kernel, arrival.is_long), [])
@@ -61,13 +61,13 @@ def errands_of(scenario: Scenario, city: City) -> list[Errand]:
     return errands
 
 
-def errand_of(scenario: Scenario, arrival: Arrival, order: Order) -> Errand:
+def errand_of(scenario: Scenario, arrival: Arrival, order: Order) -> CountedTask:
     """Return the errand of an order for a bundled kernel, which is run once in the real sandbox to count its fuel."""
     from edgora.compute.limits import MAX_WALL_MS, Limits
 
     limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(MAX_WALL_MS))
     result = _sandbox().run(order.module, order.plaintext, limits, digest=load(arrival.kernel).digest)
-    job = Job(
+    job = DecidedTask(
         number=-1,
         at_ms=arrival.at_ms,
         ue=arrival.ue,
@@ -80,7 +80,7 @@ def errand_of(scenario: Scenario, arrival: Arrival, order: Order) -> Errand:
         price=0,
         is_splittable=splittable(arrival.kernel),
     )
-    return Errand(job, result.fuel_used, arrival.margin, arrival.fate)
+    return CountedTask(job, result.fuel_used, arrival.margin, arrival.fate)
 
 
 @cache

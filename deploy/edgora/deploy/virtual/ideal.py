@@ -13,7 +13,7 @@ from itertools import islice
 from operator import attrgetter
 
 from edgora.city.city import City
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.ledger import START_MS
@@ -53,7 +53,7 @@ class IdealPlatform(Platform):
         self._asked: list[Trip] = []
         self._next_round_ms = math.inf
 
-    def air_bits(self, job: Job, size: int) -> float:  # noqa: ARG002 - nothing is sealed
+    def air_bits(self, job: DecidedTask, size: int) -> float:  # noqa: ARG002 - nothing is sealed
         return 8.0 * size
 
     def load(self, server: int) -> float:

@@ -6,7 +6,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from edgora.city.city import City
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.chain import Chain
@@ -86,7 +86,7 @@ class MarketPlatform(Platform):
         wait_ms = self.ledger.commit_ms[server] + proposal.solver_ms
         self.timeline.after(wait_ms, self.ledger.file, server, Kind.ALLOCATION, proposal)
 
-    def air_bits(self, job: Job, size: int) -> float:
+    def air_bits(self, job: DecidedTask, size: int) -> float:
         return air_bits(size, is_call=job.is_call)
 
     def load(self, server: int) -> float:

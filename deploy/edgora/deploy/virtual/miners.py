@@ -8,7 +8,7 @@ import numpy as np
 from edgora.allocator.fleet.mining import SlotObservation, SlotPayoff
 from edgora.city.city import City
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.virtual.errands import Errand, errand_of
+from edgora.deploy.virtual.errands import CountedTask, errand_of
 from edgora.deploy.virtual.phones import Phones
 from edgora.deploy.virtual.timeline import Timeline
 from edgora.deploy.virtual.trips import Platform
@@ -28,7 +28,7 @@ class Miners:
         platform: Platform,
         timeline: Timeline,
         phones: Phones,
-        errands: Sequence[Errand],
+        errands: Sequence[CountedTask],
     ) -> None:
         self._scenario, self._city, self._platform, self._timeline = scenario, city, platform, timeline
         self._phones, self._mining = phones, scenario.fleet.mining

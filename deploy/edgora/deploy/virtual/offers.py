@@ -8,10 +8,10 @@ from itertools import count
 from typing import Protocol
 
 from edgora.city.city import City
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.city.settings import MIN_FUEL
 from edgora.deploy.virtual.ledger import START_MS, Ledger, signature_of
-from edgora.deploy.virtual.servers import Work
+from edgora.deploy.virtual.servers import TaskFacts
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import times
@@ -39,7 +39,7 @@ _VOUCHER_CAP = to_u96(2**95)
 """Only the deposit limits a phone."""
 
 
-class Offered(Work, Protocol):
+class Offered(TaskFacts, Protocol):
     """A task or a pack, which hears of each event when its block is proposed."""
 
     def opened(self, event: TaskOpened) -> None: ...
@@ -66,7 +66,7 @@ class Offers:
         ledger.on(TaskEnded, lambda event: self.by_id.pop(event.offer_id).ended(""))
         ledger.on(TaskFinal, self._on_final)
 
-    def submit(self, offered: Offered, job: Job, fine_price: int, source: int, flags: int) -> None:
+    def submit(self, offered: Offered, job: DecidedTask, fine_price: int, source: int, flags: int) -> None:
         ledger, params = self._ledger, self._ledger.market.params
         address, nonce = self._addresses[job.ue], next(self._nonces)
         offer = Offer(

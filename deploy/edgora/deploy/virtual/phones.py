@@ -7,7 +7,7 @@ from edgora.allocator.outcomes import TaskOutcome
 from edgora.city.choices import Answer
 from edgora.city.city import City
 from edgora.deploy.accounts import Accounts
-from edgora.deploy.virtual.errands import Errand
+from edgora.deploy.virtual.errands import CountedTask
 from edgora.deploy.virtual.plans import Plans
 from edgora.deploy.virtual.timeline import Timeline
 from edgora.deploy.virtual.trips import Platform, Trip
@@ -41,7 +41,7 @@ class Phones:
         """For each task of a graph that has ended."""
         self._waiting_for: dict[int, list[Trip]] = {}
 
-    def send(self, errand: Errand) -> None:
+    def send(self, errand: CountedTask) -> None:
         """Begin a task that arrives now. Only those that are numbered and meant to be paid are counted."""
         job = errand.job
         outcome = TaskOutcome(

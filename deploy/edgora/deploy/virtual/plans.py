@@ -20,10 +20,10 @@ from edgora.allocator.fleet.plan_messages import (
 from edgora.allocator.fleet.radio_plan import solve_plan
 from edgora.allocator.radio import LogDistance, distances
 from edgora.city.city import City
-from edgora.city.jobs import Job
+from edgora.city.jobs import DecidedTask
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.allocators import Thinking
-from edgora.deploy.virtual.errands import Errand
+from edgora.deploy.virtual.errands import CountedTask
 from edgora.deploy.virtual.timeline import Timeline
 from edgora.market.model.records import Task
 from edgora.ue.replanning import HISTORY
@@ -35,7 +35,7 @@ __all__ = ["Plans", "Wave"]
 class _Platform(Protocol):
     """What a planner needs of a `trips.Platform`."""
 
-    def air_bits(self, job: Job, size: int) -> float: ...
+    def air_bits(self, job: DecidedTask, size: int) -> float: ...
     def punctuality(self) -> dict[int, float]: ...
 
 
@@ -63,7 +63,12 @@ class Plans:
     """Makes a plan before the first task, and again as `[fleet.planning]` says. Raises Refused for an invalid request."""
 
     def __init__(
-        self, scenario: Scenario, city: City, timeline: Timeline, errands: Sequence[Errand], addresses: Sequence[bytes]
+        self,
+        scenario: Scenario,
+        city: City,
+        timeline: Timeline,
+        errands: Sequence[CountedTask],
+        addresses: Sequence[bytes],
     ) -> None:
         self._scenario, self._city, self._timeline = scenario, city, timeline
         self._errands, self._addresses = errands, addresses
@@ -130,7 +135,7 @@ class Plans:
         fleet, planning = self._scenario.fleet, self._planning
         scores = self._platform.punctuality()
         servers = [self._server(server, score) for server, score in scores.items() if self._city.sites[server].radio]
-        upcoming: dict[int, list[Errand]] = {}
+        upcoming: dict[int, list[CountedTask]] = {}
         for later in range(number, len(self._errands)):
             errand, is_near = self._errands[later], later < number + planning.tasks
             if not is_near and len(upcoming) == self._city.ues:
@@ -168,7 +173,7 @@ class Plans:
             score=HISTORY * punctuality,
         )
 
-    def _user(self, ue: int, errands: Sequence[Errand], servers: list[int]) -> PlanUser:
+    def _user(self, ue: int, errands: Sequence[CountedTask], servers: list[int]) -> PlanUser:
         city, now_ms, air_bits = self._city, self._timeline.now_ms, self._platform.air_bits
         position = city.position(ue, now_ms)
         # A planner computes the default path loss from the positions. All that the city adds to that is its fading.

@@ -25,7 +25,7 @@ from edgora.wire.market.transactions import Advert, Draw, HeldPart, ResultCode, 
 from edgora.wire.tasks.runtimes import CLASSIC, WASI
 from edgora.wire.units import whole_price
 
-__all__ = ["Servers", "Work"]
+__all__ = ["Servers", "TaskFacts"]
 
 _ADVERT_MS = 600_000
 """How long an advert is valid. It is renewed after half of that."""
@@ -39,7 +39,7 @@ _DRAW_SPREAD = 3
 _SPARE_DRAWS = 64
 
 
-class Work(Protocol):
+class TaskFacts(Protocol):
     """What a server finds when it runs a task."""
 
     fuel_used: int
@@ -84,7 +84,7 @@ class Servers:
     """All servers of a run. `works` has the work of each offer."""
 
     def __init__(
-        self, scenario: Scenario, ledger: Ledger, timeline: Timeline, works: Mapping[bytes, Work], tasks: int
+        self, scenario: Scenario, ledger: Ledger, timeline: Timeline, works: Mapping[bytes, TaskFacts], tasks: int
     ) -> None:
         self._ledger, self._timeline, self._market = ledger, timeline, ledger.market
         self._works = works
@@ -171,7 +171,7 @@ class Servers:
         heapreplace(free_ms, ends_ms)
         return ends_ms
 
-    def file(self, server: int, offer_id: bytes, work: Work, ends_ms: float) -> None:
+    def file(self, server: int, offer_id: bytes, work: TaskFacts, ends_ms: float) -> None:
         """Copy and file the result of a run that ends then."""
         farthest_ms = self._ledger.link_ms[server][self._machines[server].nearest[-1]]
         held_ms = ends_ms + self._sending_ms(server, work.output_bytes) + self._model.request_ms + 2 * farthest_ms
@@ -215,7 +215,7 @@ class Servers:
             wait_ms = self._ledger.commit_ms[server] + self.fetch_ms(server, offer.source, offer.input_octets)
             self._timeline.after(wait_ms, self._audit, server, event.offer_id, self._works[event.offer_id])
 
-    def _audit(self, server: int, offer_id: bytes, work: Work) -> None:
+    def _audit(self, server: int, offer_id: bytes, work: TaskFacts) -> None:
         digest, proof = audit_digest(offer_id, offer_id), _proof(server, offer_id)
         filing = ResultHash(offer_id, ResultCode.OK, digest, work.fuel_used, held=(proof,))
         # Only an executor is paced: an auditor computes as fast as it can.

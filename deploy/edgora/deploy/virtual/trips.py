@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from edgora.allocator.fleet.plan_messages import UeShare
 from edgora.allocator.outcomes import TaskOutcome
 from edgora.city.devices import WHOLE, Choice
-from edgora.city.jobs import Job
-from edgora.deploy.virtual.errands import Errand
+from edgora.city.jobs import DecidedTask
+from edgora.deploy.virtual.errands import CountedTask
 from edgora.deploy.virtual.plans import Wave
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
@@ -17,9 +17,9 @@ __all__ = ["Platform", "Trip"]
 
 @dataclass(slots=True, eq=False)
 class Trip:
-    errand: Errand
+    errand: CountedTask
     outcome: TaskOutcome
-    part: Job
+    part: DecidedTask
     """What a server gets of the task."""
     fuel_used: int
     """By that part."""
@@ -57,7 +57,7 @@ class Platform(ABC):
         """Answer the open round."""
 
     @abstractmethod
-    def air_bits(self, job: Job, size: int) -> float:
+    def air_bits(self, job: DecidedTask, size: int) -> float:
         """Return what the radio carries for an input or a result of `size` bytes."""
 
     @abstractmethod

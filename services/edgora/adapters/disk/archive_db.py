@@ -102,7 +102,7 @@ class ArchiveDb:
         except sqlite3.OperationalError as error:
             raise Broken(
                 f"the archive of tasks cannot be written: {error}",
-                fix="make room on the disk; the node goes on where it was when it starts again",
+                fix="free some space on the disk; the node goes on where it was when it starts again",
             ) from error
 
     def _save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:

@@ -261,7 +261,7 @@ class SqliteStore(SqliteReader):
                     "DELETE FROM snapshots WHERE height NOT IN"
                     " (SELECT height FROM snapshots ORDER BY height DESC LIMIT 2)"
                 )
-                # The node's API half follows these writes. If it is further behind, it starts from a snapshot.
+                # The node's API process follows these writes. If it is further behind, it starts from a snapshot.
                 self._writer.execute("DELETE FROM writes WHERE height <= (SELECT min(height) FROM snapshots)")
                 self._pruning.prune()
             self._writer.execute("PRAGMA synchronous = NORMAL")

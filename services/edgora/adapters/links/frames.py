@@ -6,7 +6,7 @@ up, or gossip), and these control frames:
 
 - HELLO, once, as the first frame;
 - PING, after a second in which nothing else was sent;
-- REQUEST and ANSWER, between the API halves (the parts that serve clients) of two nodes, in the sync class only.
+- REQUEST and ANSWER, between the API processes (the parts that serve clients) of two nodes, in the sync class only.
 """
 
 import struct

@@ -1,6 +1,6 @@
 """An executor that copies the results of another executor on the same machine (ledger.md 1).
 
-A node's API half uses it to follow the blocks that the consensus half has executed.
+A node's API process uses it to follow the blocks that the consensus process has executed.
 
 Hashing the state would cost more than all other work of following a block. So the state tree is updated lazily, when a
 caller needs the state of a height.

@@ -40,8 +40,8 @@ __all__ = [
     "PackRecord",
     "Result",
     "RoundRecord",
-    "Run",
     "RunProof",
+    "RunRecord",
     "Server",
     "Settler",
     "Standstill",
@@ -277,7 +277,7 @@ class Audit(_Record, frozen=True):
         return self.draw_by_ms if self.number == LAST_DRAW else 0
 
 
-class Run(_Record, frozen=True):
+class RunRecord(_Record, frozen=True):
     """What version 3 of the rules knows of a task's run. The defaults stand for a run that earlier rules assigned."""
 
     engine: str = ""
@@ -303,7 +303,7 @@ class Run(_Record, frozen=True):
     """Whether the result stands without its audit, because too few servers still had its engine."""
 
 
-_EARLIER_RUN = Run()
+_EARLIER_RUN = RunRecord()
 
 
 class Task(_Record, frozen=True):
@@ -356,7 +356,7 @@ class Task(_Record, frozen=True):
         return ResultCode(self.result.filing.code) if self.result else None
 
     @property
-    def run(self) -> Run:
+    def run(self) -> RunRecord:
         return _EARLIER_RUN
 
     @property
@@ -376,10 +376,10 @@ class Task(_Record, frozen=True):
 class LongTask(Task, frozen=True):
     """A task that was assigned under version 3 of the rules."""
 
-    run: Run = _EARLIER_RUN
+    run: RunRecord = _EARLIER_RUN
 
 
-def with_run(task: Task, run: Run) -> Task:
+def with_run(task: Task, run: RunRecord) -> Task:
     if isinstance(task, LongTask):
         return msgspec.structs.replace(task, run=run)
     # mypy cannot count the unpacked fields.

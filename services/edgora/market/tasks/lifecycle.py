@@ -19,7 +19,7 @@ from edgora.market.mining.reputation import record_latency
 from edgora.market.model import gas
 from edgora.market.model.costs import is_paid_by_lock, price_of, spare_fuel, split
 from edgora.market.model.execution import FORGIVE_MS, U48_MAX, Execution
-from edgora.market.model.records import DisputeRecord, Entry, LongTask, Run, Server, Task, with_run
+from edgora.market.model.records import DisputeRecord, Entry, LongTask, RunRecord, Server, Task, with_run
 from edgora.market.model.rules import pair_ok, room_of
 from edgora.market.model.work_records import LatencySample
 from edgora.wire.chain.settlement import MAX_PENALTIES, lock_key
@@ -250,7 +250,7 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
     execution.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, due_ms, weight))
 
 
-def _new_run(execution: Execution, offer: Offer, server: Server, expected_at_ms: int) -> Run:
+def _new_run(execution: Execution, offer: Offer, server: Server, expected_at_ms: int) -> RunRecord:
     """The run of an offer on a server. `excused_ms` is when it is done at the latest."""
     advert, terms = server.advert, execution.terms_of(server)
     assert advert is not None
@@ -262,7 +262,7 @@ def _new_run(execution: Execution, offer: Offer, server: Server, expected_at_ms:
     promised_ms = times.promised_ms(offer.fuel_limit, offer.run_ms, advert.speed, terms.cores)  # is expected already
     done_by_ms = expected_at_ms + max(0, allowed_ms - promised_ms)
     budget_ms = times.budget_ms(fuel, run_ms, advert.speed)
-    return Run(terms.engine(offer.runtime) or "", advert.speed, terms.cores, done_by_ms, budget_ms)
+    return RunRecord(terms.engine(offer.runtime) or "", advert.speed, terms.cores, done_by_ms, budget_ms)
 
 
 def can_reassign(execution: Execution, task: Task, without: int) -> bool:
@@ -319,7 +319,7 @@ def take_back(execution: Execution, task: Task, reason: str) -> None:
     else:
         free_room(execution, executor, task.weight)
     if isinstance(task, LongTask):
-        task = with_run(task, Run())
+        task = with_run(task, RunRecord())
     execution.state.put_task(
         replace(task, state=TaskState.OPEN, executor=None, assigned_ms=0, file_by_ms=0, expected_ms=0, weight=0)
     )

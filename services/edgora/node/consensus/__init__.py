@@ -1,1 +1,1 @@
-"""The consensus half: it steps the replica, performs its effects, and serves the API half over a socket."""
+"""The consensus process: it steps the replica, performs its effects, and serves the API process over a socket."""

@@ -1,6 +1,6 @@
-"""Assembles the consensus half of a node: one replica with a data directory, a transport and a clock (ledger.md 1).
+"""Assembles the consensus process of a node: one replica with a data directory, a transport and a clock (ledger.md 1).
 
-The consensus half orders and stores transactions; the other half of a node serves the API.
+The consensus process orders and stores transactions; the other half of a node serves the API.
 
 The data directory holds a lock, the write-ahead log (`wal/`) and the block store (`blocks.sqlite`). If execution
 results diverge between nodes, it also gets a dump of the state (`alarm.bin`).
@@ -53,7 +53,7 @@ def ledger_config(genesis: Genesis, index: int, *, observer: bool = False) -> Le
 
 
 class ConsensusNode:
-    """One validator's consensus half. `consensus` and `store` exist between `start` and `stop`."""
+    """One validator's consensus process. `consensus` and `store` exist between `start` and `stop`."""
 
     consensus: LocalConsensus
     store: SqliteStore

@@ -101,7 +101,7 @@ class Driver:
         self.failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """A future that raises the error that stopped the driver. `stop` cancels it."""
         self.handler: PeerHandler | None = None
-        """Answers other nodes. The API half, the part of this node that serves clients, provides it."""
+        """Answers other nodes. The API process, the part of this node that serves clients, provides it."""
         self.alarm: str | None = None
         """Why the replica has stopped voting for good, or None."""
         self.view_changes = 0
@@ -183,9 +183,9 @@ class Driver:
         await self._inbox.put_frame(peer, traffic, data)
 
     async def asked(self, peer: int, request: bytes) -> bytes:
-        """Pass a peer's request to this node's API half, and return the answer."""
+        """Pass a peer's request to this node's API process, and return the answer."""
         if self.handler is None:
-            raise Unavailable("the API half of this node is not up")
+            raise Unavailable("the API process of this node is not up")
         return await self.handler(peer, request)
 
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:

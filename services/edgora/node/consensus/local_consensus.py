@@ -14,7 +14,7 @@ __all__ = ["LocalConsensus"]
 
 
 class LocalConsensus:
-    """The node's consensus half, which orders and stores blocks, as seen by its API half, which serves clients."""
+    """The node's consensus process, which orders and stores blocks, as seen by its API process, which serves clients."""
 
     def __init__(self, driver: Driver, transport: Transport, index: int) -> None:
         """`driver` runs the PBFT replica, and `transport` has the links to peers. `index` is this node's server id."""

@@ -393,7 +393,7 @@ class Files:
         return deleted
 
 
-_DISK_FIX = "use another node, or try again once its operator has made room; the upload goes on where it stopped"
+_DISK_FIX = "use another node, or try again once its operator has freed disk space; the upload goes on where it stopped"
 
 
 def _disk_error(error: OSError) -> NoSpace:
@@ -401,13 +401,13 @@ def _disk_error(error: OSError) -> NoSpace:
 
 
 def _over_disk(free: int, charge: int) -> NoSpace:
-    return NoSpace(f"this server's disk has room for {max(free, 0):,} of {charge:,} bytes", fix=_DISK_FIX)
+    return NoSpace(f"this server's disk has space for {max(free, 0):,} of {charge:,} bytes", fix=_DISK_FIX)
 
 
 def _over_quota(manifest: Manifest, owner: Owner, quota: Quota) -> NoSpace:
     is_account = isinstance(owner, bytes)
     return NoSpace(
-        f"this server has no room for your file of {manifest.size:,} bytes: it keeps {quota.limit:,} bytes of "
+        f"this server has no disk space for your file of {manifest.size:,} bytes: it keeps {quota.limit:,} bytes of "
         f"{'files' if is_account else 'files of uploaders without a deposit'}, and {quota.used_octets:,} are taken",
         fix="use another node, or wait until tasks have ended" if is_account else "make a deposit, and sign the upload",
     )

@@ -1,4 +1,4 @@
-"""Sends requests to other nodes (wire.peer). Their API halves, which serve data, answer in `peer_answers`.
+"""Sends requests to other nodes (wire.peer). Their API processes, which serve data, answer in `peer_answers`.
 
 Rule 1: no peer is trusted. Its data is verified against a digest on the ledger.
 Rule 2: a peer's refusal is raised as Unavailable, because another server may have the same data.

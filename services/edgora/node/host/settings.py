@@ -157,9 +157,9 @@ class _TomlFile(TomlConfigSettingsSource):
         return parse_toml(read_file(file_path, SMALL_FILE_BYTES, "file"), str(file_path), "file")
 
 
-# A node has two processes: the consensus half orders and stores blocks, and the API half follows them and serves REST.
+# A node has two processes: the consensus process orders and stores blocks, and the API process follows them and serves REST.
 class NodeSettings(BaseSettings):
-    """The settings of a node's API half. The defaults suit a developer's machine, with everything on 127.0.0.1."""
+    """The settings of a node's API process. The defaults suit a developer's machine, with everything on 127.0.0.1."""
 
     model_config = SettingsConfigDict(env_prefix="EDGORA_", env_nested_delimiter="__", extra="forbid", frozen=True)
 

@@ -73,7 +73,7 @@ class _Fetched(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Work:
+class _ActiveTask:
     """One task that this server is working on."""
 
     control: RunControl
@@ -108,7 +108,7 @@ class Runs:
             TaskAssigned, CancelAsked, TaskReopened, TaskEnded, concerns=self._is_relevant
         )
         self._workers = TaskWorkers(_log, "task not served", self._alarm.set)
-        self._works: dict[bytes, _Work] = {}
+        self._works: dict[bytes, _ActiveTask] = {}
         self._filing: set[bytes] = set()
         """The tasks whose RESULT_HASH is being filed. Their workers must not be cancelled.
 
@@ -151,7 +151,7 @@ class Runs:
                         control = RunControl(duty.budget_ms or None, duty.promised_ms)
                         if duty.offer.is_channel:
                             control = OpenPack(duty, member, self._bulk)
-                        work = self._works[offer_id] = _Work(control, member.ledger_ms())
+                        work = self._works[offer_id] = _ActiveTask(control, member.ledger_ms())
                         self._workers.start(offer_id, self._serve_traced(duty, work))
                     if duty.cancelled and offer_id in self._works:
                         self._works[offer_id].cancel()
@@ -175,7 +175,7 @@ class Runs:
         self._starts[duty.offer_id] = (duty.assigned_ms, starts + 1)
         return starts < MAX_STARTS
 
-    async def _serve_traced(self, duty: RunDuty, work: _Work) -> None:
+    async def _serve_traced(self, duty: RunDuty, work: _ActiveTask) -> None:
         began_ms = self._member.clock.now_ms()
         # This text remains if the worker is cancelled, which neither `except` catches.
         failure: str | None = "dropped: the task is no longer ours, or the node stops"
@@ -197,7 +197,7 @@ class Runs:
     ) -> None:
         self._member.record_span(duty.offer_id, stage, began_ms, self._member.index, error=error, **attributes)
 
-    async def _serve(self, duty: RunDuty, work: _Work) -> str | None:
+    async def _serve(self, duty: RunDuty, work: _ActiveTask) -> str | None:
         """Fetch, run, replicate and file one task. Return why the run is not paid, or None if it is paid."""
         now_ms = self._member.clock.now_ms
         began_ms = now_ms()
@@ -260,7 +260,7 @@ class Runs:
         is_first_fetch = not (duty.reopened or duty.input_withheld or duty.offer.source == self._member.index)
         return is_first_fetch and self._member.market.rules.second_fetches
 
-    def _asks_again(self, duty: RunDuty, work: _Work, failures: int) -> bool:
+    def _asks_again(self, duty: RunDuty, work: _ActiveTask, failures: int) -> bool:
         """Whether a fetch that has failed so often is tried once more. A transfer that is under way is never cut short."""
         now_ms = self._member.ledger_ms()
         if (
@@ -278,7 +278,7 @@ class Runs:
     def _seconds_until(self, time_ms: int) -> float:
         return (time_ms - self._member.ledger_ms()) / 1000
 
-    async def _fetch_in_time(self, duty: RunDuty, work: _Work, pins: AsyncExitStack) -> _Fetched | RunOutcome:
+    async def _fetch_in_time(self, duty: RunDuty, work: _ActiveTask, pins: AsyncExitStack) -> _Fetched | RunOutcome:
         """Return what the run needs, or else the outcome to file."""
         offer = duty.offer
         if not has_engine(self._member, offer.runtime, duty.engine):
@@ -306,7 +306,9 @@ class Runs:
             return RunOutcome(ResultCode.CANCELLED, detail="cancelled before it began")
         return RunOutcome(missing, detail=f"only {work.done} of {work.total} bytes arrived in time")
 
-    async def _fetch_with_retries(self, duty: RunDuty, work: _Work, pins: AsyncExitStack) -> _Fetched | RunOutcome:
+    async def _fetch_with_retries(
+        self, duty: RunDuty, work: _ActiveTask, pins: AsyncExitStack
+    ) -> _Fetched | RunOutcome:
         """Raises Unavailable if all attempts fail."""
         offer = duty.offer
         self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets + offer.file_bytes)  # bytes fetched, in all
@@ -336,7 +338,7 @@ class Runs:
             from_source.cancel()
             await asyncio.gather(from_source, return_exceptions=True)
 
-    async def _fetch(self, duty: RunDuty, work: _Work, pins: AsyncExitStack) -> _Fetched | RunOutcome:
+    async def _fetch(self, duty: RunDuty, work: _ActiveTask, pins: AsyncExitStack) -> _Fetched | RunOutcome:
         offer = duty.offer
         # Auditors may ask for it after a power cut, and the source need not help out.
         fetch_input = partial(self._bulk.sealed_input, duty.offer_id, offer, [offer.source], durable=auditable(offer))
@@ -369,7 +371,7 @@ class Runs:
                 return await self._runner.give_up(record, f"the module has {size} bytes, not {offer.module_bytes}")
         return _Fetched(record, files, wasm)
 
-    def _plan_stop(self, duty: RunDuty, work: _Work) -> int:
+    def _plan_stop(self, duty: RunDuty, work: _ActiveTask) -> int:
         """Return when the run must be stopped, and tell its control what such a stop means to the ledger."""
         market, control = self._member.market, work.control
         task, end_ms = market.task(duty.offer_id), duty.file_by_ms - FILE_LEAD_MS
@@ -383,7 +385,7 @@ class Runs:
             control.due_wall_ms = stop_ms - work.began_ms - transfers_ms
         return stop_ms
 
-    async def _run_paced(self, duty: RunDuty, work: _Work, fetched: _Fetched) -> RunOutcome:
+    async def _run_paced(self, duty: RunDuty, work: _ActiveTask, fetched: _Fetched) -> RunOutcome:
         """Run the task. If `Pacing` chooses a speed, the result is held back as if this server were that slow."""
         began_ms = self._member.clock.now_ms()
         pace = self._pacing.choose_pace(duty)

@@ -1,6 +1,6 @@
 """The health of this node: /v1/status, /readyz and gauges for /metrics (ledger.md 18, market.md 7).
 
-A node has two halves. The consensus half orders blocks; the API half, where this code runs, follows them.
+A node has two halves. The consensus process orders blocks; the API process, where this code runs, follows them.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -32,7 +32,7 @@ class Health:
         self._member, self._consensus, self._duties, self._count_running = member, consensus, duties, running
 
     async def status(self) -> rest.Status:
-        """Return the body of /v1/status. Raises Unavailable if the consensus half cannot be reached."""
+        """Return the body of /v1/status. Raises Unavailable if the consensus process cannot be reached."""
         status = await self._consensus.status()
         market, follower = self._member.market, self._member.follower
         chain_seen = follower.chain_seen(self._member.clock.now_ms())
@@ -101,14 +101,14 @@ class Health:
         """Return the body of /readyz.
 
         The node is ready if it has an active view, no alarm and a connected quorum, is not syncing, sees and trusts
-        the chain, and the API half lags by at most one consensus window of blocks. Another engine than the consortium's
+        the chain, and the API process lags by at most one consensus window of blocks. Another engine than the consortium's
         is only mentioned: the node still votes and answers, and nodes that move to a new engine one by one wait for
         each other's readiness.
         """
         try:
             status = await self._consensus.status()
         except Unavailable as error:
-            return rest.Health(ok=False, detail=f"the consensus half is away: {error.detail}")
+            return rest.Health(ok=False, detail=f"the consensus process is away: {error.detail}")
         height = self._member.follower.height
         behind = status.committed_height - height
         if status.alarm is not None:

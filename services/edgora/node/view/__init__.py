@@ -1,1 +1,1 @@
-"""The API half's view of the ledger: its copy of the state, the history, and this server's place in it."""
+"""The API process's view of the ledger: its copy of the state, the history, and this server's place in it."""

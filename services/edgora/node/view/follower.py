@@ -1,6 +1,6 @@
-"""The ledger state in a node's API half. It follows the blocks that the node's consensus half stores (ledger.md 1, 8).
+"""The ledger state in a node's API process. It follows the blocks that the node's consensus process stores (ledger.md 1, 8).
 
-Rule 1: the follower applies, in block order, the state writes that the consensus half stored with each block. If a
+Rule 1: the follower applies, in block order, the state writes that the consensus process stored with each block. If a
         block's writes are no longer stored, the follower executes the block. If the state roots of the two halves
         differ, this machine is faulty and the node stops.
 Rule 2: listeners are called once per block, after the block is applied. They must not block. Code that waits for
@@ -10,7 +10,7 @@ Rule 4: a header commits to the execution results of an earlier block, the one a
 
 A follower starts from the newest snapshot. The archive, which keeps the records of tasks, rounds and batches, covers
 the history before the snapshot; events that it lacks are read from the block store. After a state transfer, the
-consensus half never stores the skipped blocks, so the follower restarts from the newest snapshot.
+consensus process never stores the skipped blocks, so the follower restarts from the newest snapshot.
 """
 
 import asyncio
@@ -73,7 +73,7 @@ class CertifiedState(NamedTuple):
 
 
 class Follower:
-    """State, archive and receipts of one node's API half."""
+    """State, archive and receipts of one node's API process."""
 
     def __init__(self, genesis: Genesis, store: BlockReader, archive_store: ArchiveStore) -> None:
         self._genesis, self.store = genesis, RecentBlocks(store)
@@ -83,7 +83,7 @@ class Follower:
         self.archive = Archive(archive_store)
         self.header_time_ms = genesis.time_ms
         self.state_root: bytes = self.executor.state_root
-        """The state root after the last applied block, as the consensus half stored it."""
+        """The state root after the last applied block, as the consensus process stored it."""
         self.restored = 0
         """The number of restarts from a snapshot after a state transfer."""
         self._listeners: list[Callable[[AppliedBlock], None]] = []
@@ -385,7 +385,7 @@ class Follower:
         state = self._kept_states[height] = self.executor.state_after(height)
         if state.root != stored.state_root:
             raise Broken(
-                f"height {height}: this half's state root {state.root.hex()} is not the stored one "
+                f"height {height}: this process's state root {state.root.hex()} is not the stored one "
                 f"{stored.state_root.hex()}; stop the node and keep its data for inspection"
             )
 

@@ -1,4 +1,4 @@
-"""What the parts of a node's API half share: server id, ledger state, outbox of transactions, clock and telemetry."""
+"""What the parts of a node's API process share: server id, ledger state, outbox of transactions, clock and telemetry."""
 
 import asyncio
 import contextlib

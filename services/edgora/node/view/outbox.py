@@ -116,7 +116,7 @@ class Outbox:
 
     async def _submit(self, order: _Order) -> None:
         digest, signed = order.newest
-        with contextlib.suppress(Unavailable):  # `run` retries if the node's consensus half is unreachable
+        with contextlib.suppress(Unavailable):  # `run` retries if the node's consensus process is unreachable
             await self._consensus.submit(signed, digest)
 
     def process_receipts(self, height: int, receipts: Sequence[Receipt]) -> None:

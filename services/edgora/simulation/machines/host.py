@@ -227,7 +227,7 @@ class Host:
                 self._schedule_unless_crashed(self.world.now + self._rng.randint(0, _MAX_BUSY_MS), self.resume)
 
     def submit(self, tx: SignedTx, tx_hash: bytes) -> None:
-        """Check a transaction's signature and pass the transaction to the replica, as a node's API half does."""
+        """Check a transaction's signature and pass the transaction to the replica, as a node's API process does."""
         if self._registry.recover(tx_hash, tx.signature) == tx.tx.sender:
             self.offer(ClientTx(tx, tx_hash))
 

@@ -123,7 +123,7 @@ def evaluate_plan(instance: RoundInstance, pairs: Iterable[tuple[int, int]]) -> 
         room = min(server.capacity, server.credit) - server.used
         if load[server_id] > max(room, 0):
             violations.append(
-                f"J2: a plan puts {load[server_id]} fuel on server {server_id}, which has room for {room}"
+                f"J2: a plan puts {load[server_id]} fuel on server {server_id}, which has capacity for {room}"
             )
     return violations, value
 

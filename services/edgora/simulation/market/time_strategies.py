@@ -44,7 +44,7 @@ _SLOWNESS_PERCENT = (70, 100, 100, 250, 600, 1_500, 3_000, 100_000)
 _TIMING_PERCENT = (90, 100, 110)
 
 
-class _Run(NamedTuple):
+class _FinishedRun(NamedTuple):
     """What an executor knows when it files."""
 
     duty: RunDuty
@@ -55,22 +55,22 @@ class TimeStrategy(NamedTuple):
     """How server 0 deviates. An outcome with a `cpu_ms` of 0 was not computed, so its proof is wrong."""
 
     name: str
-    executes: Callable[[_Run], Outcome] = lambda run: run.honest
+    executes: Callable[[_FinishedRun], Outcome] = lambda run: run.honest
     has_accomplice: bool = False
     """Whether server 1 confirms whatever server 0 files, with the key and the figure that server 0 gives it."""
     has_user: bool = False
     """Whether the first user is in league with server 0. It then lies only about that user's tasks."""
 
 
-def _says_slow(run: _Run) -> Outcome:
+def _says_slow(run: _FinishedRun) -> Outcome:
     return run.honest._replace(spent=max(run.honest.spent, 3 * run.duty.offer.fuel_limit))
 
 
-def _says_just_slow(run: _Run) -> Outcome:
+def _says_just_slow(run: _FinishedRun) -> Outcome:
     return run.honest._replace(spent=max(run.honest.spent, run.honest.fuel * 5 // 2))
 
 
-def _makes_up(when: Callable[[_Run], object], code: ResultCode) -> Callable[[_Run], Outcome]:
+def _makes_up(when: Callable[[_FinishedRun], object], code: ResultCode) -> Callable[[_FinishedRun], Outcome]:
     return lambda run: Outcome(code, run.duty.offer.fuel_limit, cpu_ms=0, spent=0) if when(run) else run.honest
 
 
@@ -154,7 +154,7 @@ class _CoresRun(MarketRun):
             strategy, program = self._strategy_of(seller, run.offer), self._program(run.offer, seller.id)
             honest = program.execute(run, run.assigned_ms, self._now_ms)
             if honest is not None:
-                outcome = self._filed[run.offer_id] = strategy.executes(_Run(run, honest))
+                outcome = self._filed[run.offer_id] = strategy.executes(_FinishedRun(run, honest))
                 self.costs[seller.id] += _COST_PER_MS * outcome.cpu_ms
                 yield seller.result(
                     run.offer_id,

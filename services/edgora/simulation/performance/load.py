@@ -4,8 +4,8 @@ Each phone sends its next task as soon as it has the previous result. All partic
 the same steps as a real node, but runs no kernel: each step is only charged its CPU time (`processors.CpuCosts`).
 
 The kinds of work are that class's field names: "phone" is a phone's own work, "request" answers a phone, "ask" answers
-another server, "check" verifies a signature, "run" computes a task, and "follow" applies a transaction in the API half.
-That half of a node serves requests; the consensus half runs the replica. A phone's source is the server it uploads to.
+another server, "check" verifies a signature, "run" computes a task, and "follow" applies a transaction in the API process.
+That half of a node serves requests; the consensus process runs the replica. A phone's source is the server it uploads to.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -255,7 +255,7 @@ class PerformanceLoad(Load):
         host.api_half.queue_work("follow", partial(self._on_block_applied, host, host.height), count=len(receipts))
 
     def _on_block_applied(self, host: TimedHost, height: int) -> None:
-        """Deliver certified results and start new duties, after a server's API half has applied a block."""
+        """Deliver certified results and start new duties, after a server's API process has applied a block."""
         certified_height = self._world.reference.headers[height].exec_height
         awaited = self._awaited[host.index]
         # A result that is not filed yet counts as filed in the next block, which cannot be certified.

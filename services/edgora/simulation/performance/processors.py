@@ -31,9 +31,9 @@ class CpuCosts(msgspec.Struct, frozen=True, kw_only=True):
     sign: int
     """Signing one message."""
     execute: int
-    """Executing and storing one transaction in a node's consensus half, which orders the ledger."""
+    """Executing and storing one transaction in a node's consensus process, which orders the ledger."""
     follow: int
-    """Applying one executed transaction in a node's API half, which follows the ledger and serves requests."""
+    """Applying one executed transaction in a node's API process, which follows the ledger and serves requests."""
     block: int
     """The fixed cost of one block on each server, excluding its messages and transactions."""
     request: int

@@ -1,6 +1,6 @@
 """A simulated machine whose work takes CPU time.
 
-Its node has two halves: the consensus half runs the replica, and the API half follows the ledger and serves requests.
+Its node has two halves: the consensus process runs the replica, and the API process follows the ledger and serves requests.
 
 Like a real node, the replica processes its queued inputs in batches, called turns. The messages of a turn are sent
 after the turn ends and its writes are synced.
@@ -34,7 +34,7 @@ class TimedHost(Host):
         super().__init__(*host_args)
         self._consensus_cores, self._meter = consensus_cores, meter
         self.api_half = MeteredProcess(api_cores, meter)
-        """The API half of the node."""
+        """The API process of the node."""
         # A turn has three phases: it waits for a core, it steps the replica, and it waits for its fsync.
         self._in_turn = False
         """True in all three phases. Meanwhile no other turn is queued."""

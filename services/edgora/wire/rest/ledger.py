@@ -235,7 +235,7 @@ class EvidenceList:
     items: list[EvidenceItem]
     """The evidence that is on the ledger."""
     held: list[HeldEvidence]
-    """The evidence that the answering node's replica holds. Empty while the node's consensus half is unreachable."""
+    """The evidence that the answering node's replica holds. Empty while the node's consensus process is unreachable."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -259,7 +259,7 @@ class ViewStep:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ViewHistory:
-    """The answering validator's latest view change steps since its consensus half started, newest first."""
+    """The answering validator's latest view change steps since its consensus process started, newest first."""
 
     server: int
     view: int
@@ -284,7 +284,7 @@ class Checkpoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckpointList:
-    """The latest stable checkpoints since the answering node's consensus half started, newest first."""
+    """The latest stable checkpoints since the answering node's consensus process started, newest first."""
 
     server: int
     every: int
@@ -331,7 +331,7 @@ class Status:
     committed_hash: Hex32
     executed_height: int
     follower_height: int
-    """The height that this node's API half has reached. Reads return the state at this height."""
+    """The height that this node's API process has reached. Reads return the state at this height."""
     header_time_ms: int
     stable_checkpoint: int
     pool_txs: int

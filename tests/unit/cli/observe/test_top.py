@@ -217,7 +217,7 @@ def test_an_empty_platform_and_an_absent_consensus_half_are_drawn() -> None:
     text = "\n".join(drawn(bare, 100))
     assert "no task yet" in text
     away = world.without_consensus(world.picture())
-    assert "the consensus half is away" in "\n".join(drawn(away, 100))
+    assert "the consensus process is away" in "\n".join(drawn(away, 100))
     assert json_document(away)["ledger"]["view"] is None
 
 

@@ -10,12 +10,12 @@ import pytest
 
 from edgora.client.maps.schedule import Attempt, Ending, Recalled, Schedule, Seen
 from edgora.client.maps.sizing import Measured, Place, Unit
-from edgora.client.programs.ladder import Ladder, Needs, Rung
+from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
 
 SPEED = 10**9
 MS = SPEED // 1000
 """The fuel of a millisecond. A unit of fuel costs one wei."""
-LADDER = Ladder(top=Rung(600 * SPEED, 32_768, 2**28), speed=SPEED, start_pages=1, input_bytes=0)
+LADDER = Ladder(top=AttemptLimits(600 * SPEED, 32_768, 2**28), speed=SPEED, start_pages=1, input_bytes=0)
 LEDGER_MS = 50
 
 
@@ -204,7 +204,7 @@ def test_a_budget_below_one_reserve_is_used_up_before_the_map_stops() -> None:
 
 
 def test_recalled_tasks_are_taken_up_and_only_the_gaps_are_started() -> None:
-    rung = Rung(SPEED, 1, 2**20)
+    rung = AttemptLimits(SPEED, 1, 2**20)
     recalled = (Recalled(0, 3, rung, 0, b"a"), Recalled(5, 9, rung, 0, b"b"), Recalled(11, 20, rung, 0, b"too long"))
     world = World([MS] * 14, recalled=recalled).run()
     assert world.indices == list(range(14))

@@ -7,21 +7,21 @@ from typing import NamedTuple
 import pytest
 
 from edgora.client.maps.sizing import Measured
-from edgora.client.programs.ladder import Ladder, Limit, Needs, Rung
+from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
 from edgora.wire.market.times import promised_ms, transfer_ms
 from edgora.wire.tasks.runtimes import PAGE
 
 SPEED = 3 * 10**9
-TOP = Rung(fuel=2400 * SPEED, memory_pages=32_768, output_bytes=2**28)
+TOP = AttemptLimits(fuel=2400 * SPEED, memory_pages=32_768, output_bytes=2**28)
 LADDER = Ladder(top=TOP, speed=SPEED, start_pages=256, input_bytes=0)
 
 
 class Climb(NamedTuple):
-    rungs: list[Rung]
+    rungs: list[AttemptLimits]
     ended: bool
 
 
-def climb(ladder: Ladder, needs: Needs, rung: Rung | None = None) -> Climb:
+def climb(ladder: Ladder, needs: Needs, rung: AttemptLimits | None = None) -> Climb:
     """Run a program that takes its memory first and writes last. It only ever asks for one byte too many."""
     rungs = []
     rung = rung or ladder.first()

@@ -128,7 +128,7 @@ def test_a_full_disk_refuses_a_note_and_loses_no_other(path: Path) -> None:
                 journal.note(TASK, "accepted", {"height": 7})
         finally:
             resource.setrlimit(resource.RLIMIT_FSIZE, limits)
-        assert refused.value.fix == "make room on its disk"
+        assert refused.value.fix == "free some space on its disk"
     journal.note(TASK, "settled", {})
     assert Journal(path).task(TASK) == {"label": "blur", "stage": "settled"}
 

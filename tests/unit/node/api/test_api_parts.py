@@ -1,4 +1,4 @@
-"""The small parts of the API half: bulk store, journal, settings, audit chains, logs, metrics, names."""
+"""The small parts of the API process: bulk store, journal, settings, audit chains, logs, metrics, names."""
 
 import asyncio
 import io

@@ -1,4 +1,4 @@
-"""The Unix socket between the halves of a node: what one half says is what the other hears, also over restarts."""
+"""The Unix socket between the processes of a node: what one half says is what the other hears, also over restarts."""
 
 import asyncio
 import stat

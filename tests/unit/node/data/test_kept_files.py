@@ -160,7 +160,7 @@ async def test_a_late_chunk_that_its_owner_spoiled_does_not_end_the_run(node: No
 
 async def test_what_a_task_names_outlasts_any_need_for_room(node: Node) -> None:
     named, other = await node.reserve(1, 14, ALICE), await node.reserve(2, 14, ALICE)
-    with pytest.raises(NoSpace, match="no room for your file"):  # both were just uploaded
+    with pytest.raises(NoSpace, match="no disk space for your file"):  # both were just uploaded
         await node.reserve(3, 14, ALICE)
     node.needed.add(named)
     node.time_ms += 3 * MINUTE
@@ -183,7 +183,7 @@ async def test_uploads_cannot_keep_out_what_a_task_needs_but_other_tasks_can(nod
 async def test_two_uploads_are_not_promised_the_same_disk(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node.files.disk, "free_bytes", lambda: DISK_RESERVE + 10 * MIB)
     first = await node.reserve(1, 6, ALICE)
-    with pytest.raises(NoSpace, match="disk has room for 4,194,304 of"):
+    with pytest.raises(NoSpace, match="disk has space for 4,194,304 of"):
         await node.reserve(2, 6, BOB)
     assert await node.has(await node.reserve(2, 6, BOB, TASK), first) == [True, False]
 
@@ -227,7 +227,7 @@ async def test_a_disk_below_the_quota_keeps_its_reserve(node: Node, monkeypatch:
     await node.upload()
     monkeypatch.setattr(node.files.disk, "free_bytes", lambda: DISK_RESERVE + MIB)
     node.time_ms += 2 * HOUR
-    with pytest.raises(NoSpace, match="disk has room for"):
+    with pytest.raises(NoSpace, match="disk has space for"):
         await node.reserve(1, 6, BOB)
     assert await node.has(ID) == [True], "nothing is evicted in vain"
     await node.reserve(1, 4, BOB)

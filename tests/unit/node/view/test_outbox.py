@@ -104,7 +104,7 @@ async def test_a_consensus_half_that_is_away_is_asked_again(monkeypatch: pytest.
 
     async def submit(tx: SignedTx, tx_hash: bytes) -> Admission:
         if next(refusals, None) is not None:
-            raise Unavailable("the consensus half is away")
+            raise Unavailable("the consensus process is away")
         return await reached(tx, tx_hash)
 
     ledger.submit = submit

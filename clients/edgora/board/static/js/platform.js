@@ -176,7 +176,7 @@ class Platform {
       this.#updateStatus(entry, true, { status, error: null });
     } catch (error) {
       if (this.#stop.signal.aborted) return;
-      // An error response still counts as reachable: a node's API serves what it has while its consensus half is down.
+      // An error response still counts as reachable: a node's API serves what it has while its consensus process is down.
       if (error instanceof Problem) this.#updateStatus(entry, true, { status: null, error: error.message });
       else this.#updateStatus(entry, false, { status: null, error: "it does not answer" });
     }

@@ -17,8 +17,8 @@ __all__ = ["Database", "locked"]
 _BUSY_S = 60
 _NETWORK_DRIVES = ("nfs", "cifs", "smb", "9p", "afs", "ceph", "lustre", "gpfs", "beegfs", "fuse.", "virtiofs", "vboxsf")
 _FIXES = {
-    sqlite3.SQLITE_FULL: "make room on its disk",
-    sqlite3.SQLITE_IOERR: "make room on its disk",
+    sqlite3.SQLITE_FULL: "free some space on its disk",
+    sqlite3.SQLITE_IOERR: "free some space on its disk",
     sqlite3.SQLITE_BUSY: "end the process that keeps it locked",
     sqlite3.SQLITE_CORRUPT: "move the file away to start anew",
     sqlite3.SQLITE_NOTADB: "move the file away to start anew",

@@ -89,7 +89,7 @@ class CallsResult(msgspec.Struct, kw_only=True):
     packages: list[PackageRow] = []
 
 
-class _Work(NamedTuple):
+class _Functions(NamedTuple):
     sizes: Sizes
     trivial: Callable[[int], int]
     words: Callable[[int], Any]
@@ -115,7 +115,7 @@ def bench_calls(sizes: Sizes, progress: Console) -> CallsResult:
         native_s, long_value = _timed(words, long_rounds)
         item_rounds, sandbox_s = _in_the_sandbox(Function(words), sizes, cores)
         item_s, item_value = _timed(words, item_rounds)
-        work = _Work(sizes, defined["trivial"], words, long_rounds, long_value, item_rounds, item_value)
+        work = _Functions(sizes, defined["trivial"], words, long_rounds, long_value, item_rounds, item_value)
         ours, costs = asyncio.run(_on_platform(work, Path(name), progress))
         progress.print("on Dask")
         dask = _on_dask(work, Path(name))
@@ -194,7 +194,7 @@ def _in_the_sandbox(words: Function, sizes: Sizes, cores: int) -> tuple[int, flo
         return rounds, _timed(lambda: list(pool.map(run, [rounds] * sizes.long_items)))[0]
 
 
-def _measure(work: _Work, call: _Call, map_: _Map, between: Callable[[], None]) -> list[float]:
+def _measure(work: _Functions, call: _Call, map_: _Map, between: Callable[[], None]) -> list[float]:
     """Return the seconds of each row. `between` is called before and after each."""
     sizes = work.sizes
 
@@ -225,7 +225,7 @@ def _measure(work: _Work, call: _Call, map_: _Map, between: Callable[[], None]) 
 
 
 async def _on_platform(
-    work: _Work, folder: Path, progress: Console
+    work: _Functions, folder: Path, progress: Console
 ) -> tuple[list[float], list[tuple[int, dict[str, float]]]]:
     """Also return the tasks and the processor time of each row."""
     progress.print("starting a platform")
@@ -235,7 +235,7 @@ async def _on_platform(
 
 
 def _as_a_user(
-    work: _Work, nodes: NodeProcesses, folder: Path
+    work: _Functions, nodes: NodeProcesses, folder: Path
 ) -> tuple[list[float], list[tuple[int, dict[str, float]]]]:
     marks: list[tuple[int, Mapping[str, float]]] = []
     with Client(list(nodes.urls.values()), new_wallets(1)[0], journal=Journal(folder / "journal")) as edge:
@@ -251,7 +251,7 @@ def _as_a_user(
     ]
 
 
-def _on_dask(work: _Work, folder: Path) -> list[float]:
+def _on_dask(work: _Functions, folder: Path) -> list[float]:
     settings = {
         "n_workers": _DASK_WORKERS,
         "threads_per_worker": 1,

@@ -64,7 +64,7 @@ class PackageRow(msgspec.Struct):
     goal_s: float | None
 
 
-class _Work(NamedTuple):
+class _Case(NamedTuple):
     what: str
     function: Callable[..., Any]
     items: Sequence[Any]
@@ -83,18 +83,18 @@ def bench_packages(
         rounds, item_rounds = (max(1, round(each / round_s)) for each in (seconds, item_seconds))
         home_s, (value,) = sorted(_timed(map, algebra, [rounds]) for _ in range(_REPEATS))[_REPEATS // 2]
         works = {
-            "trivial": _Work("a trivial call", defined["trivial"], [1], 2, calls),
-            "sympy": _Work("the same with sympy", defined["symbolic"], [1], 2, calls),
-            "native": _Work("the same with numpy", defined["echo"], [1], 1, calls),
-            "call": _Work(f"numpy of {home_s:.2f} s at home", algebra, [rounds], value, _REPEATS),
-            "map": _Work(
+            "trivial": _Case("a trivial call", defined["trivial"], [1], 2, calls),
+            "sympy": _Case("the same with sympy", defined["symbolic"], [1], 2, calls),
+            "native": _Case("the same with numpy", defined["echo"], [1], 1, calls),
+            "call": _Case(f"numpy of {home_s:.2f} s at home", algebra, [rounds], value, _REPEATS),
+            "map": _Case(
                 f"a map of {items} items of {item_seconds:g} s of numpy",
                 algebra,
                 [item_rounds] * items,
                 algebra(item_rounds),
                 1,
             ),
-            "array": _Work(f"an array of {megabytes} MB there and back", defined["echo"], [array], array, _REPEATS),
+            "array": _Case(f"an array of {megabytes} MB there and back", defined["echo"], [array], array, _REPEATS),
         }
         if find_spec("sympy") is None:
             progress.print("sympy is not installed, so its row is left out")
@@ -127,8 +127,8 @@ def _timed(run: _Map, function: Callable[..., Any], items: Sequence[Any]) -> tup
     return time.perf_counter() - began, values
 
 
-def _measure(works: Mapping[str, _Work], run: _Map) -> dict[str, float]:
-    def once(work: _Work, items: Sequence[Any]) -> float:
+def _measure(works: Mapping[str, _Case], run: _Map) -> dict[str, float]:
+    def once(work: _Case, items: Sequence[Any]) -> float:
         expected = work.value
         if isinstance(expected, np.ndarray):  # servers know an array by its content, and joblib by its identity
             expected[0] += 1
@@ -145,7 +145,7 @@ def _measure(works: Mapping[str, _Work], run: _Map) -> dict[str, float]:
     return medians
 
 
-async def _on_platform(works: Mapping[str, _Work], folder: Path, progress: Console) -> dict[str, float]:
+async def _on_platform(works: Mapping[str, _Case], folder: Path, progress: Console) -> dict[str, float]:
     def as_a_user(urls: list[str]) -> dict[str, float]:
         with Client(urls, new_wallets(1)[0], journal=Journal(folder / "journal")) as edge:
             edge.fund(10**18)

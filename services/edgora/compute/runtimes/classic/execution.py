@@ -92,7 +92,7 @@ def execute(
 
     engine = new_engine()
     try:
-        run = _Run(engine, artifact, limits, report if in_slices and limits.fuel > _SLICE_FUEL else None)
+        run = _ClassicRun(engine, artifact, limits, report if in_slices and limits.fuel > _SLICE_FUEL else None)
     except wasmtime.WasmtimeError as error:
         return RunResult(ResultCode.UNAVAILABLE, reason=f"the engine cannot load it: {type(error).__name__}")
     timeout = interrupt_after(engine, limits.wall_ms / 1000, None if limits.cpu_ms is None else limits.cpu_ms / 1000)
@@ -123,7 +123,7 @@ class _RunEnded(Exception):
         self.result = result
 
 
-class _Run:
+class _ClassicRun:
     """A wasmtime store with one module. It also serves as the Meter and the GuestMemory of the host functions."""
 
     def __init__(

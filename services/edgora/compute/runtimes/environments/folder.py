@@ -65,7 +65,7 @@ class EnvironmentFolder:
                         shutil.rmtree(staging, ignore_errors=True)
                 pins.replace(self.path / f"{lock.environment.name}.lock")
         except OSError as error:
-            fix = "make room there, or name another folder in EDGORA_RUNTIMES_DIR"
+            fix = "free some disk space there, or name another folder in EDGORA_RUNTIMES_DIR"
             raise Unavailable(f"{error.filename or self.path}: {error.strerror}", fix=fix) from None
 
 

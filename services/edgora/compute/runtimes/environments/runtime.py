@@ -120,16 +120,16 @@ class EnvironmentRuntime:
         stop: Stop,
         progress: Progress,
     ) -> RunResult:
-        with closing(_Run(self._name, self.prepare(digest, wasm, stop), files)) as run:
+        with closing(_NativeProcess(self._name, self.prepare(digest, wasm, stop), files)) as run:
             return run.answer(plaintext, limits, stop, progress)
 
     def keep_resident(self, handle: Resident, digest: ModuleDigest, files: Sequence[Readable]) -> None:
         """The handle's first call then starts the program."""
-        run = _Run(self._name, self.prepare(digest, None, Stop()), files, handle.on_piece)
+        run = _NativeProcess(self._name, self.prepare(digest, None, Stop()), files, handle.on_piece)
         handle.go_on, handle.close = run.answer, run.close
 
 
-class _Run:
+class _NativeProcess:
     """One process of the service. With `on_piece` it is resident, and takes one call after another."""
 
     def __init__(

@@ -77,7 +77,7 @@ class Warm:
         """Return the id of a child with these descriptors. No other process gets that id before `reap`."""
         child: int = self._ask([memory_bytes, file_bytes], files)[0]
         if not child:
-            raise Unavailable("the system has no room for another process")
+            raise Unavailable("the system cannot start another process")
         return child
 
     def reap(self, child: int) -> tuple[int, int]:

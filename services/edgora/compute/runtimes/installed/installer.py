@@ -63,7 +63,7 @@ def install(
             folder.choose(name, build)
             return build
     except OSError as error:
-        fix = "make room there, or name another folder in EDGORA_RUNTIMES_DIR"
+        fix = "free some disk space there, or name another folder in EDGORA_RUNTIMES_DIR"
         raise Unavailable(f"{error.filename or folder.path}: {error.strerror}", fix=fix) from None
 
 

@@ -19,7 +19,7 @@ from typing import Any, Final, cast
 from edgora.compute.limits import Limits, Readable, RunResult
 from edgora.compute.runtimes.installed.onnx.linker import GLOBALS, HOST_TABLE, THROWN
 from edgora.compute.runtimes.wasi import costs, instrument
-from edgora.compute.runtimes.wasi.execution import OWN_CALL, Code, Ending, Run, Watch, execute
+from edgora.compute.runtimes.wasi.execution import OWN_CALL, Code, Ending, WasiRun, Watch, execute
 from edgora.compute.runtimes.wasi.file_system import File
 from edgora.compute.runtimes.wasi.host import OutputTooLong
 from edgora.compute.runtimes.wasi.image import Image
@@ -73,7 +73,7 @@ def _failure(message: str) -> Ending:
     return Ending(ResultCode.TRAP, "the model failed", 1, stderr=_SOURCE_PLACE.sub("", message).strip().encode())
 
 
-class _Session(Run):
+class _Session(WasiRun):
     """What loading and running share: the calls of the C API, and access to the memory."""
 
     def __init__(self, file: int, *arguments: Any) -> None:

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from edgora.compute.limits import Limits, Readable, RunResult
-from edgora.compute.runtimes.wasi.execution import Code, Run, Watch, execute
+from edgora.compute.runtimes.wasi.execution import Code, WasiRun, Watch, execute
 from edgora.compute.runtimes.wasi.image import Image
 from edgora.wire.tasks.runtimes import PAGE
 
@@ -25,7 +25,7 @@ def go_on(
     return execute(code, b"", plaintext, sources, limits, watch, new_run=partial(_Imported, file))
 
 
-class _WithFile(Run):
+class _WithFile(WasiRun):
     def __init__(self, file: int, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._file = file

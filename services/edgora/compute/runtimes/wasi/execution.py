@@ -55,7 +55,7 @@ from edgora.wire.units import Fuel, Millis
 if TYPE_CHECKING:
     from edgora.compute.runtimes.wasi.image import Image
 
-__all__ = ["OWN_CALL", "Code", "Ending", "Run", "Watch", "execute"]
+__all__ = ["OWN_CALL", "Code", "Ending", "WasiRun", "Watch", "execute"]
 
 Watch = Callable[[int, int], bool]
 """Is told the fuel and the processor time in ms at each checkpoint, and returns whether the run is to be cancelled."""
@@ -63,7 +63,7 @@ Watch = Callable[[int, int], bool]
 _U32: Final = 2**32 - 1
 _GROW: Final = "memory.grow"
 OWN_CALL: Final = "own call"
-"""The host function that a subclass of Run may offer its module."""
+"""The host function that a subclass of WasiRun may offer its module."""
 _SIGNATURES: Final = {**WASI_PARAMETERS, ABORT_IMPORT[1]: "iiii", _GROW: "i", OWN_CALL: "iii"}
 _NAMES: Final = tuple(_SIGNATURES)
 _WITHOUT_RESULT: Final = frozenset(("proc_exit", ABORT_IMPORT[1]))
@@ -110,11 +110,11 @@ def execute(
     limits: Limits,
     watch: Watch,
     keep_memory: Callable[[memoryview], object] = lambda _: None,
-    new_run: Callable[..., "Run"] | None = None,
+    new_run: Callable[..., "WasiRun"] | None = None,
 ) -> RunResult:
     """Run a module to its end. The caller fills in `wall_ms`. Raises only what `watch` raises.
 
-    `keep_memory` is shown the final memory, and must copy what it wants to keep. `new_run` makes a subclass of Run.
+    `keep_memory` is shown the final memory, and must copy what it wants to keep. `new_run` makes a subclass of WasiRun.
     """
     try:
         task = unpack_input(plaintext)
@@ -132,7 +132,7 @@ def execute(
     if isinstance(task, ProgramInput):  # the same files under other keys give the same run
         plaintext = structs.replace(task, keys=()).pack()
     seed = hashlib.sha256(b"edgora random" + digest + hashlib.sha256(plaintext).digest()).digest()
-    run = (new_run or Run)(code, task, sources, seed, limits, watch)
+    run = (new_run or WasiRun)(code, task, sources, seed, limits, watch)
     try:
         return run.result(keep_memory)
     except Unavailable as error:
@@ -143,7 +143,7 @@ def execute(
         run.close()
 
 
-_RUNS: Final[dict[int, "Run"]] = {}
+_RUNS: Final[dict[int, "WasiRun"]] = {}
 """The runs that have a store, by id. A host function's number is that id plus the function's index."""
 _FUNCTION_BITS: Final = 6
 
@@ -155,7 +155,7 @@ def _on_host_call(number: int, _caller: int, values: Any, _count: int) -> int:
 _HOST_CALLBACK: Final = native.HostCallback(_on_host_call)
 
 
-class Run:
+class WasiRun:
     """A store with one module. It is also the host's Account. A module that is no command needs a subclass."""
 
     _host_class = Host

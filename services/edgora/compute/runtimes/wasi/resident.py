@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any, Protocol
 
 from edgora.compute.limits import Limits, Readable, RunResult
-from edgora.compute.runtimes.wasi.execution import Code, Ending, Run, Watch
+from edgora.compute.runtimes.wasi.execution import Code, Ending, WasiRun, Watch
 from edgora.compute.runtimes.wasi.file_system import File
 from edgora.compute.runtimes.wasi.host import Host
 from edgora.wire.market.transactions import ResultCode
@@ -57,7 +57,7 @@ class _ResidentHost(Host):
         return fd > _STDOUT and super()._deserves_buffer(fd, descriptor, size)
 
 
-class ResidentRun(Run):
+class ResidentRun(WasiRun):
     """Its results and its progress count from the start of the present call."""
 
     _host_class = _ResidentHost

@@ -4,7 +4,7 @@ In a thread of the node, a run would compete with the event loop for the GIL at 
 have a low priority, because it would hold up the loop whenever it was preempted with the GIL. And when memory is short,
 the system now kills a worker, not the node.
 
-A worker runs one job at a time. Over a socket it gets a _Job and the plaintext, sends _Reads and _Reports, and ends
+A worker runs one job at a time. Over a socket it gets a _RunRequest and the plaintext, sends _Reads and _Reports, and ends
 with the result and the output. The end of its standard input cancels the run, so it also stops when the node is killed.
 """
 
@@ -56,7 +56,7 @@ class Entry(NamedTuple):
     """A descriptor of the node, which the worker has for the time of the call."""
 
 
-class _Job(msgspec.Struct):
+class _RunRequest(msgspec.Struct):
     code_path: str
     digest: bytes
     file_sizes: list[int]
@@ -237,7 +237,10 @@ def run_in_worker(
                 _send(worker.channel, _Call(given, own_limits))
             else:
                 sizes, function = [source.size for source in sources], entry.function if entry else None
-                _send(worker.channel, _Job(str(code_path), digest, sizes, own_limits, function, resident is not None))
+                _send(
+                    worker.channel,
+                    _RunRequest(str(code_path), digest, sizes, own_limits, function, resident is not None),
+                )
                 if entry is not None:
                     socket.send_fds(worker.channel, [b"\0"], [entry.file])
                 _send(worker.channel, given)
@@ -316,7 +319,7 @@ _load_cached: Final = lru_cache(maxsize=8)(load)
 
 
 def _run_job(channel: socket.socket, cancelled: threading.Event) -> None:
-    job = msgspec.msgpack.decode(_receive(channel), type=_Job)
+    job = msgspec.msgpack.decode(_receive(channel), type=_RunRequest)
     next_report_s, is_long = 0.0, False
 
     def watch(fuel: int, cpu_ms: int) -> bool:

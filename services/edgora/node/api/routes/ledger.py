@@ -33,9 +33,9 @@ StateKey = Annotated[str, Path(pattern="^0x([0-9a-f]{2}){1,256}$", description="
 
 
 def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: Proofs, clock: Clock) -> APIRouter:
-    """Build the routes that read the stored ledger and the status of the consensus half, which orders the blocks.
+    """Build the routes that read the stored ledger and the status of the consensus process, which orders the blocks.
 
-    `follower` is the API's copy of the ledger state. It applies the blocks that the consensus half stores.
+    `follower` is the API's copy of the ledger state. It applies the blocks that the consensus process stores.
     """
     routes = APIRouter(prefix="/v1", tags=["ledger"])
     store = follower.store

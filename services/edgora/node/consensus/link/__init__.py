@@ -1,13 +1,13 @@
 """The Unix socket between the two halves of a node: its messages and both of its ends (ledger.md 1).
 
-The consensus half orders and stores blocks; the API half follows them and serves clients. Either half can send requests
+The consensus process orders and stores blocks; the API process follows them and serves clients. Either half can send requests
 to the other. Requests have ids, and answers may come in any order. Transactions that are submitted in the same
 iteration of the event loop are batched.
 
-Only the user who runs the node can open the socket (mode 0600). The consensus half therefore trusts the signature
-checks of the API half.
+Only the user who runs the node can open the socket (mode 0600). The consensus process therefore trusts the signature
+checks of the API process.
 
-If the consensus process restarts, the API half reconnects. Pending requests fail, and their outcome is unknown.
+If the consensus process restarts, the API process reconnects. Pending requests fail, and their outcome is unknown.
 """
 
 from edgora.node.consensus.link.api_end import SocketConsensus

@@ -1,7 +1,7 @@
-"""The API half's end of the Unix socket to the node's other half, the consensus process.
+"""The API process's end of the Unix socket to the node's other half, the consensus process.
 
 It reconnects when that process restarts. The socket also carries calls to and from other nodes: `Serve` asks the
-consensus half to forward their calls to us.
+consensus process to forward their calls to us.
 """
 
 import asyncio
@@ -48,7 +48,7 @@ def _resolve_all(submitted: Sequence[_Submission], admissions: Sequence[Admissio
 
 
 class SocketConsensus:
-    """Implements `ports.consensus.Consensus` for a consensus half in another process on this machine."""
+    """Implements `ports.consensus.Consensus` for a consensus process in another process on this machine."""
 
     def __init__(self, path: Path) -> None:
         """Create an unconnected instance. Use `open` to create one that connects."""
@@ -57,7 +57,7 @@ class SocketConsensus:
         self._connected = asyncio.Event()
         self._handler: PeerHandler | None = None
         self._height = -1
-        """The newest stored height that the consensus half has announced; -1 before the first announcement."""
+        """The newest stored height that the consensus process has announced; -1 before the first announcement."""
         self._height_changed = asyncio.Event()
         self._background = BackgroundTasks()
         self._closed = False
@@ -162,5 +162,5 @@ class SocketConsensus:
 
     async def _answer(self, question: Question) -> bytes:
         if self._handler is None or not isinstance(question, Call):
-            raise Unavailable("the API half of this node is not up")
+            raise Unavailable("the API process of this node is not up")
         return await self._handler(question.server, question.request)

@@ -1,4 +1,4 @@
-"""One end of a connection between a node's consensus half and its API half. Each end sends and answers requests."""
+"""One end of a connection between a node's consensus process and its API process. Each end sends and answers requests."""
 
 import asyncio
 import logging
@@ -63,7 +63,7 @@ class Connection:
         except EdgoraError as error:
             refusal = error.detail
         except Exception as error:
-            _log.exception("a question of the other half failed")
+            _log.exception("a question of the other process failed")
             refusal = f"the other half of this node failed to handle the request: {type(error).__name__}"
         self.send(Answer(request.id, msgspec.Raw(msgspec.msgpack.encode(answer)), refusal))
 

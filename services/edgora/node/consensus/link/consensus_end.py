@@ -1,6 +1,6 @@
-"""The consensus half's end of the Unix socket that connects it to the node's API half, which is another process.
+"""The consensus process's end of the Unix socket that connects it to the node's API process, which is another process.
 
-The consensus half orders and stores blocks; the API half follows them and serves clients.
+The consensus process orders and stores blocks; the API process follows them and serves clients.
 """
 
 import asyncio
@@ -20,11 +20,11 @@ __all__ = ["ConsensusSocket"]
 _log = logging.getLogger(__name__)
 
 _API_TIMEOUT_MS = 60_000
-"""How long the API half may take to answer another node."""
+"""How long the API process may take to answer another node."""
 
 
 class ConsensusSocket:
-    """Serves this process's consensus half to the API processes of the node."""
+    """Serves this process's consensus process to the API processes of the node."""
 
     def __init__(self, consensus: Consensus, path: Path) -> None:
         self._consensus, self._path = consensus, path
@@ -65,7 +65,7 @@ class ConsensusSocket:
         finally:
             height_sender.cancel()
             self._connections.discard(connection)
-            await connection.close("the API half of this node just went away")
+            await connection.close("the API process of this node just went away")
 
     async def _send_heights(self, connection: Connection) -> None:
         with contextlib.suppress(Unavailable, OSError):
@@ -84,9 +84,9 @@ class ConsensusSocket:
 
 
 async def _forward_to_api(connection: Connection, server: int, request: bytes) -> bytes:
-    """Forward another node's request to the API half, and return the answer."""
+    """Forward another node's request to the API process, and return the answer."""
     try:
         async with asyncio.timeout(_API_TIMEOUT_MS / 1000):
             return await connection.ask(Call(server, request, _API_TIMEOUT_MS), bytes)
     except TimeoutError:
-        raise Unavailable("the API half of this node does not answer") from None
+        raise Unavailable("the API process of this node does not answer") from None

@@ -1,6 +1,6 @@
-"""The messages between the consensus half and the API half of a node, and their framing.
+"""The messages between the consensus process and the API process of a node, and their framing.
 
-The consensus half orders and stores blocks; the API half follows them and serves clients.
+The consensus process orders and stores blocks; the API process follows them and serves clients.
 
 A frame is a big-endian u32 length followed by a tagged MessagePack array.
 """
@@ -41,9 +41,9 @@ class AskStatus(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Call(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """A request between the API halves of two nodes. The answer is a byte string.
+    """A request between the API processes of two nodes. The answer is a byte string.
 
-    When the API half sends a Call, `server` is the destination. When the consensus half sends one, `server` is the
+    When the API process sends a Call, `server` is the destination. When the consensus process sends one, `server` is the
     caller.
     """
 
@@ -71,11 +71,11 @@ class Answer(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class Serve(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """Tells the consensus half to forward the requests of other nodes to this connection from now on."""
+    """Tells the consensus process to forward the requests of other nodes to this connection from now on."""
 
 
 class Stored(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Tells the API half that the consensus half has stored all blocks up to this height."""
+    """Tells the API process that the consensus process has stored all blocks up to this height."""
 
     height: U64
 
@@ -93,7 +93,9 @@ async def read_frame(reader: asyncio.StreamReader) -> Message:
     """
     length = int.from_bytes(await reader.readexactly(4), "big")
     if length > _MAX_FRAME_OCTETS:
-        raise WireError(f"a frame of {length} bytes between the halves of a node; at most {_MAX_FRAME_OCTETS} are read")
+        raise WireError(
+            f"a frame of {length} bytes between the processes of a node; at most {_MAX_FRAME_OCTETS} are read"
+        )
     try:
         return _decoder.decode(await reader.readexactly(length))
     except (msgspec.DecodeError, msgspec.ValidationError) as error:

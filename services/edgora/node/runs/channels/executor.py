@@ -84,7 +84,7 @@ class OpenPack(RunControl):
         message, transcript = decode(self._from_user.open(sealed), CallMessage), self._transcript
         if message.call:
             if not transcript.fits(len(message.call)):
-                raise TooLarge("the pack has no room for this call")
+                raise TooLarge("the pack has no capacity for this call")
             transcript.add_call(message.call)
         called = Called(self._duty.offer_id, transcript.call_digests[-1], message.received)
         is_signed = recover(called.digest(self._domain), message.signature) == self._given.signer

@@ -50,7 +50,7 @@ class ServersView {
       csv: { name, headings, rows: () => this.#servers.map(row) },
     });
     this.loadPlot = serverBars({
-      title: "Load", yLabel: "part of its room in use, %", unit: "%", seriesNames: ["load"],
+      title: "Load", yLabel: "part of its capacity in use, %", unit: "%", seriesNames: ["load"],
       csv: { name: "load.csv", headings: ["server", "used_fuel", "credit_fuel", "capacity_fuel", "tasks"],
         row: ({ id, used, credit, advert, tasks }) => [id, used, credit, advert?.capacity, tasks] },
     });
