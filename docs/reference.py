@@ -102,6 +102,8 @@ OTHER_VARIABLES = {
 }
 """Variables that processes other than nodes read, with default and meaning."""
 COMPOSE_VARIABLES = {
+    "EDGORA_CHAT_MODEL": "Another language model for [chat](../chat.md), by its name on Hugging Face.",
+    "EDGORA_SPEECH_MODEL": "Another Whisper, likewise.",
     "EDGORA_NODE_MEMORY": "Memory limit of each node. A node sells what fits into it, and into a quarter of the host.",
     "EDGORA_NODE_ENVIRONMENTS": "sockets of the [environments](../functions.md) that the nodes offer",
     "EDGORA_NODE_APPROVALS": "environments that the nodes approve; `deploy/science.env` sets both",

@@ -294,6 +294,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
 
     async def chat(
         self,
+        /,
         messages: Messages,
         *,
         model: str = "chat",
@@ -323,6 +324,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
 
     def chat_stream(
         self,
+        /,
         messages: Messages,
         *,
         model: str = "chat",
@@ -346,6 +348,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
 
     async def transcribe(
         self,
+        /,
         audio: str | os.PathLike[str] | bytes | BinaryIO,
         *,
         model: str = "transcribe",

@@ -243,13 +243,14 @@ async def _streamed(
     job = jobs.start("chat", work, body, is_awaited=False)
     hung_up = asyncio.ensure_future(request.receive())  # the body is read, so nothing else can come
     hung_up.add_done_callback(lambda _: job.task.cancelling() or job.task.cancel())
-    job.task.add_done_callback(lambda _: (events.put_nowait(b""), hung_up.cancel()))
+    job.task.add_done_callback(lambda _: events.put_nowait(b""))
+    job.task.add_done_callback(lambda _: hung_up.cancel())
 
     async def lines(event: bytes) -> AsyncIterator[bytes]:
         while event:
             yield b"data: %b\n\n" % event
             event = await events.get()
-        yield b"data: %b\n\n" % (b"[DONE]" if job.state == "succeeded" else _failure(request, job).body)
+        yield b"data: %b\n\n" % (b"[DONE]" if job.state == "succeeded" else bytes(_failure(request, job).body))
 
     if not (first := await events.get()):
         return _failure(request, job)

@@ -9,7 +9,6 @@ import secrets
 from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import closing, suppress
-from functools import partial
 
 from msgspec import structs
 
@@ -169,7 +168,11 @@ class OpenPack(RunControl):
             return RunResult(ResultCode.BAD_INPUT, reason="the plaintext does not open a channel")
         self._transcript = Transcript(self._duty.offer, self._duty.engine, self._given)
         self._from_user = MessageSeal(self._given.key, self._duty.offer_id, "calls")
-        on_piece = partial(asyncio.get_running_loop().call_soon_threadsafe, self._send_piece)
+        loop = asyncio.get_running_loop()
+
+        def on_piece(output: bytes) -> None:
+            loop.call_soon_threadsafe(self._send_piece, output)
+
         beats = asyncio.ensure_future(self._beat())
         self.opened.set()
         with closing(PackRun(runner, job, self._transcript, on_piece, is_resident=self._given.is_resident)) as run:
