@@ -42,7 +42,7 @@ def array_among(variables: Mapping[str, object], names: frozenset[str]) -> str |
 def overlaps_earlier(value: Any, earlier: dict[int, tuple[Any, ...]]) -> bool:
     """Whether it is an array that shares memory with one in `earlier`, where it is then noted."""
     numpy: Any = sys.modules.get("numpy")
-    if not isinstance(value, getattr(numpy, "ndarray", ())):
+    if numpy is None or not isinstance(value, numpy.ndarray):
         return False
     others = earlier.get(owner := id(value if value.base is None else value.base), ())
     earlier[owner] = (*others[:1], value)  # to compare all rows of a table would take quadratic time

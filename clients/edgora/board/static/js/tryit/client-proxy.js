@@ -23,7 +23,7 @@ class ClientProxy {
         this.submissions.set(submission.id, submission);
         for (const listener of this.#listeners) listener(submission);
       },
-      text: (turn, text) => this.textListeners.get(turn)?.(text),
+      text: (turn, text) => { this.textListeners.get(turn)?.(text); },
       wallet: (request) => {
         if (!window.ethereum) throw new Error("this browser has no wallet");
         return window.ethereum.request(request);
