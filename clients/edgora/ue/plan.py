@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
 
 import msgspec
 
-from edgora.ports.runner import Job
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -175,7 +174,7 @@ class Arrival(NamedTuple):
     """What the device bids above the highest ask, in the unit of `Fleet.margin`."""
     fate: Fate
     is_long: bool = False
-    job: "Job | None" = None
+    job: "DecidedTask | None" = None
     """The task of a workload. It has its own sizes, price and deadline."""
 
     @classmethod
