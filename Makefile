@@ -121,7 +121,7 @@ vision: $(VENV)/.vision ## "What is this?" on the page: servers run ResNet-50, D
 
 $(VENV)/.chat: $(VENV)/.lab
 	$(PIP) torch==2.13.0
-	$(INSTALL) -e '.[chat]'
+	$(INSTALL) -e '.[chat]' openai
 	@touch $@
 
 chat: $(VENV)/.chat ## chat and speech, on the page and by OpenAI's routes: SmolLM2 and Whisper; downloads 1 GB of models once

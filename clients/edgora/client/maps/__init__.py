@@ -2,5 +2,5 @@
 
 An item becomes a unit, or one unit for each tile of a picture. Consecutive units form a pack, and each attempt at a
 pack is a task. `schedule` and `sizing` decide and do no I/O. `driver` turns their decisions into the flows of
-`attempts`, and `blocking` and `asynchronous` perform those. What differs between kinds of work is behind `work.Work`.
+`attempts`, and `blocking` and `asynchronous` perform those. What differs between kinds of work is behind `work.Computation`.
 """
