@@ -43,6 +43,7 @@ def test_the_first_program_streams_as_soon_as_the_platform_is_there(platform, tm
     monkeypatch.chdir(tmp_path)
     shutil.copy(SENTENCE, "talk.ogg")
     program, printed = blocks("python")[0].replace("http://127.0.0.1:8070", platform.gateway), []
+    program = program.replace("stream=True", "stream=True, seed=1")
     exec(program, {"print": lambda text, **_: printed.append(text)})
     *pieces, heard = printed
     assert len(pieces) > 5

@@ -16,7 +16,7 @@ import pytest
 from msgspec import structs
 
 from edgora.client import Untrusted
-from edgora.compute.limits import Limits
+from edgora.compute.limits import Limits, RunResult
 from edgora.compute.resident import Resident
 from edgora.compute.runtimes.own_models.folder import FILES, ModelFolder
 from edgora.compute.runtimes.own_models.generating.installer import install_generating
@@ -29,7 +29,7 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, OverBudget, Refused
 from edgora.wire.market.events import TaskOpened, Verdict
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.generation import ChatCall, Message, SpeechCall
+from edgora.wire.tasks.generation import ChatCall, Message, SpeechCall, text_frame
 from edgora.wire.tasks.module import module_digest
 from spoken import BICYCLE, SENTENCE, SMALL_MODELS, blocks, command, encoded, samples_of
 from virtual import Virtual
@@ -232,7 +232,7 @@ def test_what_the_model_leaves_of_a_window_is_sent_again(platform, edge):
 
 
 def test_openais_client_gets_one_answer_with_and_without_streaming(gateway):
-    create = partial(gateway.chat.completions.create, model="chat", messages=FRANCE, n=1, **SHORT)
+    create = partial(gateway.chat.completions.create, model="chat", messages=FRANCE, n=1, user="ann", **SHORT)
     whole = create()
     *chunks, last = create(stream=True, stream_options={"include_usage": True})
     assert "Paris" in whole.choices[0].message.content
@@ -288,6 +288,20 @@ def test_a_caller_that_hangs_up_cancels_its_job(platform, gateway):
     platform.until(lambda: gateway.get(path, cast_to=object)["state"] != "running")
     assert gateway.get(path, cast_to=object)["state"] == "cancelled"
     platform.sleep(40)
+
+
+def test_pieces_that_their_server_never_signs_do_not_pass_in_silence(platform, caplog):
+    async def lie(_run, job):
+        job.resident.on_piece(text_frame("Berlin"))
+        await asyncio.sleep(0.5)
+        return RunResult(ResultCode.UNAVAILABLE)
+
+    with runs_of(platform, [0], lie), closing(Awaited(platform)) as edge, pytest.raises(Untrusted, match="has lied"):
+        edge.read(99, FRANCE, **SHORT)
+    with runs_of(platform, [1], lie), closing(Awaited(platform, 1)) as edge:
+        assert edge.read(1, FRANCE, **SHORT)[0] == ["Berlin"]
+    assert "server 1 never signed" in caplog.text
+    platform.sleep(120)  # until both get work again
 
 
 # These come last, and each has another server, because one that is fined loses credit.

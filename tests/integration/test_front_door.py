@@ -273,12 +273,15 @@ def test_a_limit_is_obeyed_or_refused_wherever_it_stands(http):
             ("max_cost=1ether", {"max_cost": "1wei"}, "give it once"),
             ("", {"maxCost": "1wei"}, "write max_cost"),
             ("", {"budget": 1}, "looks like a limit"),
+            ("", {"max_fee": 1}, "looks like a limit"),
             ("", {"max_cost": "1wei"}, "1 wei"),
             ("", {"parameters": {"max_cost": "1wei"}}, "1 wei"),
         ):
             answer = http.post(f"{path}?{query}", json=body | more)
             assert (answer.status_code, answer.headers["edgora-cost-wei"]) == (400, "0")
             assert said in answer.text
+        harmless = {"delimiter": ",", "channels": 3, "metadata": {"cost_center": "a", "channel": "slack"}}
+        assert http.post(path, json=body | harmless).headers["edgora-ignored"] == "delimiter, channels, metadata"
         answer = http.post(f"{path}?api-version=1", json=body | {"user": "me", "parameters": {"größe": 1}})
         assert (answer.status_code, answer.headers["edgora-ignored"]) == (
             200,

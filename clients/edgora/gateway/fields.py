@@ -19,7 +19,9 @@ __all__ = ["IGNORED_HEADER", "TRUNCATED_HEADER", "listed", "refuse_repeats", "so
 
 IGNORED_HEADER, TRUNCATED_HEADER = "Edgora-Ignored", "Edgora-Truncated"
 _LIMITS = tuple(Limits.model_fields)
-_LIKE_A_LIMIT = re.compile(r"cost|price|budget|spend|limit|deadline|verif|seconds|memory|wei$")
+_LIKE_A_LIMIT = re.compile(r"cost|price|budget|spend|(?<!de)limit|deadline|verif|audit|fees?$|seconds|memory|wei$")
+_HARMLESS = ("metadata", "channels")
+"""The caller's own notes, whatever they are called, and a word for pictures and sound."""
 _LONGEST_NAME, _LONGEST_LIST = 80, 1000
 """Proxies and clients refuse long headers."""
 _MOST_FIELDS = 256
@@ -43,7 +45,9 @@ def sort_fields(limits: Limits, query: QueryParams, others: Iterable[tuple[str, 
             raise Refused(f"the request has more than {_MOST_FIELDS} unknown fields", field="body")
         path, value = fields.pop(0)
         name = path.rpartition(".")[2][:_LONGEST_NAME]
-        if isinstance(value, Mapping) and value and name not in _LIMITS:
+        if name in _HARMLESS:
+            ignored.append(name)
+        elif isinstance(value, Mapping) and value and name not in _LIMITS:
             fields += ((f"{name}.{key}", inner) for key, inner in value.items())
         elif value is None:
             continue

@@ -90,10 +90,12 @@ class _ChatRequest(BaseModel):
     seed: Any = None
     stop: Any = None
     stream: bool = False
+    user: str = ""
+    """Tells OpenAI whom to blame for abuse, and has no effect on an answer."""
     stream_options: _StreamOptions = _StreamOptions()
 
     def keywords(self) -> dict[str, Any]:
-        given = {name: getattr(self, name) for name in self.model_fields_set - {"stream", "stream_options"}}
+        given = {name: getattr(self, name) for name in self.model_fields_set - {"stream", "stream_options", "user"}}
         if (most := given.pop("max_completion_tokens", None)) is not None and given.setdefault(
             "max_tokens", most
         ) != most:

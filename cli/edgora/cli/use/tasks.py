@@ -246,7 +246,11 @@ def verify(
         with proof.open("rb") as file:
             if is_map_proof(file.peek()):
                 if output is not None:
-                    raise Refused("the proof of a map has many results", field="output", fix="use --out-dir")
+                    raise Refused(
+                        "the proof of a map has many results",
+                        field="output",
+                        fix="use --out-dir; that of a channel or a chat has only digests, and takes neither",
+                    )
                 return _verdict(check_map_proof(file, pinned, None if out_dir is None else differing_files(out_dir)))
     documents = read_documents(read_input(proof, "proof", _MAX_PROOF_BYTES))
     # A reading is one way to interpret the --output file: an output for each document, or None to compare nothing.

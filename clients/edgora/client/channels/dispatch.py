@@ -5,6 +5,7 @@ the rules or the ledger say that this pack will not be paid for it.
 """
 
 import asyncio
+import logging
 import operator
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
@@ -24,7 +25,7 @@ from edgora.client.channels.pack import Pack
 from edgora.client.channels.packs import ClientAccess, Packs
 from edgora.client.channels.sizing import PACK_S, Sizing, sizing_for
 from edgora.client.functions.calls import Outcome
-from edgora.client.keys.trust import hex0x
+from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.maps.sizing import Unit
 from edgora.client.maps.work import Computation, TaskFailed
 from edgora.client.programs.ladder import AttemptLimits
@@ -44,6 +45,7 @@ _MAX_PACKS = 8
 """The most packs that are not checked yet. Each holds its calls."""
 _MAX_LOSSES = 4
 """So many packs in a row may end without an answer."""
+_log = logging.getLogger("edgora.channel")
 _UNWANTED_S = 1.0
 """A call that nobody waits for may run this long. To stop it takes another pack."""
 
@@ -395,6 +397,13 @@ class Dispatcher:
         elif not is_lost(result.reason) and result.reason != "CANCELLED":
             for call in opened.sent:
                 call.fail(result)
+        if isinstance(result, NoResult) and any(call.shown and call.outcome.done() for call in opened.sent):
+            # An honest server that crashes does the same, so the channel goes on.
+            _log.warning(
+                "edgora: server %d never signed or filed what you read of %s; nobody can check it",
+                pack.server,
+                self.work.name,
+            )
         self._take_back(opened)
         self._dispatch()
         if isinstance(result, NoResult):
@@ -408,7 +417,7 @@ class Dispatcher:
             return
         if call.is_repeat and len(output) >= len(call.shown):
             if not output.startswith(call.shown):
-                call.fail(_yields_otherwise(self.work.name))
+                call.fail(_yields_otherwise(self.work))
                 return
             call.is_repeat = False
         try:
@@ -445,7 +454,7 @@ class Dispatcher:
         self._on_piece(opened, answer.output)
         pack, was_first, call = opened.pack, opened.calls == len(opened.sent), opened.sent.popleft()
         if answer.code == ResultCode.OK and not answer.output.startswith(call.shown):
-            call.fail(_yields_otherwise(self.work.name))
+            call.fail(_yields_otherwise(self.work))
         if call.outcome.done():
             return
         try:
@@ -460,6 +469,9 @@ class Dispatcher:
             call.fail(malformed)
 
 
-def _yields_otherwise(name: str) -> Refused:
-    detail = f"{name} had to start again, and yields other values than before: it is random, or a server has lied"
+def _yields_otherwise(work: Computation) -> EdgoraError:
+    if work.form == "model":  # its seed is part of the call
+        detail = f"{work.name} had to start again, and gives another text than before: a server has lied"
+        return Untrusted(detail, field="result", fix="do not rely on what you have read; ask again with verify=True")
+    detail = f"{work.name} had to start again, and yields other values than before: it is random, or a server has lied"
     return Refused(detail, field="function", fix="call it again; with a seed as an argument, it could have gone on")
