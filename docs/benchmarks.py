@@ -51,7 +51,7 @@ def bars(name: str, unit: str, values: dict[str, int]) -> str:
     figure = Figure(figsize=(8, 0.8 + 0.22 * len(values)), layout="constrained")
     axes = figure.subplots()
     axes.bar_label(axes.barh(list(values), list(values.values()), log=True), fmt="{:,.0f}", padding=3, fontsize=8)
-    axes.set(xlabel=unit, xlim=(None, 4 * max(values.values())), ylim=(len(values), -1))
+    axes.set(xlabel=unit, xlim=(None, 9 * max(values.values())), ylim=(len(values), -1))
     axes.tick_params(labelsize=8)
     figure.savefig(DOCS / f"images/{name}.png", dpi=100, metadata={"Software": None})
     return f"![{unit}](images/{name}.png)"

@@ -256,7 +256,7 @@ async def test_an_open_task_can_be_cancelled_by_its_ue_alone(paced: Platform) ->
     task = posted.json()["task"]["id"]
     why = await get(paced, f"/v1/tasks/{task}/why")
     assert why["state"] == "OPEN"
-    assert "no server has room" in why["sentence"]
+    assert "no server has capacity" in why["sentence"]
 
     def order(who: Any) -> dict[str, Any]:
         ledger = paced.ledger

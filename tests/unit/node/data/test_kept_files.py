@@ -175,7 +175,7 @@ async def test_uploads_cannot_keep_out_what_a_task_needs_but_other_tasks_can(nod
     node.needed |= {uploads[0], TASK}
     result = await node.reserve(4, 20, ALICE, TASK)
     assert await node.has(*uploads, result) == [True, False, True, True]
-    with pytest.raises(NoSpace, match="no room"):
+    with pytest.raises(NoSpace, match="no disk space"):
         await node.reserve(5, 13, BOB, b"another task")
     assert await node.has(uploads[2]) == [True], "nothing is evicted in vain"
 

@@ -75,7 +75,7 @@ def test_a_full_disk_is_told_and_loses_nothing(tmp_path: Path) -> None:
         found[b"%d" % number] = Task(number)
     with pytest.raises(Broken, match="cannot be written: database or disk is full") as full:
         save(found, shelf)
-    assert "make room" in (full.value.fix or "")
+    assert "free some space" in (full.value.fix or "")
     shelf.close()
     assert records(ArchiveDb(tmp_path / "shelf")).peek(b"0") == Task(0)
 
