@@ -1,4 +1,4 @@
-// The host asks for room, writes the input there and calls run. The result is (pointer << 32) | length.
+// The host asks for memory, writes the input there and calls run. The result is (pointer << 32) | length.
 export function alloc(size: i32): i32 {
   return i32(heap.alloc(size));
 }
