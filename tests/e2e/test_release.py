@@ -98,15 +98,8 @@ def test_the_manual_has_every_page_of_its_index(released: Path) -> None:
     with tarfile.open(path) as pages:
         names = {name.split("/", 1)[-1] for name in pages.getnames()}
     settings = tomllib.loads((ROOT / "docs/zensical.toml").read_text())
-
-    def listed(entries: list[dict[str, object]]) -> set[str]:
-        found = set()
-        for entry in entries:
-            for page in entry.values():
-                found |= listed(page) if isinstance(page, list) else {str(page).replace(".md", ".html")}
-        return found
-
-    assert listed(settings["project"]["nav"]) - names == set()
+    listed = {page for part in settings["project"]["nav"] for titled in part.values() for page in titled}
+    assert {page.replace(".md", ".html") for page in listed} - names == set()
 
 
 def test_a_folder_with_files_is_left_alone(tmp_path: Path) -> None:

@@ -30,7 +30,7 @@ test("the budget is never passed", async () => {
   const near = await (await userNear(0)).channel("sobel", { maxCost });
   await assert.rejects(async () => { for (;;) await near.call(picture(12)); }, { field: "maxCost" });
   await near.close();
-  assert.ok(maxCost / 4n < near.cost && near.cost <= maxCost);
+  assert.ok(maxCost / 4n < near.cost && near.cost <= maxCost, `it cost ${near.cost} in ${near.tasks.length} packs`);
 });
 
 test("a liar is fined", async () => {

@@ -94,12 +94,13 @@ export class Channel {
 
   /** If it fails, the old pack goes on, and a later call hears why. @param {Pack} pack */
   #renewAhead(pack) {
-    if (this.#current?.pack === pack && !pack.isRetired) this.#renew(this.#current.serves, true).catch(() => {});
+    if (this.#current?.pack === pack && !pack.isRetired) this.#renew(this.#current.serves, true);
   }
 
   /** @param {Order} order */
   #renew(order, isAhead = false) {
-    return this.#opening ??= this.#open(order, isAhead).finally(() => { this.#opening = null; });
+    // A call that waits for an opening ahead then tries by itself, and may end packs to free their reserves.
+    return this.#opening ??= this.#open(order, isAhead).catch((error) => { if (!isAhead) throw error; }).finally(() => { this.#opening = null; });
   }
 
   /** @param {Order} wanted @param {boolean} isAhead */
@@ -128,6 +129,7 @@ export class Channel {
   /** Return a pack's fuel. Beside another, it takes at most half of what is left. @param {Order} order @param {boolean} isAhead @returns {Promise<number>} */
   async #affordable(order, isAhead) {
     const { budget, committed, session, wishes } = this.#packs;
+    const hasReserves = this.#unchecked.size > 0; // as `committed` is of now: a pack may end while we wait below
     const free = session.development ? 0n : BigInt((await session.account()).free); // with none, another node may have a faucet
     const limits = [...(budget === undefined ? [] : [budget - committed]), ...(free ? [free] : [])];
     if (!limits.length) return order.fuelLimit;
@@ -135,9 +137,9 @@ export class Channel {
     const left = limits.reduce((a, b) => (a < b ? a : b));
     const fuelFor = (/** @type {bigint} */ wei) => Math.min(order.fuelLimit, Number((BigInt(order.fuelLimit) * (wei - settling)) / (maximum - settling)) - 1000);
     const needed = Math.min(order.fuelLimit, 2 * this.#dearestFuel + 4 * START_FUEL);
-    const fuel = fuelFor(fuelFor(left / 2n) >= 2 * needed || this.#unchecked.size ? left / 2n : left);
+    const fuel = fuelFor(fuelFor(left / 2n) >= 2 * needed || hasReserves ? left / 2n : left);
     if (fuel >= needed) return fuel;
-    if (isAhead || !this.#unchecked.size) throw tooDear(left, (maximum * BigInt(needed)) / BigInt(order.fuelLimit));
+    if (isAhead || !hasReserves) throw tooDear(left, (maximum * BigInt(needed)) / BigInt(order.fuelLimit));
     await this.#endPacks(); // each frees most of its reserve
     return this.#affordable(order, isAhead);
   }
