@@ -73,8 +73,8 @@ def packages(found: Any) -> Iterator[str]:
 
 
 def models(found: Any) -> Iterator[str]:
-    head = "median ms | runtime | onnxruntime | channel | task | a task's goal | met"
-    yield table(head, columns(found["rows"], "model runtime alone_ms channel_ms ms goal_ms holds"))
+    head = "median ms | runtime | onnxruntime | channel | within 1.1 times + 10 ms | task | a task's goal | met"
+    yield table(head, columns(found["rows"], "model runtime alone_ms channel_ms channel_holds ms goal_ms holds"))
     yield table(
         "sentences to `embed` | onnxruntime, s | Edgora, s | goal | met",
         columns([found["bulk"]], "sentences alone_s seconds goal_s holds"),

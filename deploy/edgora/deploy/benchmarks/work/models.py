@@ -190,9 +190,9 @@ class _User(NamedTuple):
             edge.channel(edge.model(task, runtime=where)) as near,
         ):
             _difference(near(inputs)[0], expected)
-            alone_ms, channel_ms = (
-                1000 * median(_seconds(call, inputs) for _ in range(calls)) for call in (session, near)
-            )
+            # They take turns, so that a machine which slows down slows both.
+            turns = [(_seconds(session, inputs), _seconds(near, inputs)) for _ in range(calls)]
+            alone_ms, channel_ms = (1000 * median(times) for times in zip(*turns, strict=True))
         before, requests = self._cpu_ms(), len(self.sent)
         ms = 1000 * median(_seconds(model.run, inputs) for _ in range(calls))
         cpu_ms, sent = self._cpu_ms(before, calls), self.sent[requests:]
