@@ -267,6 +267,26 @@ async def test_the_budget_is_used_and_never_passed(platform, edge):
 
 
 @on_platform()
+async def test_a_budget_buys_as_much_from_a_busy_server(platform, edge):
+    budget = 60 * (await edge.run(ECHO)).cost
+
+    async def answers_within_budget():
+        async with edge.channel(ECHO, max_cost=budget) as near:
+            results = [await asyncio.gather(near(b"x"), return_exceptions=True) for _ in range(60)]
+        assert near.cost <= budget
+        return sum(not isinstance(result, OverBudget) for (result,) in results)
+
+    when_idle = await answers_within_budget()
+    for server in range(4):
+
+        async def run(job, quick=platform.runners[server].run):
+            return replace(await quick(job), cpu_ms=40)  # worth more than twice its fuel, and still not a slow run
+
+        platform.runners[server].run = run
+    assert await answers_within_budget() >= 0.9 * when_idle > 20
+
+
+@on_platform()
 async def test_what_a_channel_cannot_keep_to_is_refused_before_any_task(platform, edge):
     for field, client in (("verify", edge.limited(verify=True)), ("deadline", edge.limited(deadline=20))):
         with pytest.raises(Refused) as refusal:

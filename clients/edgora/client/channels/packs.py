@@ -16,7 +16,14 @@ from edgora.client.files import LocalFile, Uploaded
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import demote_node
 from edgora.client.network.steps import Flow
-from edgora.client.tasks.delivery import Delivery, NoResult, await_delivery, longest_wait_ms, most_cost
+from edgora.client.tasks.delivery import (
+    Delivery,
+    NoResult,
+    await_delivery,
+    confirmed_most_cost,
+    longest_wait_ms,
+    most_cost,
+)
 from edgora.client.tasks.flow import submit_with_files
 from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.sources import bring_files
@@ -171,6 +178,9 @@ class Packs:
             return nothing
         finally:
             cancelling.cancel()
-        self.committed -= ticket.offer.max_cost - most_cost(ticket.offer, delivery)
+        most = most_cost(ticket.offer, delivery)
+        if self.budget is not None:
+            most = await run(confirmed_most_cost(session, ticket.offer, delivery))
+        self.committed -= ticket.offer.max_cost - most
         self.cost += delivery.cost
         return delivery

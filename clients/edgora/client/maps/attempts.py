@@ -21,7 +21,14 @@ from edgora.client.network.steps import Flow, Http, Now, ReadJournal, Reply, Tel
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.results import ProgramFailed, needs_of, result_of
-from edgora.client.tasks.delivery import Delivery, NoResult, await_delivery, longest_wait_ms, most_cost
+from edgora.client.tasks.delivery import (
+    Delivery,
+    NoResult,
+    await_delivery,
+    confirmed_most_cost,
+    longest_wait_ms,
+    most_cost,
+)
 from edgora.client.tasks.flow import RETENTION_MS, resend, submit_with_files
 from edgora.client.tasks.losses import blames_source, confirm_loss, is_lost
 from edgora.client.tasks.offers import top_up
@@ -47,6 +54,8 @@ from edgora.wire.tasks.environments import is_environment
 
 __all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdrawn"]
 
+_NOTABLE_SHARE = 1_000
+"""To free less than this part of the budget is not worth delaying results."""
 _PROBE_MS = 5_000
 _SUBMIT_PATIENCE_MS = 120_000
 _MAP_STAGES = frozenset(("trust", "runtime", "installing", "deposit", "waiting", "disputed", "uploading", "uploaded"))
@@ -371,8 +380,11 @@ class Attempts:
         return ending._replace(is_lost=True)
 
     def _ended(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, settling: int) -> Flow[Ended]:
-        most = most_cost(ticket.offer, delivery) + settling
-        ending = Ending(needs=needs_of(ticket.offer, delivery), cost=delivery.cost, most=most)
+        most = most_cost(ticket.offer, delivery)
+        is_last = self.is_single and delivery.code is ResultCode.OK
+        if self.budget is not None and not is_last and _NOTABLE_SHARE * (most - delivery.cost) > self.budget:
+            most = yield from confirmed_most_cost(self.session, ticket.offer, delivery)
+        ending = Ending(needs=needs_of(ticket.offer, delivery), cost=delivery.cost, most=most + settling)
         if (
             is_environment(ticket.offer.runtime) and not delivery.confirmed_by
         ):  # who says that a limit was met, gets no more

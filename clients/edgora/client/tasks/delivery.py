@@ -28,6 +28,7 @@ from edgora.client.network.nodes import (
     weak_quorum_size,
 )
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
+from edgora.client.tasks.agreement import validators_agree
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_task_action
@@ -52,7 +53,7 @@ from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.units import OfferId, Wei
 
-__all__ = ["Delivery", "NoResult", "await_delivery", "deliver", "longest_wait_ms", "most_cost"]
+__all__ = ["Delivery", "NoResult", "await_delivery", "confirmed_most_cost", "deliver", "longest_wait_ms", "most_cost"]
 
 _DISPUTE_LANE = 2
 """The lane (numbered sequence of transactions) for disputes. By default, tasks use lane 0 and cancellations lane 1."""
@@ -382,6 +383,21 @@ def most_cost(offer: Offer, delivery: Delivery) -> Wei:
     """Return the most that a delivered task can cost, without its settlement fee."""
     may_be_slow = delivery.certified.spent > 2 * delivery.fuel_used  # whatever speed its server had
     return max(delivery.cost, _slow_cost(offer, delivery.certified) if may_be_slow else Wei(0))
+
+
+def confirmed_most_cost(session: Session, offer: Offer, delivery: Delivery) -> Flow[Wei]:
+    """`most_cost`, but lower if validators confirm that the run was not slow, which no certificate shows.
+
+    On a busy server most tiny runs might be, and each would keep several times its cost of a budget for ever.
+    """
+
+    def is_paid_by_fuel(state: rest.Task) -> bool:
+        return state.claims_time is False or 0 < int(state.amount) <= delivery.cost
+
+    most = most_cost(offer, delivery)
+    if most > delivery.cost and (yield from validators_agree(session, delivery.task, is_paid_by_fuel)):
+        return delivery.cost
+    return most
 
 
 def _cost(offer: Offer, result: CertifiedResult, confirmed_by: Sequence[int], *, was_slow: bool) -> Wei:

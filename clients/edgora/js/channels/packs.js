@@ -8,6 +8,7 @@ import { Offer } from "../wire/structures.js";
 import { isAuditor, quoteOrders, tooDear } from "../account/orders.js";
 import { advertisers, liveSellers } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
+import { confirmedMostCost, mostCost } from "../tasks/costs.js";
 import { deliver } from "../tasks/delivery.js";
 import { submit } from "../tasks/flow.js";
 import { confirmLoss } from "../tasks/losses.js";
@@ -88,8 +89,8 @@ export class Packs {
       if (!delivery.isCertain && !(await confirmLoss(session, record.task))) throw unavailable(`too few nodes confirm that ${delivery.why}`);
       this.committed -= maxCost(offer);
     } else {
-      const { spent, fuelUsed } = delivery.certified;
-      this.committed -= maxCost(offer) - (spent > 2 * fuelUsed ? maxCost({ ...offer, fuelLimit: Math.min(offer.fuelLimit, spent) }) : delivery.cost);
+      const most = this.budget === undefined ? mostCost(delivery) : await confirmedMostCost(session, delivery);
+      this.committed -= maxCost(offer) - most;
       this.cost += delivery.cost;
     }
     return delivery;

@@ -5,9 +5,9 @@
 
 import { quoteOrders } from "../account/orders.js";
 import { CACHE_TTL_MS } from "../account/session.js";
+import { confirmedMostCost } from "../tasks/costs.js";
 import { formatBytes, formatMoney, formatMs, PAGE_BYTES } from "../wire/amounts.js";
 import { EdgoraError, isRefusal } from "../wire/errors.js";
-import { maxCost } from "../wire/prices.js";
 import { rungAbove } from "./ladder.js";
 import { affordableFuel, needsKey, orderOf } from "./plans.js";
 import { limitMet, needsOf, reasonOf } from "./results.js";
@@ -61,15 +61,13 @@ export async function climb(session, storage, plan, first, isSigned, attempt, re
   const attempts = [first];
   for (let left = plan.total; ; ) {
     const last = attempts[attempts.length - 1];
-    const { offer, certified: { codeName, fuelUsed, spent } } = last;
+    const { offer, certified: { codeName } } = last;
     const [met, needs] = [limitMet(last), needsOf(last)];
-    const mayBeSlow = last.wasSlow || spent > 2 * fuelUsed; // whatever speed its server had
-    const mostFuel = Math.min(offer.fuelLimit, Math.max(fuelUsed, spent));
-    left -= (mayBeSlow ? maxCost({ ...offer, fuelLimit: mostFuel }) : last.cost) + plan.settling;
     if (codeName !== "CANCELLED" && plan.module.length) { // a model has no module, and its needs are known
       await remember(storage, plan, needs, ["OK", "TRAP"].includes(codeName)).catch(() => {}); // it only saves attempts
     }
     if (!met) return { attempts, fix: "" };
+    left -= (await confirmedMostCost(session, last)) + plan.settling;
     const tried = { fuel: offer.fuelLimit, memoryPages: offer.memoryPages, outputBytes: offer.outputOctets };
     const isOutOfTime = codeName === "SLOW" && (offer.long?.runMs ?? 0) >= plan.runMs;
     const above = isOutOfTime ? null : rungAbove(plan.ladder, tried, met, needs);

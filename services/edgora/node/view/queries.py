@@ -53,8 +53,9 @@ class Queries:
         filed, state = record.result, self.state(record)
         amount = record.amount if record.cause is None else 0  # only an unpaid task has a cause
         cost = None if state in {TaskState.OPEN, TaskState.ASSIGNED} else amount
+        claims_time = None
         if task is not None and state is TaskState.DONE:
-            cost = self._member.market.task_cost(task)
+            cost, claims_time = self._member.market.task_cost(task), self._member.market.claims_time(task)
         return resources.build(
             rest.Task,
             record,
@@ -64,6 +65,7 @@ class Queries:
             maximum=str(record.maximum),  # the most that the task can cost
             amount=str(amount),
             cost=None if cost is None else str(cost),
+            claims_time=claims_time,
             cancelling=task is not None and state is TaskState.ASSIGNED and bool(task.run.cancel_ms),
             settling=str(record.settling),  # the task's share of the settlement gas
             result=filed and resources.build(rest.Result, filed, code=filed_code(record.offer, ResultCode(filed.code))),

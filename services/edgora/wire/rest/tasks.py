@@ -169,6 +169,8 @@ class Task:
     """Whether the device has cancelled the running task, and its executor has yet to file how far it got."""
     confirmed_by: list[int] = field(default_factory=list)
     """The auditors that computed the same result."""
+    claims_time: bool | None = None
+    """While the task is DONE, whether its executor asks to be paid by processor time instead of fuel."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,6 +7,7 @@ import { test } from "node:test";
 
 import { firstRung, fuelSteps, ladderWithin, rungAbove } from "../../../../clients/edgora/js/programs/ladder.js";
 import { payableRunMs } from "../../../../clients/edgora/js/programs/plans.js";
+import { confirmedMostCost } from "../../../../clients/edgora/js/tasks/costs.js";
 import { avoidSource, confirmLoss, isRepeated } from "../../../../clients/edgora/js/tasks/losses.js";
 
 const { losses, ladders, vouchers } = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
@@ -55,4 +56,19 @@ test("a loss is confirmed by two validators of four, and not by one with a stran
   });
   assert.equal(await confirmLoss(sessionWith(["0x00", "0x03"]), "0x"), true);
   assert.equal(await confirmLoss(sessionWith(["0x00", "0x04"]), "0x"), false);
+});
+
+test("a run that may have been slow keeps its reserve until two validators say that it was not", async () => {
+  const offer = { fuelLimit: 20_000_000, long: { finePrice: 1, runs: 2 } };
+  const delivery = { task: "0x", offer, cost: 5_000_000n, certified: { fuelUsed: 5_000_000, spent: 15_000_000 } };
+  const sessionWith = (...states) => ({
+    trust: { validators: states.map((_, id) => Uint8Array.of(id)) },
+    weakQuorumSize: 2,
+    getListing: async () => ({ servers: states.map((_, id) => ({ signer: `0x0${id}` })) }),
+    serverUrl: ({ signer }) => signer,
+    askSeveral: async (method, path, accept, { among }) => among.map((url) => [url, accept(JSON.stringify(states[Number(url)]))]),
+  });
+  const [byFuel, byTime, unknown] = [false, true, null].map((claims) => ({ amount: "0", claims_time: claims }));
+  assert.equal(await confirmedMostCost(sessionWith(byFuel, { amount: "5000000" }, unknown, byTime), delivery), 5_000_000n);
+  assert.equal(await confirmedMostCost(sessionWith(byFuel, { amount: "9000000" }, unknown, byTime), delivery), 20_000_000n);
 });

@@ -1,0 +1,30 @@
+// What f + 1 validators say about a task, where there is no proof and the word of one node could cost money.
+
+import { CACHE_TTL_MS } from "../account/session.js";
+import { pause } from "../network/transport.js";
+import { hex0x } from "../wire/bytes.js";
+import { EdgoraError } from "../wire/errors.js";
+
+const PAUSES_MS = [0, 500, 2_000]; // validators may be a block behind the node that has reported the state
+const TIMEOUT_MS = 5_000;
+
+/** @param {import("../account/session.js").Session} session @param {string} task @param {(state: any) => boolean} holds */
+export async function validatorsAgree(session, task, holds) {
+  const [signers, agreeing] = [session.trust.validators.map((address) => hex0x(address)), new Set()];
+  for (const pauseMs of PAUSES_MS) {
+    await pause(pauseMs);
+    try {
+      const { servers } = await session.getListing(CACHE_TTL_MS);
+      const urls = servers.filter(({ signer }) => signers.includes(signer)).flatMap((server) => session.serverUrl(server) ?? []);
+      const among = urls.filter((url) => !agreeing.has(url));
+      if (!among.length) break;
+      const options = { among, enough: among.length, singlePass: true, timeoutMs: TIMEOUT_MS };
+      const answers = await session.askSeveral("GET", `/v1/tasks/${task}`, (text) => holds(JSON.parse(text)), options);
+      for (const [url, agrees] of answers) if (agrees) agreeing.add(url);
+    } catch (error) {
+      if (!(error instanceof EdgoraError)) throw error;
+    }
+    if (agreeing.size >= session.weakQuorumSize) return true;
+  }
+  return false;
+}
