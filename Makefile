@@ -151,7 +151,7 @@ $(VENV)/.ray: $(VENV)/.dev
 
 images: ## the platform's container images; needs a running engine
 	@# One after the other: an engine without BuildKit would make the shared layers twice at a time.
-	for service in genesis allocator fleet science; do docker compose build $$service || exit 1; done
+	for service in genesis allocator fleet science chat-models; do docker compose build $$service || exit 1; done
 
 check: $(VENV)/.dev node_modules/.ready layers ## lint, types, layers, committed artifacts
 	$(BIN)/ruff check .

@@ -30,6 +30,14 @@ x-trace: &trace # off unless asked for; the images then need EDGORA_EXTRAS=trace
 x-direct: &direct # the engine may hand its proxy to every container, and no proxy knows these names
   no_proxy: node0,node1,node2,node3,chain,allocator,faults,${NO_PROXY:-}
 
+x-hub: &hub # those without a value are your shell's, if it has them
+  HF_HOME: /models/hub
+  HF_TOKEN:
+  HF_ENDPOINT:
+  HF_HUB_DOWNLOAD_TIMEOUT:
+  HF_HUB_ETAG_TIMEOUT:
+  EDGORA_MODEL_CACHE: /models/converted
+
 x-node: &node
   <<: *hardened
   image: ${EDGORA_NODE_IMAGE:-edgora-node}
@@ -228,7 +236,7 @@ services:
     build: { <<: *build, target: native }
     profiles: [vision]
     command: [model, install, --scenario=/scenario.toml, --folder=/models/own]
-    environment: { HF_HOME: /models/hub, EDGORA_MODEL_CACHE: /models/converted }
+    environment: *hub
     volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro", "models:/models"]
     depends_on:
       genesis: { condition: service_completed_successfully } # so that the image is there
@@ -241,8 +249,7 @@ services:
     profiles: [chat]
     command: [model, install, chat, transcribe, --folder=/models/own]
     environment:
-      HF_HOME: /models/hub
-      EDGORA_MODEL_CACHE: /models/converted
+      <<: *hub
       EDGORA_CHAT_MODEL: ${EDGORA_CHAT_MODEL:-}
       EDGORA_SPEECH_MODEL: ${EDGORA_SPEECH_MODEL:-}
     volumes: ["models:/models"]

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 EDGORA = Path(sys.executable).parent / "edgora"
+_ENDLESS_S = 180
 _FREE_PORTS = ("ports.board=0", "ports.api=0", "ports.gateway=0")
 
 
@@ -40,4 +41,8 @@ def served(scenario: str, *settings: str) -> Iterator[Served]:
             yield Served(board[1], re.findall(r"^node \d+: (http://\S+)", said, re.MULTILINE), gateway)
         finally:
             process.send_signal(signal.SIGINT)
-            process.wait()
+            try:
+                process.wait(_ENDLESS_S)
+            except subprocess.TimeoutExpired:
+                process.terminate()
+                raise

@@ -87,14 +87,14 @@ def run(
 
 
 class Stack:
-    """A compose project: the platform as deploy/faults.env and science.env start it, and Prometheus."""
+    """A compose project: the platform as these files of deploy/ start it, with further profiles."""
 
-    def __init__(self) -> None:
+    def __init__(self, env_files=("science.env", "faults.env"), profiles=("obs", "science")) -> None:
         self.project = f"edgora-e2e-{os.getpid()}-{secrets.token_hex(3)}"
         self.ports = [free_port() for _ in NODES]
         self.chain_port, self.board_port, self.prometheus_port = free_port(), free_port(), free_port()
         self.gateway_port = free_port()
-        lines = "".join((ROOT / "deploy" / name).read_text() for name in ("science.env", "faults.env")).splitlines()
+        lines = "".join((ROOT / "deploy" / name).read_text() for name in env_files).splitlines()
         self.env = {
             **os.environ,
             **dict(line.split("=", 1) for line in lines if line and not line.startswith("#")),
@@ -104,7 +104,7 @@ class Stack:
             "EDGORA_GATEWAY_PORT": str(self.gateway_port),
             "EDGORA_PROMETHEUS_PORT": str(self.prometheus_port),
         }
-        self.env["COMPOSE_PROFILES"] += ",obs,science"
+        self.env["COMPOSE_PROFILES"] = ",".join((self.env["COMPOSE_PROFILES"], *profiles))
         self.urls = [f"http://127.0.0.1:{port}" for port in self.ports]
         self.chain_url = f"http://127.0.0.1:{self.chain_port}"
         self.board_url = f"http://127.0.0.1:{self.board_port}"

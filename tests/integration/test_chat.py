@@ -58,6 +58,7 @@ class Awaited:
                 pieces.append(piece)
                 if len(pieces) == most_pieces:
                     break
+            self.costs = stream.costs
             return pieces, stream.reply
 
         return self._run(read())
@@ -180,6 +181,9 @@ def test_who_stops_reading_pays_for_what_was_made_and_the_server_is_not_fined(pl
     assert (verdict.code, verdict.upheld, verdict.penalties) == (ResultCode.CANCELLED, True, ())
     tariff = edge.generating_models()[0].tariff
     assert tariff.fuel(30, 1) < verdict.fuel_used < tariff.fuel(30, 1_000)
+    platform.until(lambda: edge.costs)
+    (task,) = edge.costs
+    assert edge.costs[task] == pytest.approx(int(edge.finish(task).amount), rel=1e-5)
 
 
 def test_a_run_ends_alike_at_any_step_and_within_any_limit(platform, edge):
@@ -288,6 +292,14 @@ def test_a_caller_that_hangs_up_cancels_its_job(platform, gateway):
     platform.until(lambda: gateway.get(path, cast_to=object)["state"] != "running")
     assert gateway.get(path, cast_to=object)["state"] == "cancelled"
     platform.sleep(40)
+    job = gateway.get(path, cast_to=object)
+    assert int(job["cost_wei"]) > 0
+    assert (len(job["tasks"]), job["proof"]) == (1, None)
+
+
+def test_openais_other_protocols_lead_to_the_one_that_there_is(gateway):
+    with pytest.raises(openai.NotFoundError, match=r"chat\.completions\.create"):
+        gateway.responses.create(model="chat", input=FRANCE)
 
 
 def test_pieces_that_their_server_never_signs_do_not_pass_in_silence(platform, caplog):

@@ -308,3 +308,14 @@ def test_an_output_that_depends_on_the_values_is_not_paid_twice_again(edge, inst
     before = len(edge.journal.tasks())
     assert len(list(model.map([{"x": np.full((3_000, 1), x, "f")} for x in (3, 4, 5)]))) == 3
     assert len(edge.journal.tasks()) == before + 3
+
+
+def test_a_map_knows_from_the_last_one_that_its_outputs_are_large(edge, installed):
+    model = edge.model(installed["filter"], runtime="native")
+
+    def tasks_of_a_map(x):
+        before = len(edge.journal.tasks())
+        assert len(list(model.map([{"x": np.full((17_000, 1), x, "f")}]))) == 1
+        return len(edge.journal.tasks()) - before
+
+    assert [tasks_of_a_map(6), tasks_of_a_map(7)] == [2, 1]

@@ -6,6 +6,7 @@ operation in the caller's thread, without an event loop (`methods.to_its_end`).
 
 import os
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -344,7 +345,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
             if generation.limits.verify:
                 fix = "ask without streaming, or leave verify out"
                 raise Refused("a stream is read before another server could verify it", field="verify", fix=fix)
-        return ChatStream(generation.chat(call), blocks=not hasattr(self.client, "aclose"))
+        costs = Counter[bytes]()
+        return ChatStream(generation.chat(call, costs), costs, blocks=not hasattr(self.client, "aclose"))
 
     async def transcribe(
         self,

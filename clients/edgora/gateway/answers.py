@@ -60,7 +60,9 @@ def describe(job: GatewayJob) -> JobBody:
         error=job.problem,
         events=f"{path}/events",
         result=None if output.content is None else f"{path}/result",
-        proof=None if output.proof is None and not output.in_channel.costs else f"{path}/proof",
+        proof=None
+        if output.proof is None and not (output.in_channel.channel and output.in_channel.costs)
+        else f"{path}/proof",
         files={name: f"{path}/files/{quote(name)}" for name in output.files},
     )
 

@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextvars import Context
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Literal, TypeVar
 
@@ -22,7 +23,7 @@ from edgora.gateway.models import keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.problems import problem_of, problem_response
 from edgora.gateway.spool import Folder
-from edgora.wire.errors import Conflict, EdgoraError, NoRuntime, Refused
+from edgora.wire.errors import Conflict, EdgoraError, NoRuntime, NotFound, Refused
 
 __all__ = ["generating_names", "router"]
 
@@ -152,22 +153,31 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
             asked = await asyncio.to_thread(_read_chat, await body.receive(request, _MAX_CHAT_BYTES))
             options, completion = asked.keywords() | limits.keywords(), _Completion(asked)
 
-            async def ask() -> ChatReply:
-                if not asked.stream:
+            async def ask(use: ChannelUse) -> ChatReply:
+                if limits.verify and not asked.stream:
                     return await edge.chat(**options)
-                async for text in (stream := edge.chat_stream(**options)):
-                    completion.add({"content": text})
+                stream = edge.chat_stream(**options)
+                use.costs = stream.costs  # which still grow after the caller has hung up
+                async for text in stream:
+                    if asked.stream:
+                        completion.add({"content": text})
                 assert stream.reply is not None
                 return stream.reply
 
             async def run(_: Jobs, output: Output) -> None:
-                reply = await generated(ask)
+                reply = await generated(partial(ask, output.in_channel))
                 output.in_channel = ChannelUse(reply.channel, Counter({reply.task: reply.cost}))
                 keep_json(output, completion.end(reply))
 
             if asked.stream:
                 return await _streamed(request, jobs, JobPlan(run, 0), body, completion.events)
             return await answer_when_done(request, jobs, "chat", JobPlan(run, 0), body)
+
+    @routes.post("/responses", include_in_schema=False)
+    @routes.post("/completions", include_in_schema=False)
+    async def refuse_other_protocol(request: Request) -> Response:
+        fix = "use /v1/chat/completions, which is client.chat.completions.create"
+        raise NotFound(f"the gateway has no {request.scope['path']}", fix=fix)
 
     @routes.post("/audio/transcriptions", openapi_extra={"requestBody": {"content": _FORM_BODY}})
     async def create_transcription(request: Request, limits: Annotated[_GenerationLimits, Query()]) -> Response:

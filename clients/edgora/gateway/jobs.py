@@ -227,9 +227,9 @@ class Jobs:
         for job in self.all.values():
             job.task.cancel()
         await asyncio.gather(*(job.task for job in self.all.values()), return_exceptions=True)
-        with suppress(TimeoutError):
-            await asyncio.wait_for(self.channels.close(), patience_s)
-        await self.client.aclose()
+        for close in (self.channels.close, self.client.aclose):  # the client has the channels of chat and speech
+            with suppress(TimeoutError):
+                await asyncio.wait_for(close(), patience_s)
 
     async def _run(self, job: GatewayJob, work: JobPlan) -> None:
         _job.set(job)

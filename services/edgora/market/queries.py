@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from edgora.market.audits import slow_runs
 from edgora.market.model import gas
 from edgora.market.model.costs import price_of
 from edgora.market.model.execution import Execution
@@ -104,10 +103,6 @@ class MarketView:
     def task_cost(self, task: Task) -> int:
         """What a task with a result costs, with auditors and without gas. Until FINAL it is the least."""
         return lifecycle.task_cost(self.execution, task)
-
-    def claims_time(self, task: Task) -> bool:
-        """Whether a task with a result may yet be charged by its processor time."""
-        return slow_runs.is_claim(task)
 
     @property
     def credit0(self) -> int:

@@ -85,7 +85,17 @@ class _Open:
 class Dispatcher:
     """Use it from one event loop."""
 
-    def __init__(self, client: ClientAccess, work: Computation, budget: int | None, *, audits_all: bool) -> None:
+    def __init__(
+        self,
+        client: ClientAccess,
+        work: Computation,
+        budget: int | None,
+        *,
+        audits_all: bool,
+        on_cost: Callable[[Unit, bytes, int], None] = lambda *_: None,
+    ) -> None:
+        """`on_cost` hears what each run of a unit has cost in which task, even if nobody waits for its answer."""
+        self._on_cost = on_cost
         self.work, self.packs, self._audits_all = work, Packs(client, work.name, budget), audits_all
         self.checks = Checks(self.packs, self._fail)
         self.server: int | None = None
@@ -391,9 +401,11 @@ class Dispatcher:
         result = await self.packs.result(pack, is_lost=loss is not None)
         if not isinstance(result, NoResult):
             await self.checks.filed(pack, result)
+            fuel = max(0, result.fuel_used - pack.transcript.fuel)
             if result.code is ResultCode.SLOW:
-                fuel = max(0, result.fuel_used - pack.transcript.fuel)
                 self._answer_first(opened, CallResult(result.code, fuel, b""), result.log or RunLog())
+            elif result.code is ResultCode.CANCELLED and opened.sent:
+                self._on_cost(opened.sent[0].unit, pack.ticket.task, fuel * pack.ticket.offer.fine_price)
         elif not is_lost(result.reason) and result.reason != "CANCELLED":
             for call in opened.sent:
                 call.fail(result)
@@ -453,6 +465,7 @@ class Dispatcher:
             return
         self._on_piece(opened, answer.output)
         pack, was_first, call = opened.pack, opened.calls == len(opened.sent), opened.sent.popleft()
+        self._on_cost(call.unit, pack.ticket.task, answer.fuel * pack.ticket.offer.fine_price)
         if answer.code == ResultCode.OK and not answer.output.startswith(call.shown):
             call.fail(_yields_otherwise(self.work))
         if call.outcome.done():

@@ -61,14 +61,14 @@ class Generation:
             raise Refused(f"{self.skill} cannot keep to a deadline", field="deadline", fix=fix)
         return replace(self, model=str(self.model), limits=limits)
 
-    async def chat(self, call: ChatCall) -> AsyncGenerator[str | ChatReply, None]:
-        """Yield the pieces of the text, and at last the whole reply."""
-        exchange = Exchange(call)
+    async def chat(self, call: ChatCall, costs: Counter[bytes] | None = None) -> AsyncGenerator[str | ChatReply, None]:
+        """Yield the pieces of the text, and at last the whole reply. `costs` becomes that of its `Exchange`."""
+        exchange = Exchange(call, costs=Counter() if costs is None else costs)
         async with self._channel() as near, aclosing(_pieces(near, exchange)) as pieces:
             async for piece in pieces:
                 yield piece
         assert exchange.answer is not None
-        text, ending, cost, server, task = exchange.answer
+        text, ending, server, task = exchange.answer
         yield ChatReply(
             text=text,
             finish_reason=ending.reason,
@@ -76,7 +76,7 @@ class Generation:
             prompt_tokens=ending.prompt_tokens,
             tokens=ending.tokens,
             seed=call.seed,
-            cost=near.cost if self._is_alone else cost,
+            cost=near.cost if self._is_alone else exchange.cost,
             server=server,
             task=task,
             channel=near,
@@ -166,7 +166,9 @@ class Generation:
             is_kept = not self._is_alone and len(self._kept()) < _MOST_KEPT
             work = GenerationWork(model, limits, (self.skill, self.model, self.limits) if is_kept else None)
             work.users = 1
-            return self.new_channel(partial(Dispatcher, work=work, budget=budget, audits_all=verifies))
+            return self.new_channel(
+                partial(Dispatcher, work=work, budget=budget, audits_all=verifies, on_cost=work.note_cost)
+            )
 
 
 async def _pieces(near: Any, exchange: Exchange) -> AsyncGenerator[str, None]:
@@ -189,13 +191,13 @@ async def _segments(near: Any, window: "AudioWindow", language: str) -> list[Seg
         async for _ in _pieces(near, exchange):
             pass
         assert exchange.answer is not None
-        text, ending, cost, _server, task = exchange.answer
+        text, ending, _server, task = exchange.answer
         is_open = ending.reason == "length"
         rest = left.unheard(ending.heard_ms, is_announced=is_open) if ending.heard_ms else None
         is_cut = (is_open and not ending.heard_ms) or (rest is not None and len(segments) + 1 == _MOST_PARTS)
         start, left = left.start, None if is_cut else rest
         end = window.end if left is None else left.start
         segments.append(
-            Segment(start / SAMPLE_RATE, end / SAMPLE_RATE, text.strip(), ending.language, is_cut, cost, task)
+            Segment(start / SAMPLE_RATE, end / SAMPLE_RATE, text.strip(), ending.language, is_cut, exchange.cost, task)
         )
     return segments

@@ -1,7 +1,8 @@
 """A generating model as the work of a channel: which class answers, what a call needs, and what its output says."""
 
+from collections import Counter
 from collections.abc import Hashable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from edgora.client.account.sellers import advertisers, auditors_among
@@ -41,7 +42,6 @@ _BYTES_PER_TOKEN = 2
 class Generated(NamedTuple):
     text: str
     ending: Ending
-    cost: Wei
     server: int
     task: bytes
 
@@ -52,11 +52,21 @@ class Exchange:
 
     call: ChatCall | SpeechCall
     answer: Generated | None = None
+    costs: Counter[bytes] = field(default_factory=Counter)
+    """By pack. An answer that was stopped is added once its server has filed how far it got."""
+
+    @property
+    def cost(self) -> Wei:
+        return Wei(self.costs.total())
 
 
 def generating_models(session: Session) -> Flow[list[GeneratingClass]]:
     """Return the consortium's models for chat and speech, the largest first. Each has a `name`, a `skill` and a `tariff`."""
-    listing = yield from get_listing(session, CACHE_TTL_MS)
+    return _listed_models(session, max_age_ms=0)
+
+
+def _listed_models(session: Session, max_age_ms: int) -> Flow[list[GeneratingClass]]:
+    listing = yield from get_listing(session, max_age_ms)
     validators = session.known()[0].validators
     # The list of runtimes is one node's word. The validators' terms are certified.
     vouching = auditors_among(advertisers(listing.servers), validators)
@@ -71,11 +81,11 @@ def generating_models(session: Session) -> Flow[list[GeneratingClass]]:
 
 def choose_model(session: Session, skill: Skill, name: str) -> Flow[GeneratingClass]:
     """Raises NoRuntime or NotFound."""
-    able = [model for model in (yield from generating_models(session)) if model.skill == skill]
-    for model in able:
-        if name in {skill, model.name, model.name.rpartition("/")[2]}:
-            return model
-    session.clear_cache()
+    for max_age_ms in (CACHE_TTL_MS, 0):  # servers may have loaded it since
+        able = [model for model in (yield from _listed_models(session, max_age_ms)) if model.skill == skill]
+        for model in able:
+            if name in {skill, model.name, model.name.rpartition("/")[2]}:
+                return model
     if not able:
         fix = f"start a platform with `make chat`, or ask its operators to run `edgora model install {skill}`"
         raise NoRuntime(f"too few servers have a model to {skill} with", field="model", fix=fix)
@@ -137,14 +147,17 @@ class GenerationWork(ProgramWork):
         self.checked(self._program, ticket, delivery)
         if delivery.code is not ResultCode.OK:
             cause = delivery.log.stderr.decode(errors="replace") if delivery.log else ""
-            field = "messages" if isinstance(exchange.call, ChatCall) else "language"
-            raise TaskFailed(Refused(cause or f"{self.name} ended with {delivery.code.name}", field=field))
+            at_fault = "messages" if isinstance(exchange.call, ChatCall) else "language"
+            raise TaskFailed(Refused(cause or f"{self.name} ended with {delivery.code.name}", field=at_fault))
         output = delivery.output
         spans = list(piece_spans(output, 0))
         text = "".join(output[start:end].decode(errors="replace") for start, end in spans)
         ending = decode(output[(spans[-1][1] if spans else 0) + FRAME_HEAD :], Ending)
-        exchange.answer = Generated(text, ending, delivery.cost, delivery.executor, delivery.task)
+        exchange.answer = Generated(text, ending, delivery.executor, delivery.task)
         return [exchange.answer]
+
+    def note_cost(self, unit: Unit, task: bytes, wei: int) -> None:
+        unit.payload.costs[task] += wei
 
     def value(self, outcomes: Sequence[Generated | Exception]) -> Generated:
         if isinstance(outcome := outcomes[0], Exception):

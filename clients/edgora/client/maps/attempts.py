@@ -18,6 +18,7 @@ from edgora.client.maps.schedule import Attempt, Ending, Seen
 from edgora.client.maps.work import Computation, Draft, TaskFailed
 from edgora.client.network.nodes import demote_node, get, learn_epochs
 from edgora.client.network.steps import Flow, Http, Now, ReadJournal, Reply, Tell, UnixTime, WriteJournal
+from edgora.client.programs.history import item_fields
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.results import ProgramFailed, needs_of, result_of
@@ -389,6 +390,9 @@ class Attempts:
             is_environment(ticket.offer.runtime) and not delivery.confirmed_by
         ):  # who says that a limit was met, gets no more
             ending = ending._replace(server=delivery.executor)
+
+        if not self.is_single and (fields := item_fields(len(delivery.output) // max(1, len(attempt.units)))):
+            yield WriteJournal(ticket.task, "delivered", fields)
 
         def read() -> Ending:
             try:

@@ -16,7 +16,8 @@ from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, unpack
 from edgora.client.models.arrays import Arrays, checked, pack
 from edgora.client.models.calls import Caller, ModelProgram
 from edgora.client.models.results import Outputs
-from edgora.client.network.steps import Flow
+from edgora.client.network.steps import Flow, ReadJournal
+from edgora.client.programs.history import largest_item
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
 from edgora.client.programs.results import ProgramFailed
 from edgora.client.tasks.delivery import Delivery
@@ -59,6 +60,9 @@ class ModelWork(ProgramWork):
         self.fingerprint = f"{program.fingerprint()} {self._outputs} {self._joins} {program.verify}"
         self.may_repeat = may_repeat(program.patience_ms)
         self._packs &= program.runtime == ONNX
+        self._digest = sha256(self.fingerprint.encode()).hexdigest()
+        seen = largest_item((yield ReadJournal()), self._digest)
+        self._least_output = program.output_limit(0, seen) if seen and program.patience_ms is None else 0
         yield from self.make_plan(session, program)
 
     def runs(self, caller: Caller) -> bool:
@@ -66,9 +70,10 @@ class ModelWork(ProgramWork):
 
     def new_sizer(self) -> Sizer:
         ladder = self.plan.ladder
-        return (
-            _Tried(ladder, self._caller.file.size) if self._program.runtime == ONNX else _Priced(ladder, self._program)
-        )
+        least_output = min(self._least_output, ladder.top.output_bytes)
+        if self._program.runtime == ONNX:
+            return _Tried(ladder, self._caller.file.size, least_output)
+        return _Priced(ladder, self._program, least_output)
 
     def units(self, index: int, item: Any) -> Iterator[Unit]:
         # A copy, because a loader may fill the same array with the next item.
@@ -103,7 +108,9 @@ class ModelWork(ProgramWork):
             inputs = tuple(program.plaintext(keys) for program in programs)
             return replace(first, plaintext=PackInput(inputs, rung.fuel // 2, rung.output_bytes // 2).pack())
 
-        remark = {"run": run, "name": self.name} | ({"packed": "yes"} if len(programs) > 1 else {})
+        remark = {"run": run, "name": self.name, "module": self._digest} | (
+            {"packed": "yes"} if len(programs) > 1 else {}
+        )
         return Draft(order, programs[0].files, remark)
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Any]:
@@ -154,15 +161,15 @@ def _shapes(items: Sequence[Arrays]) -> dict[str, tuple[int, ...]]:
 class _Tried(Measured):
     """For the sandbox. A model's size says enough that its first task need not be a short one."""
 
-    def __init__(self, ladder: Ladder, model_bytes: int) -> None:
+    def __init__(self, ladder: Ladder, model_bytes: int, least_output: int) -> None:
         super().__init__(ladder)
-        self._model_bytes = model_bytes
+        self._model_bytes, self._least_output = model_bytes, least_output
 
     def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         rung, top = super().rung(units), self._ladder.top
         fuel = rung.fuel if self._recent else max(rung.fuel, self._ladder.first().fuel)
         pages = max(rung.memory_pages, model_pages(self._model_bytes, sum(unit.size for unit in units)))
-        return AttemptLimits(fuel, min(pages, top.memory_pages), rung.output_bytes)
+        return AttemptLimits(fuel, min(pages, top.memory_pages), max(rung.output_bytes, self._least_output))
 
 
 class _Priced:
@@ -170,8 +177,8 @@ class _Priced:
 
     is_probing = False
 
-    def __init__(self, ladder: Ladder, program: ModelProgram) -> None:
-        self._ladder, self._program = ladder, program
+    def __init__(self, ladder: Ladder, program: ModelProgram, least_output: int) -> None:
+        self._ladder, self._program, self._least_output = ladder, program, least_output
         self._output_bytes = 0
         """The most that an item has given. The tariff cannot know an output whose length depends on the values."""
 
@@ -189,7 +196,7 @@ class _Priced:
     def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         needs = self._needs(units)
         output = self._program.output_limit(needs.output_bytes, self._output_bytes * len(units))
-        return self._ladder.first(needs._replace(output_bytes=output), same_input=True)
+        return self._ladder.first(needs._replace(output_bytes=max(output, self._least_output)), same_input=True)
 
     def least_fuel(self, unit: Unit) -> int:
         return self._needs([unit]).fuel

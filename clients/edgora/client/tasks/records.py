@@ -82,6 +82,7 @@ class Record(TypedDict, total=False):
     reserve: str
     cost: str
     most: str
+    item_bytes: int
     packed: str
     tile: str
     closed: bool

@@ -7,7 +7,7 @@ import { newSigner } from "../keys/wallet.js";
 import { tooDear } from "../account/orders.js";
 import { advertisers, median, rulesOf } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
-import { MAX_CALL_BYTES, START_FUEL } from "./pack.js";
+import { MAX_CALL_BYTES, OPEN_MS, START_FUEL } from "./pack.js";
 
 /** @typedef {import("./pack.js").Pack} Pack */
 /** @typedef {import("../account/orders.js").Order} Order */
@@ -19,6 +19,7 @@ const [FIRST_BYTES, MOST_BYTES] = [2 ** 24, 2 ** 26];
 const MOST_CALLS = 2 ** 15;
 const MAX_UNDER_WAY = 256;
 const MAX_LOSSES = 4;
+const GENERATING = /^native\/.*\/(chat|transcribe)$/; // their calls state much fuel, and people pause between them
 
 export class Channel {
   /** @type {number | null} */ server = null;
@@ -28,6 +29,7 @@ export class Channel {
   /** @type {Set<Promise<unknown>>} */ #underWay = new Set();
   #bytes = FIRST_BYTES;
   #dearestFuel = START_FUEL;
+  #seatFuel = Infinity; // a pack with more takes one of the few places that a server has for long runs, so it is never left idle
   #isClosed = false;
   #packs;
   #work;
@@ -77,6 +79,7 @@ export class Channel {
     this.#dearestFuel = Math.max(this.#dearestFuel, fuel);
     const hasManyBytes = Math.max(3 * pack.answerBytes, (4 * pack.callBytes) / 3) > offer.outputOctets;
     if (hasManyBytes) this.#bytes = MOST_BYTES;
+    if (offer.fuelLimit > this.#seatFuel && !pack.owesAnswers) pack.retire();
     if (hasManyBytes || 3 * pack.fuel > offer.fuelLimit || pack.calls.length > MOST_CALLS) this.#renewAhead(pack);
     return {
       task, offer, output, cost: BigInt(fuel) * BigInt(offer.long?.finePrice ?? 0), certified: { codeName: RESULT_CODES[code], fuelUsed: fuel, executor: server },
@@ -94,7 +97,7 @@ export class Channel {
 
   /** If it fails, the old pack goes on, and a later call hears why. @param {Pack} pack */
   #renewAhead(pack) {
-    if (this.#current?.pack === pack && !pack.isRetired) this.#renew(this.#current.serves, true);
+    if (this.#current?.pack === pack && !pack.isRetired && pack.offer.fuelLimit <= this.#seatFuel) this.#renew(this.#current.serves, true);
   }
 
   /** @param {Order} order */
@@ -110,6 +113,7 @@ export class Channel {
     if (!rulesOf(info).channels) throw new EdgoraError("no_channels", "this consortium's rules have no channels", { field: "channel", fix: "ask its operators to run `edgora consortium upgrade`" });
     const sellers = advertisers(servers);
     const roomy = median(sellers.map(({ advert, room }) => Math.floor(Math.min((CORE_MS * advert.speed) / 1000, room / SHARE_OF_SERVER))));
+    if (GENERATING.test(wanted.runtime ?? "")) this.#seatFuel = median(sellers.map(({ advert }) => (OPEN_MS * advert.speed) / 1000));
     const most = median(sellers.map(({ room, terms }) => Math.min(room, terms.limits.fuel)));
     const fuelLimit = Math.min(most, Math.max(roomy, 2 * wanted.fuelLimit + 4 * START_FUEL));
     const outputOctets = Math.min(MOST_BYTES, Math.max(this.#bytes, 3 * wanted.outputOctets, 3 * wanted.plaintext.length));

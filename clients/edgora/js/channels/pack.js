@@ -14,9 +14,10 @@ import { isSignedBy, sha256, signDigest, subtleCrypto } from "../keys/wallet.js"
 /** @typedef {{order: import("../account/orders.js").Order, given: [Octets, Octets, boolean, Octets[]], secret: Octets}} PackTerms all that a repeat shares */
 
 export const START_FUEL = 1_000_000;
+export const OPEN_MS = 30_000;
 export const MAX_CALL_BYTES = 2 ** 24;
 const [ITEM_BYTES, OUTPUT_BYTES, IV_BYTES] = [32, 128, 12];
-const [BEAT_MS, SILENT_BEATS, GREETING_MS, OPEN_MS] = [500, 3, 7_000, 30_000];
+const [BEAT_MS, SILENT_BEATS, GREETING_MS] = [500, 3, 7_000];
 const LAST_ANSWER_CODE = 6;
 
 const digest = octets(32);

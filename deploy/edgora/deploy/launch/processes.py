@@ -49,7 +49,7 @@ from edgora.deploy.launch.web_server import bind_socket
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
 from edgora.deploy.setup.environments import await_environments, science_offered
-from edgora.deploy.setup.own_models import install_for_scenario, scenario_folder
+from edgora.deploy.setup.own_models import await_generating, install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
 from edgora.deploy.setup.runtimes import runtimes_offered
 from edgora.node.host.core_dumps import forbid_core_dumps
@@ -306,7 +306,7 @@ def run_platform(
         stack.enter_context(runtimes_offered(progress))
         is_private = lan is None and not _external_chain_url(setup.scenario)
         stack.enter_context(science_offered(progress, is_private=is_private))
-        install_for_scenario(setup.scenario, scenario_folder(setup.scenario, folder), progress)
+        cards = install_for_scenario(setup.scenario, scenario_folder(setup.scenario, folder), progress)
         ports = setup.scenario.ports
         node_urls = [endpoint.public_url for endpoint in setup.endpoints]
         board_port = _choose_port(ports.board, "the board", report)
@@ -356,6 +356,13 @@ def run_platform(
             if phones:
                 print_invitation(phones, interfaces, progress)
 
+        async def announce_when_ready(gateway_url: str) -> None:
+            """Users submit work as soon as they see the URLs."""
+            await _await_quorum(node_urls)
+            await await_environments(node_urls)
+            await await_generating(cards, node_urls, progress)
+            announce(gateway_url)
+
         async def run() -> int | None:
             async with play_gateway(ports.gateway, node_urls, setup.genesis.id, report) as gateway_url:
                 supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
@@ -364,7 +371,7 @@ def run_platform(
                         keep_running(name, partial(_run_fresh_children, factory, lock.group, logs, report), report)
                     )
                 supervisors += [logs.keep_small()] if logs else []
-                announcer = asyncio.create_task(_announce_when_ready(node_urls, partial(announce, gateway_url)))
+                announcer = asyncio.create_task(announce_when_ready(gateway_url))
                 try:
                     return await until_signal(supervisors)
                 finally:
@@ -373,8 +380,7 @@ def run_platform(
         return asyncio.run(run()) or 0  # `run` returns None after a signal
 
 
-async def _announce_when_ready(nodes: Sequence[str], announce: Callable[[], None]) -> None:
-    """Call `announce` once a quorum of nodes is ready, so that users can submit tasks as soon as they see the URLs."""
+async def _await_quorum(nodes: Sequence[str]) -> None:
     async with async_http_client(timeout=5) as http:
 
         async def is_ready(url: str) -> bool:
@@ -385,8 +391,6 @@ async def _announce_when_ready(nodes: Sequence[str], announce: Callable[[], None
 
         while sum(await asyncio.gather(*map(is_ready, nodes))) < quorum(len(nodes)):  # noqa: ASYNC110 - other processes
             await asyncio.sleep(_POLL_S)
-    await await_environments(nodes)
-    announce()
 
 
 def _external_chain_url(scenario: Scenario) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import TypeVar
 
+from edgora.market.audits.slow_runs import is_claim
 from edgora.market.model.records import FINISHED
 from edgora.market.reasons import explain_task, reason_sentence
 from edgora.node.view import resources
@@ -55,7 +56,7 @@ class Queries:
         cost = None if state in {TaskState.OPEN, TaskState.ASSIGNED} else amount
         claims_time = None
         if task is not None and state is TaskState.DONE:
-            cost, claims_time = self._member.market.task_cost(task), self._member.market.claims_time(task)
+            cost, claims_time = self._member.market.task_cost(task), is_claim(task)
         return resources.build(
             rest.Task,
             record,
