@@ -61,7 +61,7 @@ export async function climb(session, storage, plan, first, isSigned, attempt, re
   const attempts = [first];
   for (let left = plan.total; ; ) {
     const last = attempts[attempts.length - 1];
-    const { offer, certified: { codeName } } = last;
+    const { offer, certified: { codeName, fuelUsed } } = last;
     const [met, needs] = [limitMet(last), needsOf(last)];
     if (codeName !== "CANCELLED" && plan.module.length) { // a model has no module, and its needs are known
       await remember(storage, plan, needs, ["OK", "TRAP"].includes(codeName)).catch(() => {}); // it only saves attempts
