@@ -10,7 +10,6 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from openai import OpenAI
 from playwright.sync_api import expect
 
 from browser import chromium
@@ -28,9 +27,6 @@ def platform():
     (scenario,) = re.findall(r"edgora demo --serve --scenario (\w+) *$", lines, re.MULTILINE)
     with mock.patch.dict(os.environ, SMALL_MODELS), served(scenario) as running:
         yield running
-        # Ctrl-C must end it although the gateway has an open channel, whose servers are then gone.
-        with OpenAI(base_url=f"{running.gateway}/v1", api_key="none") as client:
-            client.chat.completions.create(model="chat", messages=[{"role": "user", "content": "Bye"}], max_tokens=1)
 
 
 @pytest.fixture

@@ -374,3 +374,17 @@ def test_a_server_that_charges_a_stopped_answer_for_more_than_it_made_is_fined(p
             edge.close()
     verdict = verdict_of(platform, tasks_of(platform, edge)[0])
     assert (verdict.code, {penalty.server for penalty in verdict.penalties}) == (ResultCode.CANCELLED, {3})
+
+
+def test_a_gateway_ends_soon_although_the_servers_of_its_channels_are_gone(platform):
+    """It comes last of all, because it ends the nodes."""
+    platform.sleep(120)  # until the channels of other tests are closed
+    with platform.gateway(platform.funded(10**18), limit=10**18) as http:
+        for model in ("chat", "SmolLM2-135M-Instruct"):  # each name has its own channel
+            question = {"model": model, "messages": FRANCE, "max_tokens": 1}
+            answer = http.post("/v1/chat/completions", json=question)
+            assert answer.is_success, answer.text
+        for server in range(4):
+            platform.run(platform.simulated.kill(server))
+        began_s = platform.loop.time()
+    assert platform.loop.time() - began_s < 30

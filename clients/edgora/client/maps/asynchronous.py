@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import AsyncExitStack, suppress
+from contextlib import suppress
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
@@ -36,9 +36,10 @@ class AsyncMaps:
             if not is_interrupted:
                 await self.run(driver.forget())
             driver.release()
-        async with AsyncExitStack() as channels:
-            for channel in list(self.channels):
-                channels.push_async_callback(channel.aclose, is_interrupted=is_interrupted)
+        # Side by side, so that one cancellation reaches them all.
+        closing = [channel.aclose(is_interrupted=is_interrupted) for channel in self.channels]
+        for failure in filter(None, await asyncio.gather(*closing, return_exceptions=True)):
+            raise failure
 
 
 class AsyncMap(Generic[T]):
