@@ -44,5 +44,5 @@ def served(scenario: str, *settings: str) -> Iterator[Served]:
             try:
                 process.wait(_ENDLESS_S)
             except subprocess.TimeoutExpired:
-                process.terminate()
+                process.kill()
                 raise

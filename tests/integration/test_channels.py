@@ -271,19 +271,22 @@ async def test_a_budget_buys_as_much_from_a_busy_server(platform, edge):
     budget = 60 * (await edge.run(ECHO)).cost
 
     async def answers_within_budget():
+        before = await paid(platform, edge)
         async with edge.channel(ECHO, max_cost=budget) as near:
             results = [await asyncio.gather(near(b"x"), return_exceptions=True) for _ in range(60)]
-        assert near.cost <= budget
+        assert await paid(platform, edge) - before <= budget
         return sum(not isinstance(result, OverBudget) for (result,) in results)
 
-    when_idle = await answers_within_budget()
+    when_idle, cpu_ms = await answers_within_budget(), 40  # worth more than twice its fuel, and still not a slow run
     for server in range(4):
 
         async def run(job, quick=platform.runners[server].run):
-            return replace(await quick(job), cpu_ms=40)  # worth more than twice its fuel, and still not a slow run
+            return replace(await quick(job), cpu_ms=cpu_ms)
 
         platform.runners[server].run = run
     assert await answers_within_budget() >= 0.9 * when_idle > 20
+    cpu_ms = 150  # now packs are paid by their time
+    assert 0 < await answers_within_budget() < 0.9 * when_idle
 
 
 @on_platform()

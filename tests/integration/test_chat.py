@@ -58,7 +58,6 @@ class Awaited:
                 pieces.append(piece)
                 if len(pieces) == most_pieces:
                     break
-            self.costs = stream.costs
             return pieces, stream.reply
 
         return self._run(read())
@@ -176,14 +175,33 @@ def test_clients_that_allow_long_answers_leave_the_servers_free_while_idle(platf
 
 
 def test_who_stops_reading_pays_for_what_was_made_and_the_server_is_not_fined(platform, edge):
-    edge.read(1, STORY, max_tokens=1_000, temperature=0)
+    costs = {}
+    edge.read(1, STORY, max_tokens=1_000, temperature=0, on_cost=costs.__setitem__)
     verdict = verdict_of(platform, tasks_of(platform, edge)[0])
     assert (verdict.code, verdict.upheld, verdict.penalties) == (ResultCode.CANCELLED, True, ())
     tariff = edge.generating_models()[0].tariff
     assert tariff.fuel(30, 1) < verdict.fuel_used < tariff.fuel(30, 1_000)
-    platform.until(lambda: edge.costs)
-    (task,) = edge.costs
-    assert edge.costs[task] == pytest.approx(int(edge.finish(task).amount), rel=1e-5)
+    (task,) = platform.until(lambda: costs)
+    assert costs[task] == pytest.approx(int(edge.finish(task).amount), rel=1e-5)
+
+
+def test_a_client_waits_for_the_channel_of_a_stream_that_was_just_left(platform):
+    costs = {}
+
+    async def leave(edge):
+        async with edge:
+            async for _ in edge.chat_stream(STORY, temperature=0, max_cost=10**16, on_cost=costs.__setitem__):
+                break
+            await asyncio.sleep(0.001)  # the loop begins to close the stream
+
+    platform.run(leave(Awaited(platform)._client))
+    assert len(costs) == 1
+
+
+def test_the_costs_of_a_verified_recording_include_its_verifier(edge):
+    costs = []
+    heard = edge.transcribe(SENTENCE, verify=True, on_cost=lambda _, wei: costs.append(wei))
+    assert sum(costs) == pytest.approx(heard.cost, rel=1e-5)
 
 
 def test_a_run_ends_alike_at_any_step_and_within_any_limit(platform, edge):

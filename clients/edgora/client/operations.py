@@ -6,7 +6,6 @@ operation in the caller's thread, without an event loop (`methods.to_its_end`).
 
 import os
 from abc import ABC, abstractmethod
-from collections import Counter
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -23,6 +22,7 @@ from edgora.client.functions.calls import Outcome, fix_shown, single_call
 from edgora.client.generation.operations import Generation
 from edgora.client.generation.requests import Messages, chat_call
 from edgora.client.generation.results import ChatReply, ChatStream, Segment, Transcription
+from edgora.client.generation.work import OnCost
 from edgora.client.limits import Limits
 from edgora.client.maps import kernels
 from edgora.client.maps.arguments import (
@@ -304,6 +304,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         top_p: float = 1,
         seed: int | None = None,
         stop: str | Sequence[str] = (),
+        on_cost: Callable[[bytes, int], object] | None = None,
         **limits: Any,
     ) -> ChatReply:
         """Ask a language model that the servers have installed. The answer comes through a `channel`, which stays open.
@@ -315,11 +316,12 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         top_p: Draw only among the likeliest tokens that have this probability together.
         seed: None draws one.
         stop: Texts before which the answer ends.
+        on_cost: Gets a task's id and the wei that a run in it has cost, even some seconds after you have stopped it.
         limits: Those of `limited`, but for `deadline`.
         """
         with fix_shown():
             call = chat_call(messages, max_tokens, temperature, top_p, seed, stop)
-            *_, reply = [piece async for piece in self._generation("chat", model, limits).chat(call)]
+            *_, reply = [piece async for piece in self._generation("chat", model, limits, on_cost).chat(call)]
         assert isinstance(reply, ChatReply)
         return reply
 
@@ -334,19 +336,19 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         top_p: float = 1,
         seed: int | None = None,
         stop: str | Sequence[str] = (),
+        on_cost: Callable[[bytes, int], object] | None = None,
         **limits: Any,
     ) -> ChatStream:
         """Like `chat`, for a loop over the text as it is made. If you leave the loop, you pay for what was made."""
         with fix_shown():
             call, generation = (
                 chat_call(messages, max_tokens, temperature, top_p, seed, stop),
-                self._generation("chat", model, limits),
+                self._generation("chat", model, limits, on_cost),
             )
             if generation.limits.verify:
                 fix = "ask without streaming, or leave verify out"
                 raise Refused("a stream is read before another server could verify it", field="verify", fix=fix)
-        costs = Counter[bytes]()
-        return ChatStream(generation.chat(call, costs), costs, blocks=not hasattr(self.client, "aclose"))
+        return ChatStream(generation.chat(call), blocks=not hasattr(self.client, "aclose"))
 
     async def transcribe(
         self,
@@ -356,6 +358,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         model: str = "transcribe",
         language: str | None = None,
         on_segment: Callable[[Segment], object] | None = None,
+        on_cost: Callable[[bytes, int], object] | None = None,
         **limits: Any,
     ) -> Transcription:
         """Write down what is said in a recording of any length. It needs the extra `audio`. See also `chat`.
@@ -365,13 +368,15 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         on_segment: Gets each `Segment` when it is done.
         """
         with fix_shown():
-            return await self._generation("transcribe", model, limits).transcribe(audio, language or "", on_segment)
+            return await self._generation("transcribe", model, limits, on_cost).transcribe(
+                audio, language or "", on_segment
+            )
 
-    def _generation(self, skill: Skill, model: str, limits: Mapping[str, Any]) -> Generation:
+    def _generation(self, skill: Skill, model: str, limits: Mapping[str, Any], on_cost: OnCost | None) -> Generation:
         channels = self.client._maps.channels  # noqa: SLF001 - its own client
-        return Generation(self.session, self.perform, self.new_channel, channels, skill, model, self.limits).within(
-            limits
-        )
+        return Generation(
+            self.session, self.perform, self.new_channel, channels, skill, model, self.limits, on_cost
+        ).within(limits)
 
     async def model(
         self,

@@ -29,6 +29,9 @@ class ChannelUse:
     costs: Counter[bytes] = field(default_factory=Counter)
     """By pack."""
 
+    def add_cost(self, task: bytes, wei: int) -> None:
+        self.costs[task] += wei
+
 
 class Channels:
     def __init__(self, client: AsyncClient, *, by_default: bool) -> None:

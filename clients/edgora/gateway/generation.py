@@ -15,7 +15,7 @@ from fastapi import APIRouter, Query, Request, Response
 from fastapi.responses import StreamingResponse
 from pydantic import BaseModel, ConfigDict
 
-from edgora.client import ChatReply, Segment, Transcription
+from edgora.client import ChatReply, Transcription
 from edgora.gateway.answers import JOB_HEADERS, answer_when_done
 from edgora.gateway.channels import ChannelUse
 from edgora.gateway.jobs import GatewayJob, JobPlan, Jobs, Output
@@ -154,13 +154,10 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
             options, completion = asked.keywords() | limits.keywords(), _Completion(asked)
 
             async def ask(use: ChannelUse) -> ChatReply:
-                if limits.verify and not asked.stream:
-                    return await edge.chat(**options)
-                stream = edge.chat_stream(**options)
-                use.costs = stream.costs  # which still grow after the caller has hung up
-                async for text in stream:
-                    if asked.stream:
-                        completion.add({"content": text})
+                if not asked.stream:
+                    return await edge.chat(on_cost=use.add_cost, **options)
+                async for text in (stream := edge.chat_stream(on_cost=use.add_cost, **options)):
+                    completion.add({"content": text})
                 assert stream.reply is not None
                 return stream.reply
 
@@ -179,6 +176,12 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
         fix = "use /v1/chat/completions, which is client.chat.completions.create"
         raise NotFound(f"the gateway has no {request.scope['path']}", fix=fix)
 
+    @routes.post("/audio/translations", include_in_schema=False)
+    async def refuse_translation() -> Response:
+        raise NotFound(
+            "the gateway does not translate", fix="/v1/audio/transcriptions gives the text in its own language"
+        )
+
     @routes.post("/audio/transcriptions", openapi_extra={"requestBody": {"content": _FORM_BODY}})
     async def create_transcription(request: Request, limits: Annotated[_GenerationLimits, Query()]) -> Response:
         """What is said in the form's `file`, a recording of any length."""
@@ -196,15 +199,10 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
             options = {"model": model, "language": asked.language, **limits.keywords()}
 
             async def run(_: Jobs, output: Output) -> None:
-                costs = output.in_channel.costs
-
-                def count(segment: Segment) -> None:
-                    costs[segment.task] += segment.cost
-
                 file = parts[0].path.rename(body.path / "file")  # errors name it
-                heard = await generated(lambda: edge.transcribe(file, on_segment=count, **options))
-                if heard.segments:
-                    costs[heard.segments[-1].task] += heard.cost - costs.total()  # the verifiers' pay
+                heard = await generated(lambda: edge.transcribe(file, on_cost=output.in_channel.add_cost, **options))
+                if heard.segments:  # the ledger rounds each task's cost up
+                    output.in_channel.add_cost(heard.segments[-1].task, heard.cost - output.in_channel.costs.total())
                 output.in_channel.channel = heard.channel
                 _keep_transcription(output, heard, asked.response_format)
 

@@ -1,6 +1,7 @@
 """Every request that computes is a job, whether its caller waits for it or not. Jobs live as long as the process."""
 
 import asyncio
+import logging
 import re
 import secrets
 import time
@@ -18,10 +19,12 @@ from edgora.gateway.channels import Channels, ChannelUse
 from edgora.gateway.problems import OverLimit, problem_of
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.spool import Folder, Spool
-from edgora.wire.errors import NotFound, TooMany, Unavailable
+from edgora.wire.errors import EdgoraError, NotFound, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
 __all__ = ["Event", "GatewayJob", "JobPlan", "JobState", "Jobs", "Output"]
+
+_log = logging.getLogger("edgora.gateway")
 
 JobState = Literal["queued", "running", "succeeded", "failed", "cancelled"]
 
@@ -228,8 +231,10 @@ class Jobs:
             job.task.cancel()
         await asyncio.gather(*(job.task for job in self.all.values()), return_exceptions=True)
         for close in (self.channels.close, self.client.aclose):  # the client has the channels of chat and speech
-            with suppress(TimeoutError):
+            try:
                 await asyncio.wait_for(close(), patience_s)
+            except (EdgoraError, TimeoutError) as error:
+                _log.warning("the last answers of a channel were not checked", extra={"detail": repr(error)})
 
     async def _run(self, job: GatewayJob, work: JobPlan) -> None:
         _job.set(job)

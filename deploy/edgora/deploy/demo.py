@@ -10,7 +10,7 @@ import asyncio
 import signal
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -257,8 +257,11 @@ async def serve(
         rivals = compare_rivals(scenario)  # before the platform starts, which it would slow down
     async with (
         Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phone_address, rivals=rivals) as cluster,
-        play_gateway(scenario.ports.gateway, [*cluster.urls.values()], cluster.setup.genesis.id, progress.print) as url,
+        AsyncExitStack() as gateway,
     ):
+        url = await gateway.enter_async_context(
+            play_gateway(scenario.ports.gateway, [*cluster.urls.values()], cluster.setup.genesis.id, progress.print)
+        )
         await _announce_when_live(cluster, progress)
         await await_environments([*cluster.urls.values()])
         interrupted = _on_interrupt()
@@ -267,7 +270,12 @@ async def serve(
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phone_address:
             print_invitation(cluster.phones_url, interfaces, progress)
-        return await _load_until(interrupted, cluster, tasks, progress)
+        run = await _load_until(interrupted, cluster, tasks, progress)
+        if cluster.faults is not None:
+            cluster.faults.resume_all()
+        await gateway.aclose()  # it needs the nodes to end its tasks
+        await asyncio.gather(*(node.kill() for node in cluster.nodes))  # `stop` would wait for each node's long polls
+        return run
 
 
 def _on_interrupt() -> asyncio.Event:
@@ -285,7 +293,7 @@ def _on_interrupt() -> asyncio.Event:
 
 
 async def _load_until(interrupted: asyncio.Event, cluster: Cluster, tasks: Load, progress: Console) -> FleetRun:
-    """Send tasks until `interrupted`, then stop the nodes. Nobody waits for tasks under way: they cost play money."""
+    """Send tasks until `interrupted`. Nobody waits for tasks under way: they cost play money."""
     began = time.monotonic()
     records: dict[int, TaskRecord] = {}
 
@@ -305,9 +313,6 @@ async def _load_until(interrupted: asyncio.Event, cluster: Cluster, tasks: Load,
         with suppress(asyncio.CancelledError):
             await sending
     wall_ms = int(1000 * (time.monotonic() - began))
-    if cluster.faults is not None:
-        cluster.faults.resume_all()
-    await asyncio.gather(*(node.kill() for node in cluster.nodes))  # `stop` would wait for each node's long polls
     return FleetRun(records=list(records.values()), addresses=[], rates_bits_s=[], positions_m=[], wall_ms=wall_ms)
 
 

@@ -127,10 +127,12 @@ class AsyncChannel(ChannelBase):
 
     async def aclose(self, *, is_interrupted: bool = False) -> None:
         """See `Channel.close`."""
-        self._open_channels.discard(self)
-        if self._begun and not (is_interrupted or self._yields):  # some may not have reached the dispatcher
-            await self._is_idle.wait()
-        await self._calls.close(is_interrupted=is_interrupted)
+        try:
+            if self._begun and not (is_interrupted or self._yields):  # some may not have reached the dispatcher
+                await self._is_idle.wait()
+            await self._calls.close(is_interrupted=is_interrupted)
+        finally:  # not earlier, so that a client which closes meanwhile waits for its checks
+            self._open_channels.discard(self)
 
     async def __aenter__(self) -> Self:
         return self

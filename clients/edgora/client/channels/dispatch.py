@@ -405,7 +405,7 @@ class Dispatcher:
             if result.code is ResultCode.SLOW:
                 self._answer_first(opened, CallResult(result.code, fuel, b""), result.log or RunLog())
             elif result.code is ResultCode.CANCELLED and opened.sent:
-                self._on_cost(opened.sent[0].unit, pack.ticket.task, fuel * pack.ticket.offer.fine_price)
+                self._note_cost(opened.sent[0], pack, fuel)
         elif not is_lost(result.reason) and result.reason != "CANCELLED":
             for call in opened.sent:
                 call.fail(result)
@@ -460,12 +460,16 @@ class Dispatcher:
             self._retire(opened)
         self._dispatch()
 
+    def _note_cost(self, call: _Call, pack: Pack, fuel: int) -> None:
+        offer = pack.ticket.offer
+        self._on_cost(call.unit, pack.ticket.task, fuel * offer.fine_price * (offer.runs if self._audits_all else 1))
+
     def _answer_first(self, opened: _Open, answer: CallResult, log: RunLog) -> None:
         if not opened.sent:
             return
         self._on_piece(opened, answer.output)
         pack, was_first, call = opened.pack, opened.calls == len(opened.sent), opened.sent.popleft()
-        self._on_cost(call.unit, pack.ticket.task, answer.fuel * pack.ticket.offer.fine_price)
+        self._note_cost(call, pack, answer.fuel)
         if answer.code == ResultCode.OK and not answer.output.startswith(call.shown):
             call.fail(_yields_otherwise(self.work))
         if call.outcome.done():

@@ -16,7 +16,7 @@ from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import fix_shown
 from edgora.client.generation.results import ChatReply, Segment, Transcription
-from edgora.client.generation.work import Exchange, GenerationWork, choose_model
+from edgora.client.generation.work import Exchange, GenerationWork, OnCost, choose_model
 from edgora.client.limits import Limits, refuse_unknown
 from edgora.client.maps.arguments import budget_of
 from edgora.client.network.steps import Flow
@@ -51,6 +51,7 @@ class Generation:
     skill: Skill
     model: str
     limits: Limits
+    on_cost: OnCost | None
 
     def within(self, given: Mapping[str, Any]) -> "Generation":
         """Raises Refused."""
@@ -61,9 +62,9 @@ class Generation:
             raise Refused(f"{self.skill} cannot keep to a deadline", field="deadline", fix=fix)
         return replace(self, model=str(self.model), limits=limits)
 
-    async def chat(self, call: ChatCall, costs: Counter[bytes] | None = None) -> AsyncGenerator[str | ChatReply, None]:
-        """Yield the pieces of the text, and at last the whole reply. `costs` becomes that of its `Exchange`."""
-        exchange = Exchange(call, costs=Counter() if costs is None else costs)
+    async def chat(self, call: ChatCall) -> AsyncGenerator[str | ChatReply, None]:
+        """Yield the pieces of the text, and at last the whole reply."""
+        exchange = Exchange(call, self.on_cost)
         async with self._channel() as near, aclosing(_pieces(near, exchange)) as pieces:
             async for piece in pieces:
                 yield piece
@@ -76,7 +77,7 @@ class Generation:
             prompt_tokens=ending.prompt_tokens,
             tokens=ending.tokens,
             seed=call.seed,
-            cost=near.cost if self._is_alone else exchange.cost,
+            cost=near.cost if self._is_alone else Wei(exchange.cost),
             server=server,
             task=task,
             channel=near,
@@ -96,7 +97,7 @@ class Generation:
         tell, windows = on_segment or (lambda _: None), recording.windows()
         async with self._channel() as near:
             while window := await self.perform(in_thread(lambda: next(windows, None))):
-                for segment in await _segments(near, window, language):
+                for segment in await _segments(near, window, language, self.on_cost):
                     segments.append(segment)
                     if not self.limits.verify:
                         tell(segment)
@@ -182,12 +183,12 @@ async def _pieces(near: Any, exchange: Exchange) -> AsyncGenerator[str, None]:
                 yield piece
 
 
-async def _segments(near: Any, window: "AudioWindow", language: str) -> list[Segment]:
+async def _segments(near: Any, window: "AudioWindow", language: str, on_cost: OnCost | None) -> list[Segment]:
     """Whisper can end before its window does, as where the language changes. The rest is then sent again."""
     segments: list[Segment] = []
     left = None if window.is_silent else window
     while left is not None:
-        exchange = Exchange(SpeechCall(left.samples, language))
+        exchange = Exchange(SpeechCall(left.samples, language), on_cost)
         async for _ in _pieces(near, exchange):
             pass
         assert exchange.answer is not None
@@ -198,6 +199,8 @@ async def _segments(near: Any, window: "AudioWindow", language: str) -> list[Seg
         start, left = left.start, None if is_cut else rest
         end = window.end if left is None else left.start
         segments.append(
-            Segment(start / SAMPLE_RATE, end / SAMPLE_RATE, text.strip(), ending.language, is_cut, exchange.cost, task)
+            Segment(
+                start / SAMPLE_RATE, end / SAMPLE_RATE, text.strip(), ending.language, is_cut, Wei(exchange.cost), task
+            )
         )
     return segments

@@ -1,6 +1,5 @@
 """What `chat` and `transcribe` return."""
 
-from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -39,19 +38,14 @@ class ChatReply:
 class ChatStream:
     """An answer in pieces of text, for one `for` or `async for`. Leaving the loop stops the model."""
 
-    def __init__(self, pieces: AsyncGenerator[str | ChatReply, None], costs: Counter[bytes], *, blocks: bool) -> None:
-        self._pieces, self._costs, self._blocks = pieces, costs, blocks
+    def __init__(self, pieces: AsyncGenerator[str | ChatReply, None], *, blocks: bool) -> None:
+        self._pieces, self._blocks = pieces, blocks
         self._reply: ChatReply | None = None
 
     @property
     def reply(self) -> ChatReply | None:
         """The whole answer with its cost, once it has been read to its end."""
         return self._reply
-
-    @property
-    def costs(self) -> Counter[bytes]:
-        """In wei, by task. If you leave the loop, what was made is added within seconds, and before the client closes."""
-        return self._costs
 
     async def _next(self) -> str | None:
         async for piece in self._pieces:

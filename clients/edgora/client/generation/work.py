@@ -1,8 +1,8 @@
 """A generating model as the work of a channel: which class answers, what a call needs, and what its output says."""
 
-from collections import Counter
-from collections.abc import Hashable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+import asyncio
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from edgora.client.account.sellers import advertisers, auditors_among
@@ -30,9 +30,11 @@ from edgora.wire.tasks.generation import (
     SpeechCall,
 )
 from edgora.wire.tasks.runtimes import PAGE
-from edgora.wire.units import Wei, ceil_div
+from edgora.wire.units import ceil_div
 
-__all__ = ["Exchange", "Generated", "GenerationWork", "choose_model", "generating_models"]
+__all__ = ["Exchange", "Generated", "GenerationWork", "OnCost", "choose_model", "generating_models"]
+
+OnCost = Callable[[bytes, int], object]
 
 _TEMPLATE_TOKENS = 64
 _BYTES_PER_TOKEN = 2
@@ -51,13 +53,9 @@ class Exchange:
     """A channel yields only the pieces of an answer, so its end is left here."""
 
     call: ChatCall | SpeechCall
+    on_cost: OnCost | None
     answer: Generated | None = None
-    costs: Counter[bytes] = field(default_factory=Counter)
-    """By pack. An answer that was stopped is added once its server has filed how far it got."""
-
-    @property
-    def cost(self) -> Wei:
-        return Wei(self.costs.total())
+    cost: int = 0
 
 
 def generating_models(session: Session) -> Flow[list[GeneratingClass]]:
@@ -157,7 +155,10 @@ class GenerationWork(ProgramWork):
         return [exchange.answer]
 
     def note_cost(self, unit: Unit, task: bytes, wei: int) -> None:
-        unit.payload.costs[task] += wei
+        exchange: Exchange = unit.payload
+        exchange.cost += wei
+        if exchange.on_cost is not None:  # apart, so that an error of the caller's does not end the channel
+            asyncio.get_running_loop().call_soon(exchange.on_cost, task, wei)
 
     def value(self, outcomes: Sequence[Generated | Exception]) -> Generated:
         if isinstance(outcome := outcomes[0], Exception):

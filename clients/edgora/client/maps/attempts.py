@@ -18,8 +18,8 @@ from edgora.client.maps.schedule import Attempt, Ending, Seen
 from edgora.client.maps.work import Computation, Draft, TaskFailed
 from edgora.client.network.nodes import demote_node, get, learn_epochs
 from edgora.client.network.steps import Flow, Http, Now, ReadJournal, Reply, Tell, UnixTime, WriteJournal
-from edgora.client.programs.history import item_fields
-from edgora.client.programs.ladder import AttemptLimits
+from edgora.client.programs.history import needs_fields
+from edgora.client.programs.ladder import AttemptLimits, Needs
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.results import ProgramFailed, needs_of, result_of
 from edgora.client.tasks.delivery import (
@@ -55,6 +55,8 @@ from edgora.wire.tasks.environments import is_environment
 
 __all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdrawn"]
 
+_LARGE_ITEM_BYTES = 2**20
+"""The next map should know of a larger output, or its first task may be paid and lack space."""
 _NOTABLE_SHARE = 1_000
 """To free less than this part of the budget is not worth delaying results."""
 _PROBE_MS = 5_000
@@ -391,8 +393,9 @@ class Attempts:
         ):  # who says that a limit was met, gets no more
             ending = ending._replace(server=delivery.executor)
 
-        if not self.is_single and (fields := item_fields(len(delivery.output) // max(1, len(attempt.units)))):
-            yield WriteJournal(ticket.task, "delivered", fields)
+        item_bytes = len(delivery.output) // max(1, len(attempt.units))
+        if self.work.form == "model" and not self.is_single and item_bytes > _LARGE_ITEM_BYTES:
+            yield WriteJournal(ticket.task, "delivered", needs_fields(Needs(0, 0, item_bytes, 0), ended=True))
 
         def read() -> Ending:
             try:

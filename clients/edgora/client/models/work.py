@@ -17,7 +17,7 @@ from edgora.client.models.arrays import Arrays, checked, pack
 from edgora.client.models.calls import Caller, ModelProgram
 from edgora.client.models.results import Outputs
 from edgora.client.network.steps import Flow, ReadJournal
-from edgora.client.programs.history import largest_item
+from edgora.client.programs.history import largest_output
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
 from edgora.client.programs.results import ProgramFailed
 from edgora.client.tasks.delivery import Delivery
@@ -61,7 +61,7 @@ class ModelWork(ProgramWork):
         self.may_repeat = may_repeat(program.patience_ms)
         self._packs &= program.runtime == ONNX
         self._digest = sha256(self.fingerprint.encode()).hexdigest()
-        seen = largest_item((yield ReadJournal()), self._digest)
+        seen = largest_output((yield ReadJournal()), self._digest)
         self._least_output = program.output_limit(0, seen) if seen and program.patience_ms is None else 0
         yield from self.make_plan(session, program)
 

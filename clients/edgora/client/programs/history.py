@@ -7,7 +7,7 @@ A run is one call of `run`, and each of its attempts is a task. An attempt's ent
     needs, ended   once it is delivered: the first four of its `Needs`, and whether the program came to its own end
     certified      the other two. Released clients that share the journal take no more than four in `needs`
 
-A task of a model's map has as `module` a digest of what it runs, and `item_bytes` if it gave a large output for each item.
+A task of a model's map has a `module` of its own, and `needs` only if its output was large: that of one item.
 """
 
 from collections.abc import Mapping
@@ -17,11 +17,10 @@ from typing import Any, NamedTuple
 from edgora.client.programs.ladder import Needs
 from edgora.client.tasks.records import Entries, Record, newest_with
 
-__all__ = ["Entries", "Known", "item_fields", "known_needs", "largest_item", "largest_output", "needs_fields"]
+__all__ = ["Entries", "Known", "known_needs", "largest_output", "needs_fields"]
 
 _RECALLED_TASKS = 64
 """How many attempts of a job or module are looked at, so that a run does not get slower as the journal grows."""
-_LARGE_ITEM_BYTES = 2**20
 
 
 class Known(NamedTuple):
@@ -50,15 +49,5 @@ def largest_output(entries: Entries, module: str) -> int:
     return max((_known(fields, "").needs.output_bytes for _, fields in attempts if fields.get("ended")), default=0)
 
 
-def item_fields(output_bytes: int) -> Mapping[str, Any]:
-    return {"item_bytes": output_bytes} if output_bytes > _LARGE_ITEM_BYTES else {}
-
-
-def largest_item(entries: Entries, model: str) -> int:
-    """Return the most bytes that an item of the model's recent maps has given, or 0 if all were small."""
-    tasks = islice(newest_with(entries, "module", model), _RECALLED_TASKS)
-    return max((fields.get("item_bytes", 0) for _, fields in tasks), default=0)
-
-
 def _known(fields: Record, job: str) -> Known:
-    return Known(Needs(*fields["needs"], *fields.get("certified", ())), fields["ended"], fields["job"] == job)
+    return Known(Needs(*fields["needs"], *fields.get("certified", ())), fields["ended"], fields.get("job") == job)

@@ -82,7 +82,6 @@ class Record(TypedDict, total=False):
     reserve: str
     cost: str
     most: str
-    item_bytes: int
     packed: str
     tile: str
     closed: bool

@@ -12,7 +12,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -364,7 +364,10 @@ def run_platform(
             announce(gateway_url)
 
         async def run() -> int | None:
-            async with play_gateway(ports.gateway, node_urls, setup.genesis.id, report) as gateway_url:
+            async with AsyncExitStack() as gateway:  # it ends first, because it needs the nodes to end its tasks
+                gateway_url = await gateway.enter_async_context(
+                    play_gateway(ports.gateway, node_urls, setup.genesis.id, report)
+                )
                 supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
                 for name, factory in parts.items():
                     supervisors.append(
@@ -373,7 +376,7 @@ def run_platform(
                 supervisors += [logs.keep_small()] if logs else []
                 announcer = asyncio.create_task(announce_when_ready(gateway_url))
                 try:
-                    return await until_signal(supervisors)
+                    return await until_signal(supervisors, gateway.aclose)
                 finally:
                     announcer.cancel()
 

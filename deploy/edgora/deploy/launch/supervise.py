@@ -266,13 +266,19 @@ async def run_until_one_ends(
         await stop_children(running, max((child.stop_s for child in children), default=0))
 
 
-async def until_signal(work: Collection[Awaitable[T]]) -> T | None:
+async def until_signal(
+    work: Collection[Awaitable[T]], on_signal: Callable[[], Awaitable[object]] | None = None
+) -> T | None:
     """Run `work` concurrently, and return the first result, or None on SIGINT or SIGTERM. The rest is cancelled."""
     stop = asyncio.ensure_future(stop_on_signal().wait())
     tasks = [asyncio.ensure_future(item) for item in work]
     try:
         await asyncio.wait([*tasks, stop], return_when=asyncio.FIRST_COMPLETED)
-        return None if stop.done() else next(task.result() for task in tasks if task.done())
+        if not stop.done():
+            return next(task.result() for task in tasks if task.done())
+        if on_signal is not None:
+            await on_signal()
+        return None
     finally:
         for task in (*tasks, stop):
             task.cancel()

@@ -59,6 +59,9 @@ def install_for_scenario(scenario: Scenario, folder: Path | None, progress: Cons
         except EdgoraError as error:
             line = "; ".join(filter(None, (f"edgora: {source} will not run natively: {error.detail}", error.fix)))
             progress.print(line, highlight=False, markup=False, soft_wrap=True)
+    if cards and folder is not None:
+        line = f"these nodes serve only the models in {folder}; give that to `edgora model install` as --folder"
+        progress.print(line, highlight=False, markup=False, soft_wrap=True)
     return cards
 
 
