@@ -290,6 +290,19 @@ async def test_a_budget_buys_as_much_from_a_busy_server(platform, edge):
 
 
 @on_platform()
+async def test_a_map_gets_back_what_a_task_on_a_busy_server_might_have_cost(platform, edge):
+    for server in range(4):
+
+        async def run(job, quick=platform.runners[server].run):
+            return replace(await quick(job), cpu_ms=240)
+
+        platform.runners[server].run = run
+    cost = sum([result.cost async for result in edge.map(ECHO, [b"a", b"b"])])
+    budget = 60 * cost  # a task reserves about 40 times that, and the first might have cost as much
+    assert [result.ok async for result in edge.map(ECHO, [b"c", b"d"], max_cost=budget)] == [True, True]
+
+
+@on_platform()
 async def test_what_a_channel_cannot_keep_to_is_refused_before_any_task(platform, edge):
     for field, client in (("verify", edge.limited(verify=True)), ("deadline", edge.limited(deadline=20))):
         with pytest.raises(Refused) as refusal:
