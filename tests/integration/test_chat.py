@@ -200,6 +200,8 @@ def test_a_client_waits_for_the_channel_of_a_stream_that_was_just_left(platform)
 
 def test_the_costs_of_a_verified_recording_include_its_verifier(edge):
     costs = []
+    with pytest.raises(Refused, match="on_cost"):
+        edge.transcribe(SENTENCE, on_cost=costs)
     heard = edge.transcribe(SENTENCE, verify=True, on_cost=lambda _, wei: costs.append(wei))
     assert sum(costs) == pytest.approx(heard.cost, rel=1e-5)
 

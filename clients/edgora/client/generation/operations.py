@@ -56,6 +56,8 @@ class Generation:
     def within(self, given: Mapping[str, Any]) -> "Generation":
         """Raises Refused."""
         refuse_unknown(given, self.skill)
+        if not (self.on_cost is None or callable(self.on_cost)):
+            raise Refused(f"on_cost is {self.on_cost!r:.60}", field="on_cost", fix="give a function of task and wei")
         limits = self.limits.tightened(given)
         if limits.deadline is not None:
             fix = "limit the processor time with seconds="
