@@ -30,7 +30,7 @@ pytestmark = [
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
 
-FIRST, SECOND, THIRD = RELEASES = ("398c6e2", "600788a8", "8239cc09")
+FIRST, SECOND, THIRD, FOURTH = RELEASES = ("398c6e2", "600788a8", "8239cc09", "8e880e7b")
 SCENARIO = {
     "market.batch_ms": 3_000,
     "market.margin_ms": 20_000,
@@ -74,14 +74,14 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
     earlier: Mapping[str, Installation], tmp_path: Path
 ) -> None:
     async with founded(earlier[FIRST], tmp_path / "run", SCENARIO) as consortium:
-        await consortium.start({number: earlier[RELEASES[(number + 1) % 3]] for number in NODES})
+        await consortium.start({number: earlier[RELEASES[(number + 1) % 4]] for number in NODES})
         load = Load(consortium.nodes)
         await load.goes_on()
         for number in NODES:
             await consortium.stop(number)
             await load.goes_on()
             await consortium.start({number: THIS})
-            await load.goes_on(paid=number == 0)  # when nodes of all four releases settle together
+            await load.goes_on(paid=number == 0)  # when nodes of four releases settle together
             if number == 0:
                 status, said = await approve(consortium.plans[number])
                 assert (status, "install this release on every node first" in said) == (2, True), said
@@ -119,6 +119,6 @@ def test_a_released_client_is_served_by_a_consortium_founded_today(
     )
     assert (done["code"], done["state"]) == ("OK", "SETTLED")
     pays_whole_prices = int(done["amount_wei"]) >= 1_000 * done["fuel_used"]
-    assert pays_whole_prices == (release != THIRD), "the first two know no others"
+    assert pays_whole_prices == (release in {FIRST, SECOND}), "the first two know no others"
     assert edgora("verify", proof, "--genesis-id", todays_platform.genesis_id)["ok"]
     assert done["task"] in json.dumps(edgora("top", *node)), "it reads servers, rounds and other people's tasks"

@@ -21,7 +21,7 @@ from edgora.client.kernels import order_for_kernel
 from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import binary
-from released.consortia import SECOND, STORED, THIRD, Stored
+from released.consortia import FOURTH, SECOND, STORED, THIRD, Stored
 
 pytestmark = [
     pytest.mark.slow,
@@ -65,10 +65,14 @@ def test_a_released_consortium_goes_on_and_is_upgraded(
     scenario = json.loads((folder / "scenario.json").read_bytes())
     scenario["ports"] |= {"api": 0, "board": 0, "chain": free_port()}
     (folder / "scenario.json").write_text(json.dumps(scenario))
-    assert edgora("verify", str(tmp_path / "proof.json"), "--genesis-id", stored.genesis_id)["ok"]
+    for proof in ("proof.json", *["channel.proof.json"] * (stored is FOURTH)):
+        assert edgora("verify", str(tmp_path / proof), "--genesis-id", stored.genesis_id)["ok"]
 
     with platform(folder, tmp_path / "up.log") as (_, urls):
         check_opened(stored, urls)
+        if stored is FOURTH:
+            upgrade_while_a_channel_is_open(stored, urls, tmp_path)
+            return
         if stored is THIRD:
             check_programs_run_on_the_released_engines(urls, tmp_path)
             upgrade_while_a_task_runs(stored, urls, tmp_path)
@@ -116,6 +120,17 @@ def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> No
     task = get(urls[1], f"/v1/tasks/{done['task']}")
     assert task["offer"]["long"] is not None  # since version 3
     assert get(urls[1], f"/v1/allocations/{task['round']}")["verdict"]["code"] == "UNBEATABLE"  # since version 2
+
+
+def upgrade_while_a_channel_is_open(stored: Stored, urls: list[str], home: Path) -> None:
+    empty = Program(binary('(module (memory (export "memory") 1) (func (export "_start")))'))
+    with Client(urls, Wallet.generate(), journal=Journal(home / "other.journal")) as edge, edge.channel(empty) as near:
+        while not all(server.live for server in edge.servers()):
+            time.sleep(0.2)
+        assert near(b"before").ok
+        upgrade_while_a_task_runs(stored, urls, home)
+        assert near(b"after").ok
+        assert edgora("verify", str(near.proof(home / "across.json")), "--genesis-id", stored.genesis_id)["ok"]
 
 
 def check_programs_run_on_the_released_engines(urls: list[str], home: Path) -> None:

@@ -60,4 +60,16 @@ THIRD = Stored(
     earned=[388_900, 1_537_000, 0, 3_500_100],
 )
 """Its servers sell their processors and audit every other task. It ran four kernels and two programs, one of each verified."""
-STORED = (FIRST, SECOND, THIRD)
+FOURTH = Stored(
+    release="8e880e7b",
+    version=4,
+    genesis_id="0x3685b1ab4b4ac7c9d51f4e5002a27beab1398322fc8a6233aa2cb76e9870eb3d",
+    height=107,
+    ue="0xd875d6061e2d48777674572418f2b6cb96b7c789",
+    tasks=6,
+    balance=3_254_771_634_082_000,
+    spent=6_088_958_000,
+    earned=[3_388_842_500, 1_506_333_000, 0, 1_193_782_500],
+)
+"""It audits every other task. It ran a kernel, two functions of which one was verified, and a channel that its user audited."""
+STORED = (FIRST, SECOND, THIRD, FOURTH)

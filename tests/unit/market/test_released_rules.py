@@ -1,4 +1,4 @@
-"""Under versions 1 to 3 of the rules the market computes what the releases did, to the byte."""
+"""Under versions 1 to 4 of the rules the market computes what the releases did, to the byte."""
 
 import pytest
 
@@ -12,6 +12,8 @@ from unit.market.released_blocks import record
         (2, 1, "cdf7a93f5cef9f83"),  # by 600788a8
         (3, 0, "7e5cd856726b8763"),  # by 8239cc09, as the next
         (3, 1, "631ea501132aed50"),
+        (4, 0, "640f26d2a8b39e30"),  # by 8e880e7b, as the next
+        (4, 1, "2530147b1d171133"),
     ],
 )
 def test_receipts_and_writes_are_those_of_the_releases(version, seed, digest):
