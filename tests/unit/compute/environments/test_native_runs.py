@@ -1,15 +1,19 @@
 """A native task does what Python does, keeps to its limits, and fails alone. All that it reaches for is the test's own."""
 
 import os
+import signal
 import socket
 import subprocess
 import sys
+from contextlib import closing, suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from edgora import Program
 from edgora.client.programs.environments import Wanted
+from edgora.compute.resident import Resident
 from edgora.compute.stop import Stop
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramOutput
@@ -130,6 +134,98 @@ def test_whatever_it_does_ends_in_a_paid_code_and_harms_no_other(science, text, 
 )
 def test_its_time_runs_out_whether_it_computes_or_waits(science, text):
     assert science.run(script(text), ms=150).code is ResultCode.OUT_OF_FUEL
+
+
+def test_nothing_lets_it_cancel_a_stop_or_hold_memory_that_is_not_counted(science):
+    attempts = [
+        "os.kill(os.getpid(), signal.SIGCONT)",
+        "os.kill(0, signal.SIGCONT)",
+        "signal.raise_signal(signal.SIGCONT)",
+        "checked(c.sigqueue(os.getpid(), signal.SIGCONT, None))",
+        "checked(c.timer_create(0, None, ctypes.create_string_buffer(8)))",
+        "checked(c.prctl(1, signal.SIGCONT, 0, 0, 0))",
+        "fcntl.fcntl(3, fcntl.F_SETOWN, os.getpid())",
+        "fcntl.fcntl(3, fcntl.F_SETSIG, signal.SIGCONT)",
+        "fcntl.fcntl(os.open('/tmp', os.O_RDONLY), fcntl.F_NOTIFY, fcntl.DN_CREATE)",
+        "os.pipe()",
+        "os.mkfifo('pipe')",
+        "select.epoll().register(3)",
+        "checked(c.shmget(0, 4096, 0o600))",
+    ]
+    text = (
+        "import fcntl, select, signal; c = ctypes.CDLL(None, use_errno=True)\n"
+        "def checked(result):\n  if result < 0: raise OSError(ctypes.get_errno(), '')\n"
+        "for attempt in sys.argv[1:]:\n  try: eval(attempt); print(attempt)\n  except PermissionError: pass\n"
+        "signal.signal(signal.SIGUSR1, lambda *_: print('other signals arrive'))\n"
+        "os.kill(os.getpid(), signal.SIGUSR1); signal.raise_signal(signal.SIGUSR1)"
+    )
+    assert printed(science, text, args=attempts).splitlines() == ["other signals arrive"] * 2
+
+
+def test_locks_take_no_memory_and_a_database_still_works(science):
+    text = (
+        "import fcntl, sqlite3, struct; file = open('/tmp/locked', 'w')\n"
+        "for at in range(9): fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 2 * at)\n"
+        "base = sqlite3.connect('/proc/self/cwd/tmp/base'); base.execute('create table t as select 7'); base.commit()\n"
+        "print(os.fstat(file.fileno()).st_ino, *base.execute('select * from t').fetchone())\n"
+        "sys.stdout.flush(); os.write(3, b'a'); time.sleep(99)"
+    )
+    with closing(resident := Resident(lambda _: None)):
+        inode, found = science.run(script(text), resident=resident).output.decode().split()
+        assert (found, f":{inode} " in Path("/proc/locks").read_text()) == ("7", False)
+
+
+def test_a_task_that_does_not_stop_still_ends_with_its_time(science, monkeypatch):
+    monkeypatch.setattr(signal, "SIGSTOP", signal.SIGCONT)
+    assert science.run(script("while True: pass"), ms=300).code is ResultCode.OUT_OF_FUEL
+
+
+def test_its_time_runs_out_while_its_node_reads_nothing(science):
+    """The task's pieces fill the socket to the node, which goes on only when the task's process is gone."""
+
+    def wait_for_its_end(piece):
+        with suppress(psutil.NoSuchProcess):
+            psutil.Process(int(piece)).wait(60)
+
+    text = "print(os.getpid(), flush=True); os.write(3, b'p' * 9999)\nwhile True: pass"
+    with closing(resident := Resident(wait_for_its_end)):
+        assert science.run(script(text), ms=1000, resident=resident).code is ResultCode.OUT_OF_FUEL
+
+
+HEAP = "held = b'x' * 40 * 2**20\n"
+FILE = "f = open('/tmp/f', 'w+b')\nfor _ in range(40): f.write(bytes(2**20))\nf.flush()\n"
+SCATTERED_PAGES = """c = ctypes.CDLL(None); c.mmap.restype = ctypes.c_void_p
+for n in range(1, 8000): ctypes.memset(c.mmap(ctypes.c_void_p(2**44 + n * 2**30), 1, 3, 0x22, -1, None), 1, 1)
+"""
+INHERITED_PAGES = """for line in open('/proc/self/maps').readlines():
+  span, rights, _, _, inode = line.split()[:5]; start, end = (int(at, 16) for at in span.split('-'))
+  if (rights, inode) == ('rw-p', '0'):
+    for at in range(start, end, 4096):
+      if ctypes.string_at(at, 8).strip(b'\\0'): ctypes.memmove(at, ctypes.string_at(at, 1), 1)
+"""
+REMOVED_FOLDERS = """held = []
+for _ in range(100):
+  for depth in range(1, 201): os.mkdir('d/' * depth)
+  held.append(os.open('d/' * 200, os.O_RDONLY))
+  for depth in range(200, 0, -1): os.rmdir('d/' * depth)
+"""
+
+
+@pytest.mark.parametrize(
+    "text",
+    [HEAP + FILE, HEAP + "sys.stderr.buffer.write(held)\n", SCATTERED_PAGES, HEAP + INHERITED_PAGES, REMOVED_FOLDERS],
+    ids=["file", "standard error", "page tables", "copies of inherited pages", "removed folders"],
+)
+def test_all_that_it_holds_is_one_sum(science, text):
+    result = science.run(script(text + "time.sleep(99)"), ms=20_000, memory_mib=64)
+    assert result.code is ResultCode.MEMORY, (result.reason, result.log.stderr)
+    assert result.log.memory_wanted > 64 * 2**20
+
+
+@pytest.mark.parametrize("text", [HEAP, FILE, FILE + "m = mmap.mmap(f.fileno(), 0); m[::4096] = bytes(10240)\n"])
+def test_nothing_counts_twice(science, text):
+    result = science.run(script(text + "time.sleep(0.7)"), memory_mib=64)
+    assert result.code is ResultCode.OK, (result.reason, result.log.stderr)
 
 
 def test_short_naps_count_in_full(science):

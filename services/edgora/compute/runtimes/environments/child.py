@@ -18,6 +18,7 @@ import msgspec
 
 from edgora.compute.priority import LONG_RUN_MS, lower_process_priority
 from edgora.compute.runtimes.environments.guest.places import ANSWERED, CONFINED, OUT_OF_MEMORY
+from edgora.compute.runtimes.environments.memory import MemoryMeter
 from edgora.compute.runtimes.environments.messages import (
     Call,
     End,
@@ -26,7 +27,7 @@ from edgora.compute.runtimes.environments.messages import (
     Start,
     empty,
     memory_file,
-    send,
+    report,
     size_of,
     tail_of,
 )
@@ -44,6 +45,9 @@ _RECOUNT_US: Final = 500_000
 _LEAST_MEMORY_BYTES: Final = 2**24
 """With less, a child could fail before it is confined, which would not be paid."""
 _BLOCK_BYTES: Final = 512
+_TIMEOUT_S: Final = 30
+"""How long a process may take to confine itself, to stop, or to die."""
+_TIME_IS_UP: Final = "it used all of its time"
 
 
 class Child:
@@ -92,10 +96,12 @@ class Child:
         self._handle = os.pidfd_open(self._pid)
         stack.callback(os.close, self._handle)
         stack.callback(self._reap)
-        if self._control.recv(1) != CONFINED:
+        self._control.settimeout(_TIMEOUT_S)
+        if self._word() != CONFINED:
             raise Unavailable(f"a task cannot be confined: {tail_of(self._stderr).decode(errors='replace').strip()}")
         self._control.setblocking(False)
-        return None
+        self._memory = MemoryMeter(self._pid)
+        return self._resume()
 
     def _resume(self) -> End | None:
         with suppress(OSError):  # it need not listen
@@ -121,25 +127,25 @@ class Child:
                 if not word:
                     events.unregister(self._control)
                 elif word == ANSWERED:
-                    self._signal(signal.SIGSTOP)  # or it could compute between its calls
-                    self._await_stop()
+                    if end := self._stop(call):  # or it could compute between its calls
+                        return end
                     self._slept_us += self._sleep.look(until_ns=woke_ns)
-                    return self._excess(call, stays_stopped=True) or End(ResultCode.OK, awaits_call=True)
+                    return self._excess(call, is_stopped=True) or End(ResultCode.OK, awaits_call=True)
                 else:
-                    send(node, Report(self._used_us(), min(size_of(self._files.stdout), call.output_bytes)))
+                    report(node, Report(self._used_us(), min(size_of(self._files.stdout), call.output_bytes)))
                     self._resume()
             if (used_us := self._used_us()) >= call.time_us:
-                return End(ResultCode.OUT_OF_FUEL, "it used all of its time")
+                return End(ResultCode.OUT_OF_FUEL, _TIME_IS_UP)
             if end := self._excess(call):
                 return end
             if used_us > 1000 * LONG_RUN_MS:
                 lower_process_priority(self._pid)
-            send(node, Report(used_us))
+            report(node, Report(used_us))
 
     def _word(self) -> bytes:
         try:
             return self._control.recv(1)
-        except OSError:  # it has closed its end without reading
+        except OSError:  # it has closed its end without reading, or says nothing
             return b""
 
     def _used_us(self) -> int:
@@ -156,46 +162,73 @@ class Child:
             self._signal(signal.SIGKILL)
             ended = select.poll()
             ended.register(self._handle, select.POLLIN)
-            ended.poll()  # here, so that the warm process never waits
+            if not ended.poll(1000 * _TIMEOUT_S):  # here, so that the warm process never waits
+                raise Unavailable(f"a task's process has not ended {_TIMEOUT_S} s after it was killed")
             self._status, self._cpu_us = self._warm.reap(self._pid)
 
-    def _excess(self, call: Call, *, stays_stopped: bool = False) -> End | None:
-        """The kernel limits the address space and each file. The sum of the files is limited here."""
+    def _excess(self, call: Call, *, is_stopped: bool = False) -> End | None:
+        """The kernel limits the address space and each file. The sum of the heap and all files is limited here."""
         if (size := size_of(self._files.stdout)) > call.output_bytes:
             return End(ResultCode.OUTPUT, wanted_bytes=size)
         system, all_us = os.statvfs(self._scratch.path), self._before_us + self._used_us()
-        if (free := (system.f_bfree, system.f_ffree)) != self._free or all_us > self._counted_us + _RECOUNT_US:
-            self._free, self._counted_us = free, all_us
-            self._signal(signal.SIGSTOP)
-            try:
-                with self._sleep.paused():
-                    self._file_bytes = self._count_files()
-            except OSError as error:
-                return End(ResultCode.TRAP, f"its files cannot be read: {error.strerror}")
-            if not stays_stopped:
+        is_due = all_us > self._counted_us + _RECOUNT_US
+        if (free := (system.f_bfree, system.f_ffree)) != self._free or is_due:
+            self._free, self._counted_us = free, all_us if is_due else self._counted_us
+            with self._sleep.paused():
+                if end := self._stop(call) or self._count(with_copies=is_due):
+                    return end
+            if not is_stopped:
                 self._signal(signal.SIGCONT)
         if self._file_bytes - self._given_bytes > system.f_bavail * system.f_frsize:  # the others need room too
             return End(ResultCode.TRAP, "its files take more than the server has left for those of other tasks")
-        size = self._file_bytes + sum(map(size_of, (self._stderr, self._files.stdin, self._files.command)))
+        size = self._held_bytes()
         return End(ResultCode.MEMORY, wanted_bytes=size) if size > self._start.memory_bytes else None
 
-    def _await_stop(self) -> None:
-        while self._status is None and state_of(self._pid) not in "TZ":
-            time.sleep(0.0002)
+    def _held_bytes(self) -> int:
+        streams = self._stderr, self._files.stdin, self._files.command
+        heap_bytes = self._memory.held_bytes() if self._status is None else 0
+        return heap_bytes + self._file_bytes + sum(map(size_of, streams))
 
-    def _count_files(self) -> int:
-        """A file that is removed stays in memory while it is open or mapped."""
-        self._await_stop()
+    def _stop(self, call: Call) -> End | None:
+        """Stop the process, or return why it must end instead. It stops only after the system call that it is in."""
+        end_s = time.monotonic() + _TIMEOUT_S
+        while self._status is None and state_of(self._pid) not in "TZ":
+            if self._used_us() >= call.time_us:
+                return End(ResultCode.OUT_OF_FUEL, _TIME_IS_UP)
+            if time.monotonic() > end_s:
+                return End(ResultCode.TRAP, f"it did not stop within {_TIMEOUT_S} s")
+            self._signal(signal.SIGSTOP)
+            time.sleep(0.0002)
+        return None
+
+    def _count(self, *, with_copies: bool) -> End | None:
+        """Measure what cannot be measured while the process runs."""
+        try:
+            is_alive = self._status is None and state_of(self._pid) == "T"
+            self._file_bytes = self._count_files(is_alive=is_alive)
+            is_near_limit = self._held_bytes() + self._memory.inherited_bytes > self._start.memory_bytes
+            if with_copies and is_alive and is_near_limit:
+                self._memory.count_copies()
+        except OSError as error:
+            return End(ResultCode.TRAP, f"its files cannot be read: {error.strerror}")
+        return None
+
+    def _count_files(self, *, is_alive: bool) -> int:
+        """A file that is removed stays in memory while it is open or mapped, and so do the folders above it."""
         files = {found.st_ino: found for _, found in self._scratch.entries()}
-        hidden = set[int]()
-        if self._status is None and state_of(self._pid) == "T":
-            device, own = self._scratch.path.stat().st_dev, bytes(self._scratch.path)
-            opened = map(Path.stat, Path(f"/proc/{self._pid}/fd").iterdir())
-            files |= {found.st_ino: found for found in opened if found.st_dev == device}
-            lines = Path(f"/proc/{self._pid}/maps").read_bytes().split(b"\n")
-            hidden = {int(line.split()[4]) for line in lines if own in line} - files.keys()
+        hidden, folders = set[int](), 0
+        if is_alive:
+            process, own = Path(f"/proc/{self._pid}"), self._scratch.path
+            device, prefix = own.stat().st_dev, bytes(own)
+            for link in (process / "cwd", *(process / "fd").iterdir()):
+                if (found := link.stat()).st_dev == device and not found.st_nlink and found.st_ino not in files:
+                    files[found.st_ino] = found
+                    folders += max(0, len(link.readlink().parent.parts) - len(own.parts))
+            lines = (process / "maps").read_bytes().split(b"\n")
+            hidden = {int(line.split()[4]) for line in lines if prefix in line} - files.keys()
         sizes = (max(found.st_size, _BLOCK_BYTES * found.st_blocks) + ENTRY_BYTES for found in files.values())
-        return sum(sizes) + len(hidden) * self._start.memory_bytes  # only a privileged process learns their size
+        hidden_bytes = len(hidden) * self._start.memory_bytes  # only a privileged process learns their size
+        return sum(sizes) + folders * ENTRY_BYTES + hidden_bytes
 
     def _exited(self, call: Call) -> End:
         self._reap()

@@ -9,6 +9,7 @@ import io
 import os
 import socket
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -28,6 +29,7 @@ __all__ = [
     "empty",
     "memory_file",
     "receive",
+    "report",
     "send",
     "size_of",
     "tail_of",
@@ -81,6 +83,12 @@ class End(msgspec.Struct, tag=True):
 
 def send(channel: socket.socket, message: msgspec.Struct, files: Sequence[io.FileIO] = ()) -> None:
     socket.send_fds(channel, [msgspec.msgpack.encode(message)], [file.fileno() for file in files])
+
+
+def report(channel: socket.socket, message: Report) -> None:
+    """Drop it if the node does not read: nobody watches a task while its service waits. A later message says all."""
+    with suppress(BlockingIOError):
+        channel.send(msgspec.msgpack.encode(message), socket.MSG_DONTWAIT)
 
 
 def receive(channel: socket.socket, kind: Any) -> Any:

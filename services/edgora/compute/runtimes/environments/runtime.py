@@ -4,7 +4,7 @@ A run's fuel stands for the time that it used. What is filed and paid is the sig
 
   OK, TRAP      it exited, or ended by a signal
   OUT_OF_FUEL   it used its time
-  MEMORY        it ended by a MemoryError, or its files are larger than its memory
+  MEMORY        it ended by a MemoryError, or its heap and its files together are larger than its memory
   OUTPUT        its output is longer than the limit
   UNAVAILABLE   the service failed, which no task can cause
 """

@@ -25,7 +25,7 @@ _ALLOWED = {
     "dup": (32, 23), "dup2": (33, None), "dup3": (292, 24), "umask": (95, 166), "munmap": (11, 215),
     "mremap": (25, 216), "mprotect": (10, 226), "madvise": (28, 233), "msync": (26, 227), "brk": (12, 214),
     "futex": (202, 98), "poll": (7, None), "ppoll": (271, 73), "select": (23, None), "pselect6": (270, 72),
-    "epoll_create1": (291, 20), "epoll_ctl": (233, 21), "epoll_wait": (232, None), "epoll_pwait": (281, 22),
+    "epoll_create1": (291, 20), "epoll_wait": (232, None), "epoll_pwait": (281, 22),
     "nanosleep": (35, 101), "clock_nanosleep": (230, 115), "clock_gettime": (228, 113), "clock_getres": (229, 114),
     "gettimeofday": (96, 169), "times": (100, 153), "getrusage": (98, 165), "alarm": (37, None),
     "setitimer": (38, 103), "rt_sigaction": (13, 134), "rt_sigprocmask": (14, 135), "rt_sigreturn": (15, 139),
@@ -34,6 +34,7 @@ _ALLOWED = {
     "uname": (63, 160), "sysinfo": (99, 179), "sched_getaffinity": (204, 123), "exit": (60, 93),
     "exit_group": (231, 94),
 }
+"""None of these gives a task kernel memory that is not counted, as pipes, timers and epoll_ctl would."""
 _SKIPPED = {
     "chmod": (90, None), "fchmod": (91, 52), "fchmodat": (268, 53), "utimensat": (280, 88), "listxattr": (194, 11),
     "llistxattr": (195, 12), "flistxattr": (196, 13), "sched_yield": (24, 124),
@@ -45,8 +46,12 @@ _OTHERS = {
     "prlimit64": (302, 261), "capset": (126, 91), "seccomp": (317, 277),
 }
 # fmt: on
-_FCNTL_COMMANDS = (0, 1, 2, 3, 4, 5, 6, 1030)
-"""Duplicates, flags and locks. F_SETOWN would have the kernel signal another process."""
+_FCNTL_COMMANDS = (0, 1, 2, 3, 4, 5, 1030)
+"""Duplicates, flags, and asking for locks. With F_SETOWN and F_SETSIG the kernel would send any signal for the task."""
+_SET_LOCK = 6
+"""It succeeds and does nothing. A task has no other process to lock out, and each lock would take kernel memory."""
+_SIGCONT = 18
+"""It would cancel the stop in which the service counts a task's files, or keeps it between two calls."""
 _SHARED_ANONYMOUS = 0x21
 """Such memory stays when most of it is unmapped, so the limit on the address space would not hold it."""
 
@@ -110,6 +115,7 @@ def confine(readable: Iterable[str], own_folder: str) -> None:
 
 def _filter(column: int) -> list[_Step]:
     allow, refuse = (_RETURN, 0, 0, _ALLOW), (_RETURN, 0, 0, _ERRNO | errno.EPERM)
+    skip = (_RETURN, 0, 0, _ERRNO)
 
     def load(argument: int, half: int = 0) -> _Step:
         return _LOAD, 0, 0, _ARGUMENTS + 8 * argument + 4 * half
@@ -129,10 +135,11 @@ def _filter(column: int) -> list[_Step]:
         (_LOAD, 0, 0, _NUMBER),
         *call("mmap", load(3), (_AND, 0, 0, _SHARED_ANONYMOUS), *among([_SHARED_ANONYMOUS], refuse), allow),
         *among((numbers[column] for numbers in _ALLOWED.values()), allow),
-        *among((numbers[column] for numbers in _SKIPPED.values()), (_RETURN, 0, 0, _ERRNO)),
-        *call("fcntl", load(1), *among(_FCNTL_COMMANDS, allow), refuse),
+        *among((numbers[column] for numbers in _SKIPPED.values()), skip),
+        *call("fcntl", load(1), *among(_FCNTL_COMMANDS, allow), *among([_SET_LOCK], skip), refuse),
         *call("ioctl", (_RETURN, 0, 0, _ERRNO | errno.ENOTTY)),
-        *call("kill tgkill", load(0), *among([os.getpid()], allow), refuse),
+        *call("kill", load(1), *among([_SIGCONT], refuse), load(0), *among([os.getpid()], allow), refuse),
+        *call("tgkill", load(2), *among([_SIGCONT], refuse), load(0), *among([os.getpid()], allow), refuse),
         *call("prlimit64", load(2), *among([0], load(2, 1), *among([0], allow)), refuse),  # only to read a limit
         refuse,
     ]

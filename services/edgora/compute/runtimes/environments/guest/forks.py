@@ -105,6 +105,7 @@ def _fork(files: list[int], readable: list[str], memory_bytes: int, file_bytes: 
         resource.setrlimit(resource.RLIMIT_AS, (address_bytes, address_bytes))
         confinement.confine(readable, ROOT)
         os.write(CONTROL, CONFINED)
+        os.read(CONTROL, 1)  # the service first measures what the process has inherited
         os._exit(task.run(readable))
     except BaseException as error:
         os.write(2, f"{error!r}\n".encode())
