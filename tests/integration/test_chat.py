@@ -15,6 +15,7 @@ import openai
 import pytest
 from msgspec import structs
 
+from cache_sizes import served_with_cache
 from edgora.client import Untrusted
 from edgora.compute.limits import Limits, RunResult
 from edgora.compute.resident import Resident
@@ -233,6 +234,20 @@ def test_a_run_ends_alike_at_any_step_and_within_any_limit(platform, edge):
     assert run(stop_fuel=steps[-1].fuel_used).output == steps[-2].output
     short = run(b"\xc1"), run(fuel=steps[-1].fuel_used - 1), run(memory_pages=0), run(output_octets=9)
     assert [result.code.name for result in short] == ["TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT"]
+
+
+@pytest.mark.parametrize("skill", ["chat", "transcribe"])
+def test_a_long_call_gives_the_same_bits_whatever_the_size_of_the_cache(folder, tmp_path, skill):
+    diary = " ".join(f"On day {day} we walked {day * 7 % 23} miles." for day in range(26))  # over 300 tokens
+    samples = (2**14 * samples_of(SENTENCE)[::3]).astype("<i2").tobytes()
+    call = ChatCall((Message("user", diary),), 4, 0, 1000, 1, ()) if skill == "chat" else SpeechCall(samples, "en")
+    limits, found = Limits(10**13, 2**14, 2**16, 600_000), set()
+    for size in 2**19, 2**21:
+        with served_with_cache(size, folder, folder.find(skill), tmp_path) as (sandbox, runtime):
+            result = sandbox.run(None, encode(call), limits, digest=module_digest(b""), runtime=runtime)
+        assert result.code is ResultCode.OK, result.reason
+        found.add((runtime, result.output, result.trace))
+    assert len(found) == 1
 
 
 def test_a_recording_over_30_s_is_transcribed_to_its_end(platform, edge):

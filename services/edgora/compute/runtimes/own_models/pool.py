@@ -42,6 +42,9 @@ _INHERITED: Final = ("LD_LIBRARY_PATH", "PYTHONDONTWRITEBYTECODE", "PYTHONHOME",
 """What Python may need to start. A node's other variables may hold keys."""
 _ENVIRONMENT: Final = {
     "ORT_DISABLE_TELEMETRY": "1",
+    # Flash attention sums in blocks that fit the L2 cache, so its bits differ among processors of one class.
+    "ORT_DISABLE_FLASH_ATTENTION": "1",
+    "ORT_GQA_DISABLE_FLASH_ATTENTION": "1",
     "OPENBLAS_NUM_THREADS": "1",
     "MALLOC_MMAP_MAX_": "0",
     "MALLOC_TRIM_THRESHOLD_": str(_KEPT_BYTES),

@@ -55,7 +55,7 @@ def library_errors(*passed_on: type[Exception]) -> Iterator[None]:
 
 
 class Session:
-    def __init__(self, graph: Path, *, optimised: bool = True) -> None:
+    def __init__(self, graph: Path | bytes, *, optimised: bool = True) -> None:
         """Raises RunFailed."""
         onnxruntime = _onnxruntime()
         options, levels = onnxruntime.SessionOptions(), onnxruntime.GraphOptimizationLevel
@@ -65,7 +65,7 @@ class Session:
         # Both would keep the memory of the largest run, and of every shape, for good.
         options.enable_cpu_mem_arena = options.enable_mem_pattern = False
         try:
-            self._session = onnxruntime.InferenceSession(str(graph), options, ["CPUExecutionProvider"])
+            self._session = onnxruntime.InferenceSession(graph, options, ["CPUExecutionProvider"])
         except Exception as error:
             raise RunFailed(str(error)) from None
         self._session.disable_fallback()

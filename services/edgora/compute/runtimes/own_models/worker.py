@@ -20,6 +20,7 @@ from edgora.compute.processor import vector_features
 from edgora.compute.runtimes.own_models import confinement
 from edgora.compute.runtimes.own_models.folder import GRAPH_FILE, Card, read_card
 from edgora.compute.runtimes.own_models.generating.serving import GeneratingModel
+from edgora.compute.runtimes.own_models.long_attention import long_attention_digest
 from edgora.compute.runtimes.own_models.messages import Answer, Ready, Request, receive, send
 from edgora.compute.runtimes.own_models.session import Array, RunFailed, Session, aligned, trial_inputs, version
 from edgora.compute.runtimes.wasi.compiler import yield_to_node
@@ -28,7 +29,7 @@ from edgora.wire.tasks.classes import MARK_BYTES
 from edgora.wire.tasks.inputs import ProgramOutput
 from edgora.wire.tasks.models import ELEMENT_TYPES, Tensor, pack_tensors, unpack_tensors
 
-_REVISION: Final = 1
+_REVISION: Final = 2
 """Raise it with any change to the output, fuel or trace of a run. Servers of two releases are then in two classes."""
 _TYPE_NUMBERS: Final = {kind.name: number for number, kind in ELEMENT_TYPES.items()}
 _LIBRARY_FUNCTIONS: Final = ("cosf", "erff", "expf", "log1pf", "logf", "sinf", "tanhf")
@@ -38,12 +39,13 @@ _SOURCE_LINE: Final = re.compile(r"/[\w./+-]+\.(?:cc|cpp|h):\d+ ")
 
 
 def _machine() -> bytes:
-    """Return what could change the bits of other inputs than the self-test's: kernels for other shapes, and libm."""
+    """Return what could change the bits of other inputs than the self-test's: kernels for other shapes and lengths, and libm."""
     samples = []
     for name in _LIBRARY_FUNCTIONS:
         function = ctypes.CFUNCTYPE(ctypes.c_float, ctypes.c_float)((name, ctypes.CDLL(None)))
         samples += [function(step / 251) for step in range(1, 1000)]
-    return msgspec.msgpack.encode((_REVISION, version(), platform.machine(), vector_features(), samples))
+    library = version(), long_attention_digest()
+    return msgspec.msgpack.encode((_REVISION, library, platform.machine(), vector_features(), samples))
 
 
 class _Model:
