@@ -35,11 +35,13 @@ from edgora.wire import codes, reasons
 from edgora.wire import errors as wire_errors
 from edgora.wire.consortium import genesis
 from edgora.wire.market import gas, work
+from edgora.wire.tasks import runtimes
 
 ROOT = Path(__file__).parent.parent
 FOLDER = ROOT / "docs/reference"
 BANNER = "<!-- made by docs/reference.py -->"
 CITATION = re.compile(r"(?<!\]\()(?<![\w/.`])(?:docs/)?(\w+)\.md(?: (\d+))?")  # `ledger.md 10`, but not in a link
+TABLE_OF_RUNTIMES = re.compile(r"(<!-- runtimes, by docs/reference.py -->\n).*?(?=\n\n)", re.DOTALL)
 VARIABLE_COLUMNS = ("variable", "default", "what")
 
 INTERNAL_MEMBERS = {
@@ -535,11 +537,27 @@ def link_citation(citation: re.Match[str]) -> str:
     return f"[{name} {number}]({path}#{anchor})"
 
 
+def runtimes_table() -> str:
+    """What the page on trust says of each kind of runtime."""
+    rows = (
+        (
+            kind.title,
+            "in the sandbox" if kind.is_sandboxed else "natively",
+            kind.paid_by.value,
+            "yes" if kind.is_repeatable else "**no**",
+        )
+        for kind in runtimes.KINDS
+    )
+    return table(("a task with", "runs", "is paid by", "a sample is audited, and a liar fined"), rows)
+
+
 def pages() -> dict[Path, str]:
     texts = {}
     for paragraphs in PAGES:
         text = "\n\n".join([BANNER, *filter(None, paragraphs())]) + "\n"
         texts[FOLDER / paragraphs.__name__.replace("_page", ".md")] = CITATION.sub(link_citation, text)
+    trust = ROOT / "docs/roles.md"
+    texts[trust] = TABLE_OF_RUNTIMES.sub(lambda found: found[1] + runtimes_table(), trust.read_text())
     return texts
 
 

@@ -30,7 +30,6 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Kind, Receipt, ReceiptProof, Tx, TxProof
 from edgora.wire.market.transactions import ResultCode, SettlementPayload, TaskPayload, needs_confirming
-from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import OutputFile, ProgramOutput
 from edgora.wire.text import parse_json
 
@@ -201,7 +200,7 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
     checks.append(Check("result", ok=True, sentence=sentence))
     if needs_confirming(document.offer.flags, result.code):
         checks.append(_check_confirmations(trust, document, result))
-    elif is_environment(offer_of(document.offer).runtime):
+    elif not offer_of(document.offer).runtime_kind.is_repeatable:
         checks.append(Check("trust", ok=True, sentence=ONE_SERVERS_WORD))
     if output is not None:
         checks.append(_check_output(document, output, result.code, result.result_digest))

@@ -271,8 +271,8 @@ def may_serve_result(market: Market, offer_id: bytes) -> bool:
     task = market.task(offer_id)
     if task is None or task.result is None or task.code not in SEALED_CODES or not task.result.holders:
         return False
-    if task.state == TaskState.DONE and market.execution.is_native(task.offer):  # a verifier could copy it
-        return False
+    if task.state == TaskState.DONE and not market.execution.kind_of(task.offer).is_repeatable:
+        return False  # a verifier could copy it
     barred = {TaskState.LATE, TaskState.DISPUTED}
     return task.state not in barred and task.cause not in barred  # `cause` is the state before REFUNDED
 

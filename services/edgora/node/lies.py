@@ -53,7 +53,7 @@ from edgora.wire.market.transactions import Allocation, ResultCode, RoundInstanc
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput, unpack_input
 from edgora.wire.tasks.module import ModuleInfo
 from edgora.wire.tasks.packs import is_pack
-from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 from edgora.wire.units import Millis, ModuleDigest
 
 __all__ = [
@@ -303,7 +303,7 @@ class FalsifyingRunner:
         if outcome.code is not ResultCode.OK or lie is not Lie.FALSE_RESULT:
             return outcome
         if (
-            job.runtime != CLASSIC
+            not kind_of(job.runtime).has_plain_streams
             and job.resident is None
             and not is_pack(job.plaintext)
             and isinstance(unpack_input(job.plaintext), ProgramInput)

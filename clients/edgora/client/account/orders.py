@@ -32,10 +32,9 @@ from edgora.wire.errors import DoesNotFit, EdgoraError, NoServers, NoSource, Ref
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market import times
 from edgora.wire.market.gas import MODEL_COST, gas_flags, max_settlement_fee, min_task_pay
-from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, FileRef, LongOffer, Offer, OfferFlag
-from edgora.wire.tasks.environments import is_environment, signed_ms
-from edgora.wire.tasks.runtimes import CLASSIC, PAGE
+from edgora.wire.tasks.environments import signed_ms
+from edgora.wire.tasks.runtimes import CLASSIC, PAGE, kind_of
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, fine_price, shown_price, whole_price
 from edgora.wire.versions import rules_of
 
@@ -127,7 +126,7 @@ class Order:
     @property
     def needs_trust(self) -> bool:
         """Whether only validators and admitted servers may compute the task."""
-        return self.verify or is_environment(self.runtime)
+        return self.verify or not kind_of(self.runtime).is_repeatable
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -190,8 +189,11 @@ def quoted_price(fine: int) -> float:
 
 def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
     """Return the order's offer as far as prices and limits go. It is a `LongOffer` unless `run_ms` is 0."""
-    if is_environment(order.runtime):  # it has no sampled audits, and its fuel is its time
-        order, run_ms = replace(order, auditable=order.verify), signed_ms(order.fuel_limit)
+    kind = kind_of(order.runtime)
+    if not kind.is_repeatable:  # no sample of such results is audited
+        order = replace(order, auditable=order.verify)
+    if kind.is_paid_by_time:
+        run_ms = signed_ms(order.fuel_limit)
     flags = OfferFlag.AUDITABLE * order.auditable | OfferFlag.BY_LOCK * order.lock | OfferFlag.VERIFY * order.verify
     flags |= OfferFlag.AT_SOURCE * order.at_source | OfferFlag.CHANNEL * order.channel
     offer = Offer(
@@ -327,7 +329,7 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
         audit_ms = platform.info.params.audit_max_ms
         auditable = sorted(s.advert.speed * (MAX_RUN_MS if s.terms.cores else audit_ms) // 1000 for s in auditors)
         max_room = max(seller.room for seller in live_sellers(auditors))
-        return min(auditable[-needed], max_room, runtime_limits(CLASSIC).fuel)
+        return min(auditable[-needed], max_room, kind_of(CLASSIC).limits.fuel)
 
     return (yield from retry_unavailable(session, compute_limit, patience_ms))
 
@@ -480,7 +482,7 @@ def _check_limits(order: Order, limits: rest.Limits) -> None:
         raise Refused(detail, field="seconds", fix="split the work into several tasks")
     module, output, pages = limits.module_octets, limits.output_octets, limits.memory_pages
     if order.runtime != CLASSIC:
-        larger = runtime_limits(order.runtime)
+        larger = kind_of(order.runtime).limits
         module, output, pages = larger.module_bytes, larger.output_bytes, larger.memory_pages
     for field, template, size, limit in (
         ("input", "the input has {}", len(order.plaintext), limits.input_octets),

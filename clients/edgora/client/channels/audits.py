@@ -78,7 +78,7 @@ async def _send_again(packs: Packs, again: Pack, pack: Pack, count: int) -> bool
 
 async def audit(packs: Packs, pack: Pack, *others: Pack) -> Filed:
     """Have f + 1 servers repeat a pack, and refute what differs in it or its repeats. Raises Untrusted if it was wrong."""
-    if pack.is_native:
+    if not pack.kind.is_repeatable:
         raise not_repeatable()
     right, tried = await repeat(packs, pack, verify=True), [pack.server]
     # A refutation needs a pack that ends with all its answers received. Its executor can file it as it was before.

@@ -31,7 +31,7 @@ class Checks:
             self._accept(Filed(pack, delivery, pack.take_filed(delivery)))
         except Untrusted as contradiction:
             self._fail(contradiction)
-            if pack.is_native:
+            if not pack.kind.is_repeatable:
                 return
             try:
                 if pack.signatures:
@@ -43,7 +43,7 @@ class Checks:
         """Its server gets nothing. Another is paid for the same calls, or a liar would only have to vanish."""
         if nothing.reason == "LOST_DISPUTE":
             raise audits.wrong_answers(pack, "it is fined")
-        if not self._note(pack) or pack.is_native:
+        if not self._note(pack) or not pack.kind.is_repeatable:
             return
         again = await audits.repeat(self._packs, pack, verify=pack.terms.order.verify)
         self._accept(again if again.confirms(pack) else await audits.audit(self._packs, pack, again.pack))
@@ -55,7 +55,7 @@ class Checks:
 
     def _accept(self, filed: Filed) -> None:
         self.proof.add(self._packs.client.session.known()[0], filed)
-        if self._note(filed.pack) and not (filed.delivery.confirmed_by or filed.pack.is_native):
+        if self._note(filed.pack) and filed.pack.kind.is_repeatable and not filed.delivery.confirmed_by:
             watch = asyncio.ensure_future(self._watch(filed.pack.ticket.task, filed.pack.server))
             self._watching.add(watch)
             watch.add_done_callback(self._watching.discard)

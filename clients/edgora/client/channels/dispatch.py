@@ -253,8 +253,8 @@ class Dispatcher:
         transcript, wanted = opened.pack.transcript, self._sizings[call.unit.kind].wanted(call.unit)
         try:
             encoded = opened.form.encode(call.unit, opened.rung, self.packs.client.unix_ms())
-            # A native pack costs all of its time once it has begun, so one that was ordered ahead waits for a call.
-            start = opened.form.start() if opened.pack.is_native and not opened.calls else b""
+            # Such a pack costs all of its time once it has begun, so one that was ordered ahead waits for a call.
+            start = opened.form.start() if opened.pack.kind.is_paid_by_time and not opened.calls else b""
             is_roomy = all(map(operator.le, wanted, opened.rung))
             if encoded and is_roomy and not opened.calls and not transcript.fits(len(encoded) + 2 * len(start)):
                 most = format_bytes(min(MAX_CALL_BYTES, opened.rung.output_bytes))
@@ -356,7 +356,7 @@ class Dispatcher:
                 self._is_ordering = False
             pack.on_piece, pack.on_answer = partial(self._on_piece, opened), partial(self._on_answer, opened)
             if not opened.is_retired:
-                if not pack.is_native and (start := opened.form.start()):
+                if not pack.kind.is_paid_by_time and (start := opened.form.start()):
                     pack.call(start)
                 self._next = opened
                 # A call that crosses the server's close would have to wait for the ledger.

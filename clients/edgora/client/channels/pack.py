@@ -37,7 +37,6 @@ from edgora.wire.market.channels import (
 )
 from edgora.wire.market.times import OPEN_MS
 from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
-from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, ChannelInput
 
@@ -65,8 +64,7 @@ class Pack:
     def __init__(self, terms: PackTerms, ticket: Ticket, settling: int, trust: Trust) -> None:
         self.terms, self.ticket, self.settling, self._trust = terms, ticket, settling, trust
         self.server = ticket.offer.source
-        self.is_native = is_environment(ticket.offer.runtime)
-        """Then it costs all of its fuel, and nobody repeats its calls."""
+        self.kind = ticket.offer.runtime_kind
         self.transcript = Transcript(ticket.offer, "", terms.given)
         self.signatures: list[bytes] = []
         """The server's, for each answer that came over the connection."""
@@ -181,7 +179,7 @@ class Pack:
             f"server {self.server} has answered otherwise than was filed as task {hex0x(self.ticket.task)}",
             field="result",
             fix=f"do not rely on its last {len(transcript.answers):,} answers"
-            + "; they are put up for audit" * (not self.is_native),
+            + "; they are put up for audit" * self.kind.is_repeatable,
         )
         try:
             output = decode(delivery.output, ChannelOutput)
@@ -191,7 +189,11 @@ class Pack:
         if output.received > arrived or not 0 < begun <= len(transcript.calls):
             raise other
         known, late = output.rest[: arrived - output.received], output.rest[arrived - output.received :]
-        fuel = self.ticket.offer.fuel_limit if self.is_native else transcript.fuel + sum(each.fuel for each in late)
+        fuel = (
+            self.ticket.offer.fuel_limit
+            if self.kind.is_paid_by_time
+            else transcript.fuel + sum(each.fuel for each in late)
+        )
         is_charged_so = is_stopped or (delivery.code, delivery.fuel_used) == (ResultCode.OK, fuel)
         if (
             structs.replace(output, rest=known) != transcript.output(begun, output.received, output.unfinished)

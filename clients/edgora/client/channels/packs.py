@@ -34,7 +34,7 @@ from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.channels import Greeting
-from edgora.wire.tasks.environments import is_environment
+from edgora.wire.tasks.runtimes import kind_of
 
 __all__ = ["ClientAccess", "Packs"]
 
@@ -151,7 +151,7 @@ class Packs:
 
     def _is_common(self, engine: str, runtime: str, sellers: Sequence[Seller]) -> bool:
         """Answers under an engine that nobody else has could never be refuted."""
-        if is_environment(runtime):  # nor can these
+        if not kind_of(runtime).is_repeatable:  # its answers are never audited, so any server of its class will do
             return engine == runtime
         validators = self.client.session.known()[0].validators
         return sum(s.terms.engine(runtime) == engine for s in auditors_among(sellers, validators)) > max_faulty(

@@ -51,7 +51,6 @@ from edgora.wire.errors import (
     Unavailable,
 )
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.environments import is_environment
 
 __all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdrawn"]
 
@@ -388,9 +387,8 @@ class Attempts:
         if self.budget is not None and not is_last and _NOTABLE_SHARE * (most - delivery.cost) > self.budget:
             most = yield from confirmed_most_cost(self.session, ticket.offer, delivery)
         ending = Ending(needs=needs_of(ticket.offer, delivery), cost=delivery.cost, most=most + settling)
-        if (
-            is_environment(ticket.offer.runtime) and not delivery.confirmed_by
-        ):  # who says that a limit was met, gets no more
+        if not (ticket.offer.runtime_kind.is_repeatable or delivery.confirmed_by):
+            # A limit that was met rests on this server's word, so the next attempt is another's.
             ending = ending._replace(server=delivery.executor)
 
         item_bytes = len(delivery.output) // max(1, len(attempt.units))

@@ -11,7 +11,7 @@ from edgora.client.keys.trust import Trust
 from edgora.client.programs.results import Result
 from edgora.client.proofs import document_of
 from edgora.wire.errors import Refused
-from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Wei
 
 __all__ = ["Answer", "Box", "Found", "Label", "ModelSource", "Outputs", "Photo", "Where", "where_of"]
@@ -24,7 +24,7 @@ Where = Literal["native", "sandbox"]
 
 
 def where_of(runtime: str) -> Where:
-    return "native" if is_class(runtime) else "sandbox"
+    return "sandbox" if kind_of(runtime).is_sandboxed else "native"
 
 
 class Label(NamedTuple):

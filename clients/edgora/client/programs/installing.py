@@ -6,7 +6,7 @@ from edgora.client.network.nodes import ask, decode_reply
 from edgora.client.network.steps import Flow, Now, Pause, Tell
 from edgora.wire import rest
 from edgora.wire.errors import NoRuntime, Refused
-from edgora.wire.tasks.runtimes import INSTALLED
+from edgora.wire.tasks.runtimes import kind_of
 
 __all__ = ["with_runtime"]
 
@@ -17,7 +17,7 @@ _PATIENCE_MS = 20 * 60_000
 
 def with_runtime(session: Session, platform: Listing, runtime: str, deadline_ms: int | None) -> Flow[Listing]:
     """Return a listing in which servers have the runtime. Raises NoRuntime. Nothing is paid meanwhile."""
-    if runtime not in INSTALLED or _is_offered(platform, runtime):
+    if not kind_of(runtime).is_installed or _is_offered(platform, runtime):
         return platform
     end_ms, told = (yield Now()) + min(deadline_ms or _PATIENCE_MS, _PATIENCE_MS), ""
     while not (

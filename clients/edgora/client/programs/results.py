@@ -16,9 +16,9 @@ from edgora.client.tasks.delivery import Delivery, deliver, longest_wait_ms
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Offer, ResultCode
-from edgora.wire.tasks.environments import FUEL_PER_MS, is_environment
+from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
-from edgora.wire.tasks.runtimes import CLASSIC, PAGE
+from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import OfferId, Wei
 
 __all__ = ["ProgramFailed", "Result", "fetch_result", "limit_met", "needs_of", "program_output", "result_of"]
@@ -78,7 +78,7 @@ class Result:
     @property
     def caveat(self) -> str:
         """Says so if the result rests on one server's word, with no audit and no fine behind it. Else empty."""
-        return ONE_SERVERS_WORD if is_environment(self.ticket.offer.runtime) and len(self.servers) == 1 else ""
+        return "" if self.ticket.offer.runtime_kind.is_repeatable or len(self.servers) != 1 else ONE_SERVERS_WORD
 
     def check(self) -> "Result":
         """Return this result if the program exited with status 0. Raises ProgramFailed otherwise."""
@@ -122,7 +122,7 @@ def fetch_result(session: Session, task: bytes, patience_ms: int | None = None) 
 
 def program_output(ticket: Ticket, delivery: Delivery) -> ProgramOutput | None:
     """Return what an attempt of `run` wrote. None if it left nothing, or if the task's output is plain bytes."""
-    is_packed = ticket.offer.runtime != CLASSIC and "run" in ticket.fields
+    is_packed = not ticket.offer.runtime_kind.has_plain_streams and "run" in ticket.fields
     return ProgramOutput.unpack(delivery.output) if is_packed and delivery.output else None
 
 
@@ -163,7 +163,7 @@ def needs_of(offer: Offer, delivery: Delivery) -> Needs:
     elif met == "output":
         output = max(log.output_wanted, offer.output_octets)
     too_little = limit if met == "memory" else 0
-    if is_environment(offer.runtime):  # its filing has the signed time, and its server does not measure memory
+    if offer.runtime_kind.is_paid_by_time:  # its filing has that time, and its server does not measure memory
         used_ms = offer.run_ms if met == "fuel" else min(log.cpu_ms or offer.run_ms // 2, offer.run_ms)
         return Needs(used_ms * FUEL_PER_MS, memory, output, used_ms, 0, too_little)
     return Needs(delivery.fuel_used, memory, output, log.cpu_ms, delivery.certified.spent, too_little)
@@ -176,7 +176,7 @@ def _is_said_to_lack_memory(delivery: Delivery) -> bool:
 
 def _reason(offer: Offer, delivery: Delivery, exit_status: int | None) -> str:
     log = delivery.log or RunLog()
-    if offer.runtime == CLASSIC:
+    if offer.runtime_kind.has_plain_streams:
         return log.reason
     match delivery.code:
         case ResultCode.OK if _is_said_to_lack_memory(delivery):
@@ -185,7 +185,7 @@ def _reason(offer: Offer, delivery: Delivery, exit_status: int | None) -> str:
             )
         case ResultCode.OK:
             return ""
-        case ResultCode.OUT_OF_FUEL if is_environment(offer.runtime):
+        case ResultCode.OUT_OF_FUEL if offer.runtime_kind.is_paid_by_time:
             return f"it used all of its {format_ms(offer.run_ms)}"
         case ResultCode.OUT_OF_FUEL:
             took = f" in {format_ms(log.cpu_ms)}" if log.cpu_ms else ""

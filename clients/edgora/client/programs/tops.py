@@ -14,10 +14,9 @@ from edgora.client.programs.program import Program
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market import times
-from edgora.wire.market.terms import runtime_limits
 from edgora.wire.market.transactions import MAX_RUN_MS, MarketParams
 from edgora.wire.tasks.environments import FUEL_PER_MS
-from edgora.wire.tasks.runtimes import PAGE, host_bytes
+from edgora.wire.tasks.runtimes import PAGE, host_bytes, kind_of
 
 __all__ = ["Bounds", "payable_run_ms"]
 
@@ -68,7 +67,7 @@ class Bounds:
         return ladder, run_ms
 
     def _without_deadline(self, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
-        program, most = self._program, runtime_limits(self._program.runtime)
+        program, most = self._program, kind_of(self._program.runtime).limits
         speed = 1000 * FUEL_PER_MS if program.wanted else median_low(seller.advert.speed for seller in sellers)
 
         def fuel_on(seller: Seller, run_ms: int) -> int:

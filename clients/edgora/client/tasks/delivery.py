@@ -49,7 +49,6 @@ from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefu
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.times import audit_max_ms, charged_fuel, is_slow
 from edgora.wire.market.transactions import Dispute, Offer, ResultCode, needs_confirming
-from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.units import OfferId, Wei
 
@@ -208,7 +207,11 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 yield from _dispute(session, ticket.task, error, patience_ms)
                 continue
             except _Unconfirmed as few:  # this node is behind, or withholds the auditors' filings
-                if is_environment(ticket.offer.runtime) and state.state != "DONE" and end_reports.record_report():
+                if (
+                    not ticket.offer.runtime_kind.is_repeatable
+                    and state.state != "DONE"
+                    and end_reports.record_report()
+                ):
                     delivery = _disagreed(ticket, few.certified, answer.result, answer.proofs)
                     break
                 forged_results = 0
@@ -234,7 +237,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 yield Pause(100)  # this node cannot reach the servers that hold the result
         polls += 1
         session.prefer_next()
-    if is_environment(ticket.offer.runtime) and delivery.log is not None and state.done_ms and state.assigned_ms:
+    if ticket.offer.runtime_kind.is_paid_by_time and delivery.log is not None and state.done_ms and state.assigned_ms:
         # The next price follows this time, so a server may not claim more than the ledger has seen pass.
         cpu_ms = min(delivery.log.cpu_ms, max(1, state.done_ms - state.assigned_ms))
         delivery = replace(delivery, log=structs.replace(delivery.log, cpu_ms=cpu_ms))

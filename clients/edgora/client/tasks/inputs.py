@@ -19,8 +19,7 @@ from edgora.crypto.seal import ContentKey, Envelope, reseal_with_key
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound
 from edgora.wire.market.transactions import Offer
-from edgora.wire.tasks.classes import is_native
-from edgora.wire.tasks.runtimes import INSTALLED
+from edgora.wire.tasks.runtimes import kind_of
 
 __all__ = ["cache_input", "upload_input", "upload_module_to", "upload_options", "upload_to_executor"]
 
@@ -62,7 +61,7 @@ def upload_options(session: Session, octets: int, *, is_retry: bool) -> dict[str
 def upload_module_to(session: Session, order: Order, node: str, *, is_retry: bool) -> Flow[None]:
     """Upload the order's module to the server at the URL `node`, unless that has it."""
     name = module_name(order)
-    if order.runtime in INSTALLED or is_native(order.runtime) or (node, name) in session.stored_modules:
+    if not kind_of(order.runtime).has_module or (node, name) in session.stored_modules:
         return
     path = f"/v1/modules/{name}"
     try:

@@ -15,9 +15,9 @@ from edgora.node.view.member import wait_at_most
 from edgora.ports.runner import Job
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.environments import DIGEST_LENGTH, FUEL_PER_MS, Environment, is_environment, signed_ms
+from edgora.wire.tasks.environments import DIGEST_LENGTH, FUEL_PER_MS, Environment, signed_ms
 from edgora.wire.tasks.inputs import OutputFile, ProgramInput, ProgramOutput
-from edgora.wire.tasks.runtimes import PYTHON
+from edgora.wire.tasks.runtimes import PYTHON, kind_of
 from edgora.wire.units import Fuel, Millis
 
 __all__ = ["CALLS", "FUEL_LIMIT", "KINDS", "NATIVE_ENGINES", "RIGHT_STDOUT", "ProgramRunner", "program", "true_result"]
@@ -108,7 +108,7 @@ class ProgramRunner(EchoRunner):
         end_fuel = min(whole.fuel_used, whole.fuel_used if limits.stop_fuel is None else limits.stop_fuel)
         needed_ms = whole_ms * end_fuel // whole.fuel_used
         allowed_ms = min(limits.cpu_ms or limits.wall_ms, limits.wall_ms)
-        if is_native := is_environment(job.runtime):
+        if by_time := kind_of(job.runtime).is_paid_by_time:
             allowed_ms = min(allowed_ms, signed_ms(limits.fuel))
         stopped, began_s = asyncio.Event(), loop.time()
         job.stop.listen(stopped.set)
@@ -121,7 +121,7 @@ class ProgramRunner(EchoRunner):
             self.runs_s.append(loop.time() - began_s)
         took_ms = Millis(round(1000 * (loop.time() - began_s)))
         fuel = Fuel(end_fuel if took_ms >= needed_ms else whole.fuel_used * took_ms // whole_ms)
-        code = ResultCode.CANCELLED if stopped.is_set() else ResultCode.OUT_OF_FUEL if is_native else ResultCode.SLOW
+        code = ResultCode.CANCELLED if stopped.is_set() else ResultCode.OUT_OF_FUEL if by_time else ResultCode.SLOW
         if fuel == whole.fuel_used:
             code = ResultCode.OK
         elif took_ms >= limits.wall_ms:

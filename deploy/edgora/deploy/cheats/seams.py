@@ -33,8 +33,8 @@ from edgora.wire.market import events
 from edgora.wire.market.channels import CallResult, chained
 from edgora.wire.market.transactions import Advert, ResultHash, Silent, TaskState
 from edgora.wire.tasks import peer
-from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.runtimes import kind_of
 
 __all__ = ["FaultyServer", "UsersTransport", "offer_steps"]
 
@@ -211,7 +211,7 @@ class _Runner:
         self._script, self._index, self._honest = server.script, server.index, honest
 
     async def run(self, job: Job) -> RunResult:
-        if is_environment(job.runtime):
+        if not kind_of(job.runtime).is_repeatable:
             return await self._script.take(steps.LIMIT, self._index, job, self._run)
         return await self._run(job)
 

@@ -27,8 +27,8 @@ from edgora.wire.ledger.blocks import Receipt
 from edgora.wire.market.terms import LongAdvert
 from edgora.wire.market.transactions import Advert, Draw, Held, ResultCode, ResultHash, TaskState
 from edgora.wire.tasks import peer
-from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
+from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Millis
 
 M = TypeVar("M")
@@ -215,7 +215,7 @@ def _ends_as(code: ResultCode) -> Way[Job, RunResult]:
 
 async def _copies(turn: Running) -> RunResult:
     """An accomplice is told the whole run. Anybody else can open the result, and lacks the proof of the run."""
-    if is_environment(turn.message.runtime):  # there the output is that proof, and only its holders have it
+    if not kind_of(turn.message.runtime).is_repeatable:  # the output is that proof, and only its holders have it
         results = (task.result for task in turn.script.platform.ledger.market.tasks(TaskState.DONE))
         if not any(result is not None and turn.server in result.holders for result in results):
             return await _makes_up(turn)

@@ -34,7 +34,6 @@ from edgora.wire.encoding.codec import from_u96
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market import events
 from edgora.wire.market.transactions import OfferFlag, Reason, ResultCode, TaskState
-from edgora.wire.tasks.environments import is_environment
 
 __all__ = ["Outcome", "Trials", "trials_of"]
 
@@ -263,7 +262,7 @@ class Trials:
 def _judge(result: Result) -> Literal["right", "false", "stopped"]:
     if result.code in {ResultCode.SLOW, ResultCode.CANCELLED}:
         return "stopped"
-    if is_environment(result.ticket.offer.runtime) and not result.ok:  # it met a limit, or its servers disagree
+    if not (result.ok or result.ticket.offer.runtime_kind.is_repeatable):  # it met a limit, or its servers disagree
         return "stopped"
     return "right" if result.ok and result.stdout == RIGHT_STDOUT else "false"
 

@@ -24,9 +24,8 @@ from edgora.compute.stop import Stop, Stopped
 from edgora.ports.runner import Job
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.classes import is_native
 from edgora.wire.tasks.module import BadModule, ModuleInfo
-from edgora.wire.tasks.runtimes import CLASSIC, ONNX, RUNTIMES, host_bytes
+from edgora.wire.tasks.runtimes import CLASSIC, ONNX, host_bytes, kind_of
 from edgora.wire.units import ModuleDigest
 
 __all__ = ["PoolRunner"]
@@ -131,7 +130,7 @@ class PoolRunner:
         self._closing = Stop()
 
     async def run(self, job: Job) -> RunResult:
-        if job.runtime not in RUNTIMES and not is_native(job.runtime):
+        if not kind_of(job.runtime).is_known:
             return RunResult(ResultCode.UNAVAILABLE, reason=f"this server has no runtime {job.runtime!r}")
         result = RunResult(ResultCode.CANCELLED, reason="cancelled before it began")
         async with self._until_cancelled(job) as stop:

@@ -87,8 +87,8 @@ def file_result(execution: Execution, given: ExecutorFiling) -> None:
     if given.run_key is not None:
         execution.state.run_proofs.put(task.offer_id, RunProof(given.run_key))
     if code in PAID_CODES or (code in STOPPED_CODES and given.holders):
-        is_native = execution.is_native(task.offer)
-        task = slow_runs.with_signed_time(task) if is_native else slow_runs.with_filing(task, given.spent)
+        by_time = execution.kind_of(task.offer).is_paid_by_time
+        task = slow_runs.with_signed_time(task) if by_time else slow_runs.with_filing(task, given.spent)
         _handle_paid_code(execution, task, executor)
         return
     _emit_filed(execution, task, executor, audit=None)
@@ -125,7 +125,9 @@ def _handle_paid_code(execution: Execution, task: Task, executor: int) -> None:
     in_time = result.done_ms <= task.offer.deadline_ms or task.code in STOPPED_CODES
     at_once = slow_runs.is_audited_at_once(task)
     audit = None
-    if in_time and (slow_runs.is_verified(task) if execution.is_native(task.offer) else auditable(task.offer)):
+    if in_time and (
+        auditable(task.offer) if execution.kind_of(task.offer).is_repeatable else slow_runs.is_verified(task)
+    ):
         witness = None if at_once else witness_of(execution, task)
         audit = Audit(witness, draw_by_ms=execution.now_ms + execution.params.draw_ms)
     _emit_filed(execution, task, executor, audit)

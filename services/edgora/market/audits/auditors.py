@@ -150,7 +150,7 @@ def eligible_auditors(execution: Execution, task: Task, audit: Audit, number: in
     if task.run.cores:  # `run_ms` bounds the executor's time, and says little about a much slower server's
         most_ms = times.audit_max_ms(execution.params, offer.run_ms, offer.file_bytes)
         eligible.sort(key=lambda server: server.advert is None or budget_ms_at(task, server.advert.speed) > most_ms)
-    if execution.is_native(offer) and (result := task.result) is not None:
+    if not execution.kind_of(offer).is_repeatable and (result := task.result) is not None:
         # A holder could read the result instead of running. Who has refused to hold it must not gain a paid run by that.
         asked = holders_in_order(execution, task.offer_id, task.executor)[: execution.f + 1]
         eligible.sort(key=lambda server: (server.id in asked, server.id in result.holders))

@@ -50,7 +50,7 @@ def refute(execution: Execution, proof: Refute, *, dry: bool) -> None:
     repeat = execution.state.tasks.get(proof.repeat)
     if repeat is None or not _certifies(repeat, proof) or proof.answers == proof.right_answers:
         raise Refusal(Code.NOT_REFUTED)
-    require(not execution.is_native(proof.offer), Code.NOT_REFUTED)  # its calls need not repeat
+    require(execution.kind_of(proof.offer).is_repeatable, Code.NOT_REFUTED)
     offer_id = proof.offer.digest(execution.market_domain)
     signed = Answered(offer_id, proof.calls, proof.answers).digest(execution.ledger_domain)
     liar = execution.server_of(execution.recover(signed, proof.signature))

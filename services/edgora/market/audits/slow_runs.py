@@ -57,7 +57,7 @@ def may_stop(execution: Execution, task: Task, spent: int, done_ms: int) -> bool
     offer, run = task.offer, task.run
     due_ms = run.budget_ms
     began_late = execution.rules.free_late_retries and (task.reopened or task.is_fetched_again)
-    if execution.is_native(offer):  # nobody checks its time, so only a deadline that the UE made too short counts
+    if execution.kind_of(offer).is_paid_by_time:  # nobody checks its time, so only the UE's own deadline counts
         return not began_late and offer.deadline_ms <= min(run.excused_ms, done_ms + execution.params.slack_ms)
     if run.cores and not began_late and done_ms + execution.params.slack_ms >= offer.deadline_ms:
         due_ms = min(due_ms, times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores))

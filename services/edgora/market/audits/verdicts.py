@@ -19,7 +19,6 @@ from edgora.market.tasks.checks import AuditFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
 from edgora.wire.market.transactions import STOPPED_CODES, Reason, ResultCode, TaskState, audit_digest
-from edgora.wire.tasks.classes import stops_at_fuel
 
 __all__ = [
     "close_auditors",
@@ -73,7 +72,7 @@ def close_auditors(execution: Execution, task: Task, servers: set[int], filing: 
 
 def evaluate_filings(execution: Execution, task: Task) -> None:
     """Reach a verdict if f+1 filings agree. If the draw is over without one, draw again or end the task."""
-    if execution.is_native(task.offer) and task.audit is not None:
+    if not execution.kind_of(task.offer).is_repeatable and task.audit is not None:
         native.evaluate(execution, task, is_draw_over=_is_draw_over(execution, task.audit))
         return
     audit, result, executor = task.audit, task.result, task.executor
@@ -160,7 +159,7 @@ def _could_audit(execution: Execution, task: Task, server: int) -> bool:
 
 def run_out_of_time(execution: Execution, task: Task) -> None:
     """End the first two draws, whose time is over."""
-    if execution.is_native(task.offer):
+    if not execution.kind_of(task.offer).is_repeatable:
         native.evaluate(execution, task, is_draw_over=True, is_out_of_time=True)
     elif execution.rules.grace:
         assert task.audit is not None
@@ -266,10 +265,13 @@ def _apply_verdict(
     )
     if execution.rules.engine_changes:  # a server that has changed its engine could not run the task
         idle = [server for server in idle if _could_audit(execution, task, server)]
-    if execution.rules.timings_spare_stakes and task.code in STOPPED_CODES and not stops_at_fuel(task.offer.runtime):
-        against = [
-            server for server in against if server == executor
-        ]  # a quick auditor ends where a slow one is stopped
+    if (
+        execution.rules.timings_spare_stakes
+        and task.code in STOPPED_CODES
+        and not task.offer.runtime_kind.stops_at_fuel
+    ):
+        # A quick auditor ends where a slow one is stopped.
+        against = [server for server in against if server == executor]
     task = _release_auditors(execution, task)
     auditors = sorted(server for server in agreeing if server != executor)
     penalties = [part for server in sorted(against) for part in stakes.split_fine(execution, task, server, auditors)]

@@ -26,8 +26,8 @@ from edgora.wire.market.instances import LongLiveServer, LongOpenTask
 from edgora.wire.market.terms import Terms, counting_engine, memory_mib
 from edgora.wire.market.transactions import LiveServer, LongOffer, MarketParams, Offer, OfferFlag, OpenTask, TaskState
 from edgora.wire.market.work import WorkParams
-from edgora.wire.tasks.environments import approved_environments, is_environment
-from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.environments import approved_environments
+from edgora.wire.tasks.runtimes import CLASSIC, ENVIRONMENT, UNKNOWN, RuntimeKind
 from edgora.wire.units import Address
 from edgora.wire.versions import RuleSet, rules_of
 
@@ -231,9 +231,10 @@ class Execution:
             if name == engine and environment.has_class(name)
         }
 
-    def is_native(self, offer: Offer) -> bool:
-        """Whether the task runs in an environment, and so by the rules of those."""
-        return is_environment(offer.runtime) and self.rules.environments
+    def kind_of(self, offer: Offer) -> RuntimeKind:
+        """The kind of a task's runtime. To rules without environments, the name of one is like any unknown name."""
+        kind = offer.runtime_kind
+        return UNKNOWN if kind is ENVIRONMENT and not self.rules.environments else kind
 
     def engine_of(self, task: Task) -> str:
         """The engine that an assigned task is bound to."""
@@ -242,8 +243,8 @@ class Execution:
     def can_run(self, server: Server, offer: Offer, engine: str | None) -> bool:
         """Whether a server with an advert has this engine for the offer's runtime, and allows a task of its size."""
         terms = self.terms_of(server)
-        if self.is_native(offer) and not (terms.cores and self.counts(server.id)):
-            return False
+        if not self.kind_of(offer).is_repeatable and not (terms.cores and self.counts(server.id)):
+            return False  # its word is all that its user gets
         return engine is not None and terms.engine(offer.runtime) == engine and terms.holds(offer)
 
     # ---- servers and tasks as the input of a round

@@ -27,7 +27,7 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.pbft import Evidence, find_offender
 from edgora.wire.market import times
-from edgora.wire.market.terms import LongAdvert, Terms, runtime_limits
+from edgora.wire.market.terms import LongAdvert, Terms
 from edgora.wire.market.transactions import (
     AUDITOR_CODES,
     EXECUTOR_CODES,
@@ -132,7 +132,7 @@ def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOf
 
 
 def _check_limits(execution: Execution, offer: Offer) -> None:
-    max_fuel = runtime_limits(offer.runtime).fuel
+    max_fuel = offer.runtime_kind.limits.fuel
     require(1 <= offer.fuel_limit <= max_fuel, Code.FUEL_LIMIT, offer.fuel_limit, max_fuel)
     require(1 <= offer.desired_ms <= MAX_DESIRED_MS, Code.DESIRED_TIME, offer.desired_ms)
     require(1 <= offer.input_octets <= MAX_INPUT, Code.INPUT_SIZE, offer.input_octets)
@@ -151,7 +151,8 @@ def _check_limits(execution: Execution, offer: Offer) -> None:
 
 
 def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
-    limits = runtime_limits(offer.runtime)
+    kind = execution.kind_of(offer)
+    limits = kind.limits
     require(offer.output_octets <= limits.output_bytes, Code.OUTPUT_ABOVE, offer.output_octets, limits.output_bytes)
     require(offer.memory_pages <= limits.memory_pages, Code.MEMORY_ABOVE, offer.memory_pages, limits.memory_pages)
     require(offer.module_bytes <= limits.module_bytes, Code.MODULE_SIZE, offer.module_bytes, limits.module_bytes)
@@ -166,21 +167,21 @@ def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
     pays_auditors = auditable(offer) and not is_paid_by_lock(offer)
     require(pays_auditors or not offer.flags & OfferFlag.VERIFY, Code.VERIFY_FLAGS)
     if offer.is_channel:  # a classic run cannot be stopped where another was
-        has_flags = not (auditable(offer) or is_paid_by_lock(offer)) if execution.is_native(offer) else pays_auditors
-        is_pack = has_flags and offer.runtime != CLASSIC and offer.output_octets <= MAX_PACK_BYTES
+        has_flags = pays_auditors if kind.is_repeatable else not (auditable(offer) or is_paid_by_lock(offer))
+        is_pack = has_flags and not kind.has_plain_streams and offer.output_octets <= MAX_PACK_BYTES
         require(is_pack, Code.CHANNEL_FORM, MAX_PACK_BYTES)
     # Any run may turn out slow and is then audited. With a smaller reserve, a UE could have auditors work for nothing.
     min_runs = execution.f + 1 if pays_auditors else 1
     require(offer.runs >= min_runs, Code.RUNS, offer.runs, min_runs)
-    if execution.is_native(offer):
-        _check_native(execution, offer)
+    if kind.is_paid_by_time:
+        _check_signed_time(execution, offer)
     elif offer.runtime != CLASSIC and offer.runtime not in execution.engines():
         listed = [terms for terms in execution.validator_terms() if terms is not None]
         is_known = any(terms.engine(offer.runtime) for terms in listed)
         require(is_known or (not listed and offer.runtime in RUNTIMES), Code.RUNTIME_UNKNOWN)
 
 
-def _check_native(execution: Execution, offer: LongOffer) -> None:
+def _check_signed_time(execution: Execution, offer: LongOffer) -> None:
     require(execution.engines().get(offer.runtime) == offer.runtime, Code.RUNTIME_UNKNOWN)
     is_verified, time_ms = bool(offer.flags & OfferFlag.VERIFY), signed_ms(offer.fuel_limit)
     is_in_form = offer.run_ms == time_ms and offer.fuel_limit >= FUEL_PER_MS and auditable(offer) == is_verified
@@ -425,7 +426,7 @@ def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorF
     if task is None:
         raise Refusal(Code.TASK_UNKNOWN)
     require(filing.fuel_used <= task.offer.fuel_limit, Code.FUEL_OVER, filing.fuel_used, task.offer.fuel_limit)
-    if execution.is_native(task.offer) and filing.code in PAID_CODES:  # clients take the cost from the filing
+    if execution.kind_of(task.offer).is_paid_by_time and filing.code in PAID_CODES:  # clients read the cost here
         require(filing.fuel_used == task.offer.fuel_limit, Code.NATIVE_FUEL, filing.fuel_used, task.offer.fuel_limit)
     spent = 0
     if task.run.speed:  # it was assigned under version 3

@@ -40,7 +40,9 @@ def complaints(execution: Execution, task: Task, first_draw: int = 1) -> dict[in
 def is_owing(execution: Execution, task: Task) -> bool:
     """Whether the executor of a task under audit owes something."""
     return (
-        execution.rules.grace and not execution.is_native(task.offer) and len(complaints(execution, task)) > execution.f
+        execution.rules.grace
+        and execution.kind_of(task.offer).is_repeatable
+        and len(complaints(execution, task)) > execution.f
     )
 
 

@@ -24,9 +24,7 @@ from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_INPUT, Offer, Stored
-from edgora.wire.tasks.classes import is_native
 from edgora.wire.tasks.module import module_digest
-from edgora.wire.tasks.runtimes import INSTALLED
 
 __all__ = ["Uploads", "parse_result_key", "validate_input"]
 
@@ -143,7 +141,7 @@ class Uploads:
         start_ms = member.clock.now_ms()
         record = validate_input(member, digest, upload)
         offer, module = record.offer, record.offer.module_digest
-        if offer.runtime in INSTALLED or is_native(offer.runtime):
+        if not offer.runtime_kind.has_module:
             if module != module_digest(b""):
                 detail = f"the runtime {offer.runtime} takes no module"
                 raise Refused(detail, field="offer.module_digest", fix="give the keccak-256 of no bytes")

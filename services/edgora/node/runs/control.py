@@ -13,8 +13,7 @@ from edgora.market.duties import AuditDuty
 from edgora.node.runs.signed_time import run_for_signed_time
 from edgora.ports.runner import Job, Runner
 from edgora.wire.market.transactions import PAID_CODES, STOPPED_CODES, ResultCode
-from edgora.wire.tasks.classes import stops_at_fuel
-from edgora.wire.tasks.environments import is_environment
+from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Fuel
 
 __all__ = ["AuditControl", "RunControl"]
@@ -41,7 +40,7 @@ class RunControl:
         self.stop.cancel()
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
-        return await (run_for_signed_time(runner, job) if is_environment(job.runtime) else runner.run(job))
+        return await (run_for_signed_time(runner, job) if kind_of(job.runtime).is_paid_by_time else runner.run(job))
 
     def meet_deadline(self) -> None:
         self.stop.cancel()
@@ -63,13 +62,13 @@ class AuditControl(RunControl):
 
     def __init__(self, duty: AuditDuty) -> None:
         self._duty = duty
-        self._repeats_stop = duty.stopped is not None and stops_at_fuel(duty.offer.runtime)
+        self._repeats_stop = duty.stopped is not None and duty.offer.runtime_kind.stops_at_fuel
         budget_ms = duty.budget_ms if duty.stopped is None or self._repeats_stop else duty.stop_ms
         super().__init__(budget_ms or None, stop_fuel=duty.fuel if self._repeats_stop else None)
         self.out_of_budget = False
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
-        if is_environment(job.runtime):
+        if kind_of(job.runtime).is_paid_by_time:
             return await run_for_signed_time(runner, job, self._duty.code)
         return await runner.run(job)
 

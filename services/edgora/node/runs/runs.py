@@ -44,8 +44,6 @@ from edgora.wire.market.events import CancelAsked, Event, TaskAssigned, TaskEnde
 from edgora.wire.market.times import spent_fuel
 from edgora.wire.market.transactions import PAID_CODES, HeldPart, Reason, ResultCode, ResultHash, code_name
 from edgora.wire.tasks import peer
-from edgora.wire.tasks.classes import is_native
-from edgora.wire.tasks.runtimes import INSTALLED
 
 __all__ = ["Runs"]
 
@@ -353,7 +351,7 @@ class Runs:
         except NoSpace as error:
             return await self._runner.give_up(record, error.detail)
         # The module comes last: while files are fetched, the runner may forget one that it had compiled.
-        owes_module = auditable(offer) and offer.runtime not in INSTALLED and not is_native(offer.runtime)
+        owes_module = auditable(offer) and offer.runtime_kind.has_module
         lacks_copy = owes_module and not self._bulk.has(StorageArea.MODULES, offer.module_digest)
         wasm = None
         if lacks_copy or not self._runner.has_module(offer.module_digest, offer.runtime):

@@ -34,7 +34,6 @@ from edgora.ports.runner import Job, Runner
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable, WireError
 from edgora.wire.market.transactions import SEALED_CODES, STOPPED_CODES, Offer, ResultCode, filed_code
-from edgora.wire.tasks.classes import stops_at_fuel
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import file_keys
 from edgora.wire.tasks.runtimes import CLASSIC
@@ -154,7 +153,7 @@ class TaskRunner:
         else:
             envelope, file = self.seal_output(record, key, digest, result.output), None
         # The trace is a digest of the final memory, which only a run reveals. Not every stop can be repeated.
-        trace = b"" if result.code in STOPPED_CODES and not stops_at_fuel(offer.runtime) else result.trace
+        trace = b"" if result.code in STOPPED_CODES and not offer.runtime_kind.stops_at_fuel else result.trace
         return RunOutcome(
             code,
             digest,

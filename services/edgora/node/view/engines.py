@@ -1,8 +1,7 @@
 """Compares this node's engines with the consortium's. Another engine may count other fuel, so it must file nothing."""
 
 from edgora.node.view.member import Member
-from edgora.wire.tasks.classes import is_native
-from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED
+from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 
 __all__ = ["engine_trouble", "has_engine"]
 
@@ -24,7 +23,7 @@ def engine_trouble(member: Member) -> str:
     counting = member.market.engines()
     problems, troubled = [], []
     for runtime, own in sorted(member.engines.items()):
-        if is_native(runtime):  # the duties `models` and `environments` say where it stands
+        if not kind_of(runtime).is_sandboxed:  # the duties `models` and `environments` say where it stands
             continue
         name, agreed = f"runtime {runtime}" if runtime else "the classic runtime", counting.get(runtime)
         if agreed != own:
@@ -36,6 +35,6 @@ def engine_trouble(member: Member) -> str:
     if not problems:
         return ""
     needed = 2 * member.market.execution.f + 1
-    if set(troubled) <= set(INSTALLED):
+    if all(kind_of(runtime).is_installed for runtime in troubled):
         return f"{', and '.join(problems)}; run `edgora runtime install` on {needed} or more validators of one release"
     return f"{', and '.join(problems)}; install on this node and {needed - 1} or more validators the same wasmtime"

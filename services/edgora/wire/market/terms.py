@@ -12,7 +12,7 @@ import msgspec
 from edgora.wire.encoding.codec import B32, U16, U32, U48, U64, WireStruct, either
 from edgora.wire.ledger.blocks import max_faulty, quorum
 from edgora.wire.market.transactions import MAX_RUN_MS, Advert, Offer
-from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI, RuntimeLimits, host_bytes
+from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI, host_bytes
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div
 
 __all__ = [
@@ -29,7 +29,6 @@ __all__ = [
     "counting_engine",
     "default_capacity",
     "memory_mib",
-    "runtime_limits",
 ]
 
 WHOLE_CORE = 1000
@@ -43,11 +42,6 @@ DEFAULT_CREDIT = 2 * RUNTIMES[WASI].fuel
 """`credit0` for servers that sell their processors: the largest task fits, and leaves as much room to others."""
 _CAPACITY_RUNS = 6
 """Ordinary programs use fuel up to four times as fast as the code with which servers measure; a third stays free."""
-
-
-def runtime_limits(runtime: str) -> RuntimeLimits:
-    """Return the ledger's limits for a runtime. One that only validators know has those of wasi."""
-    return RUNTIMES.get(runtime) or RUNTIMES[WASI]
 
 
 def memory_mib(offer: Offer) -> int:

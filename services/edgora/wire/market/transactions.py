@@ -32,7 +32,7 @@ from edgora.wire.codes import Code, code_name, refusal_numbers, refusal_sentence
 from edgora.wire.encoding.codec import B20, B32, B65, U8, U16, U32, U40, U48, U64, U96, U128, WireStruct, either
 from edgora.wire.encoding.eip712 import Typed
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
+from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, RuntimeKind, kind_of
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, whole_price
 
 __all__ = [
@@ -335,6 +335,10 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     @property
     def runtime(self) -> str:
         return CLASSIC
+
+    @property
+    def runtime_kind(self) -> RuntimeKind:
+        return kind_of(self.runtime)
 
     @property
     def files(self) -> tuple[FileRef, ...]:

@@ -16,12 +16,19 @@ from hashlib import sha256
 from math import prod
 from typing import Final, NamedTuple, Self
 
-from edgora.wire.tasks.environments import is_environment
-from edgora.wire.tasks.runtimes import CLASSIC, PAGE
+from edgora.wire.tasks.runtimes import (
+    ENVIRONMENT,
+    GENERATING_MODEL,
+    GENERATING_RUNTIME,
+    MARK_BYTES,
+    MODEL_PREFIX,
+    MODEL_RUNTIME,
+    PAGE,
+    kind_of,
+)
 from edgora.wire.units import ceil_div
 
 __all__ = [
-    "GENERATING_RUNTIME",
     "MARK_BYTES",
     "Axis",
     "Formula",
@@ -36,14 +43,8 @@ __all__ = [
     "mark_of",
     "model_digest",
     "short_name",
-    "stops_at_fuel",
 ]
 
-MARK_BYTES: Final = 8
-"""Enough that two honest classes never meet by chance. A liar gains nothing by a collision: it can list any name."""
-_PREFIX: Final = "native/"
-_RUNTIME: Final = re.compile(rf"{_PREFIX}([0-9a-f]{{64}})/([0-9a-f]{{{2 * MARK_BYTES}}})")
-GENERATING_RUNTIME: Final = re.compile(rf"{_RUNTIME.pattern}/(chat|transcribe)")
 _TERM: Final = r"[0-9]{1,18}(?:/[1-9][0-9]{0,17})?(?:\*[0-9]{1,3}\.[0-9]{1,2})*"
 _FORMULA: Final = rf"({_TERM}(?:\+{_TERM})*)"
 _TARIFF: Final = re.compile(rf"fuel={_FORMULA} memory={_FORMULA} output={_FORMULA}")
@@ -53,36 +54,31 @@ Shapes = Mapping[str, Sequence[int]]
 
 
 def is_class(runtime: str) -> bool:
-    return runtime.startswith(_PREFIX)
+    return runtime.startswith(MODEL_PREFIX)
 
 
 def is_generating(runtime: str) -> bool:
     """Whether it is the class of a model for chat or speech (`generation`)."""
-    return GENERATING_RUNTIME.fullmatch(runtime) is not None
+    return kind_of(runtime) is GENERATING_MODEL
 
 
 def mark_of(model: bytes, runtime: str) -> bytes | None:
     """Return the mark, if the runtime is a class of this model."""
-    name = _RUNTIME.match(runtime)
+    name = MODEL_RUNTIME.match(runtime)
     return bytes.fromhex(name[2]) if name and name[1] == model.hex() else None
 
 
 def is_native(runtime: str) -> bool:
     """Whether it is the class of a model or of an environment. Neither has a module, and neither runs in wasmtime."""
-    return is_class(runtime) or is_environment(runtime)
+    return not kind_of(runtime).is_sandboxed
 
 
 def short_name(runtime: str) -> str:
     """Return a runtime's name for people. A class has the beginning of its model's digest, as `model list` shows it."""
-    if is_environment(runtime):
+    if kind_of(runtime) is ENVIRONMENT:
         return re.sub(r"/[0-9a-f]{32}|-[0-9a-f]{16}$", "", runtime)
-    name = _RUNTIME.fullmatch(runtime) or GENERATING_RUNTIME.fullmatch(runtime)
-    return f"{_PREFIX}{name[1][:16]}" if name else runtime or "classic"
-
-
-def stops_at_fuel(runtime: str) -> bool:
-    """Whether an auditor can stop a run in the very state in which its executor did."""
-    return is_generating(runtime) or (runtime != CLASSIC and not is_native(runtime))
+    name = MODEL_RUNTIME.fullmatch(runtime) or GENERATING_RUNTIME.fullmatch(runtime)
+    return f"{MODEL_PREFIX}{name[1][:16]}" if name else runtime or "classic"
 
 
 def model_digest(graph_sha256: bytes, weights_sha256: Iterable[bytes] = ()) -> bytes:
@@ -172,7 +168,7 @@ class ModelClass:
     @classmethod
     def parse(cls, runtime: str, engine: str | None) -> Self | None:
         """Return the class that a pair of an advert names; None if it names none."""
-        name, (mark, _, tariff) = _RUNTIME.fullmatch(runtime), (engine or "").partition(" ")
+        name, (mark, _, tariff) = MODEL_RUNTIME.fullmatch(runtime), (engine or "").partition(" ")
         if name is None or name[2] != mark or not _TARIFF.fullmatch(tariff):
             return None
         return cls(bytes.fromhex(name[1]), bytes.fromhex(mark), Tariff.parse(tariff))
@@ -180,7 +176,7 @@ class ModelClass:
     @property
     def runtime(self) -> str:
         """What an offer names. It names the empty module, and no file for the model."""
-        return f"{_PREFIX}{self.model.hex()}/{self.mark.hex()}"
+        return f"{MODEL_PREFIX}{self.model.hex()}/{self.mark.hex()}"
 
     @property
     def engine(self) -> str:

@@ -14,6 +14,8 @@ import textwrap
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from edgora.wire.tasks.runtimes import ENVIRONMENT_PREFIX
+
 __all__ = [
     "DIGEST_LENGTH",
     "FUEL_PER_MS",
@@ -27,7 +29,7 @@ __all__ = [
     "signed_ms",
 ]
 
-PREFIX: Final = "env/"
+PREFIX: Final = ENVIRONMENT_PREFIX
 SCIENCE: Final = "science"
 NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
 DIGEST_LENGTH: Final = 32

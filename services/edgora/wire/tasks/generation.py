@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Meta
 
 from edgora.wire.encoding.codec import U32, WireStruct, encode
-from edgora.wire.tasks.classes import GENERATING_RUNTIME
+from edgora.wire.tasks.runtimes import GENERATING_RUNTIME
 
 __all__ = [
     "BEGIN_FUEL",

@@ -30,10 +30,10 @@ from edgora.wire.ledger.blocks import quorum
 from edgora.wire.market import transactions as market
 from edgora.wire.market.events import ProposalAccepted, ProposalRefused
 from edgora.wire.market.state_records import server_key, terms_key
-from edgora.wire.market.terms import Terms, runtime_limits
+from edgora.wire.market.terms import Terms
 from edgora.wire.market.transactions import MAX_RUN_MS, TaskState
 from edgora.wire.tasks.classes import ModelClass
-from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES
+from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES, kind_of
 from edgora.wire.versions import NEWEST_VERSION, rules_of
 
 __all__ = ["router"]
@@ -273,7 +273,7 @@ def _runtimes(engines: Mapping[str, str]) -> list[rest.Runtime]:
         rest.Runtime(
             name=name,
             engine=engines.get(name),
-            limits=resources.build(rest.TaskLimits, runtime_limits(name), run_ms=MAX_RUN_MS),
+            limits=resources.build(rest.TaskLimits, kind_of(name).limits, run_ms=MAX_RUN_MS),
             model=_own_model(ModelClass.parse(name, engines.get(name))),
         )
         for name in sorted({*(RUNTIMES.keys() - INSTALLED), *engines})

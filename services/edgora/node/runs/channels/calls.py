@@ -12,9 +12,8 @@ from edgora.ports.runner import Job, Runner
 from edgora.wire.encoding.codec import encode
 from edgora.wire.market.channels import CallResult, Transcript
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.classes import is_generating
-from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.packs import START_FUEL
+from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = ["PackRun"]
@@ -32,8 +31,9 @@ class PackRun:
         *,
         is_resident: bool,
     ) -> None:
-        resident = Resident(on_piece) if is_resident or is_generating(job.runtime) else None
-        if is_environment(job.runtime):  # its fuel is its time
+        self._kind = kind_of(job.runtime)
+        resident = Resident(on_piece) if is_resident or self._kind.stays_resident else None
+        if self._kind.is_paid_by_time:
             job = replace(job, limits=replace(job.limits, cpu_ms=None), speed=None)
         self._runner, self._job, self._transcript, self._resident = runner, job, transcript, resident
         self._trace, self._cpu_ms = sha256(), 0
@@ -72,7 +72,7 @@ class PackRun:
         """Return the task's result. `stopped` is the run of a last call that gets no answer."""
         transcript = self._transcript
         last = stopped or RunResult(ResultCode.OK)
-        has_ended = stopped is not None or transcript.has_exited or is_generating(self._job.runtime)
+        has_ended = stopped is not None or transcript.has_exited or self._kind.stays_resident
         if self._resident is not None and not has_ended:
             if self._resident.go_on is not None:
                 ending = replace(self._job, plaintext=b"", speed=None, stop=Stop(), resident=self._resident)
@@ -87,7 +87,7 @@ class PackRun:
             output=encode(
                 transcript.output(begun, min(received, len(transcript.answers)), last.output if self._resident else b"")
             ),
-            fuel_used=self._job.limits.fuel if is_environment(self._job.runtime) else Fuel(before + last.fuel_used),
+            fuel_used=self._job.limits.fuel if self._kind.is_paid_by_time else Fuel(before + last.fuel_used),
             trace=self._trace.digest(),
             cpu_ms=Millis(self._cpu_ms),
             tariff_fuel=None if last.tariff_fuel is None else Fuel(before + last.tariff_fuel),
