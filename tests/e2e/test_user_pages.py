@@ -35,7 +35,6 @@ RUNNERS = {
     "c": ("shout.c", None),  # the next block compiles it
 }
 PRINTED = {
-    "index.md": ["[0.5 0.5]\n5965321\n478\n"],
     "first_task.md": ["478\n", "SETTLED"],
     "functions.md": ["111\n{274177: 1, 67280421310721: 1}\n{'C': 10}\n3\n"],
     "maps.md": ["278\n", "126410606437752\n2432902008176640000\n285\n"],
@@ -68,12 +67,16 @@ def test_every_block_runs(addresses, tmp_path, page):
         "EDGORA_HOME": str(tmp_path / "home"),
         "EDGORA_NODE": addresses["http://127.0.0.1:8100"],
     }
-    printed = ""
+    printed, answer = "", None
     for elsewhere, language, text in BLOCK.findall(
         (ROOT / ("README.md" if page == "index.md" else f"docs/{page}")).read_text()
     ):
         if elsewhere:
             assert (ROOT / elsewhere).exists()
+            answer = None
+            continue
+        if language == "text":  # what the block before it prints
+            assert answer is None or answer.strip() == text.strip()
             continue
         name, command = RUNNERS[language]
         (tmp_path / name).write_text(re.sub("|".join(addresses), lambda url: addresses[url[0]], text))
@@ -84,6 +87,6 @@ def test_every_block_runs(addresses, tmp_path, page):
                 [*command.split(), name], cwd=tmp_path, env=env, capture_output=True, text=True, check=False
             )
             assert done.returncode == 0, text + done.stdout + done.stderr
-            printed += done.stdout
+            printed, answer = printed + done.stdout, done.stdout
     for expected in PRINTED.get(page, ()):
         assert expected in printed
