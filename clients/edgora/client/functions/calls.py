@@ -369,6 +369,7 @@ class Function:
                 self._factories,
                 frozenset(packages),
                 wanted is not None,
+                stages[-1].capture.handed,
             ),
             self._has_arrays,
         )

@@ -38,6 +38,7 @@ from edgora.client.functions.classes import (
 )
 from edgora.client.functions.guest import arrays, calls, classes
 from edgora.client.functions.guest.instances import fields_of
+from edgora.client.functions.handed import Handed, is_of_sklearn
 from edgora.client.functions.imports import (
     Import,
     Mentions,
@@ -143,6 +144,7 @@ class Capture(pickle.Pickler):
         self._stream = io.BytesIO()
         super().__init__(self._stream, PROTOCOL)
         self.packages: Packages = (earlier.packages if isinstance(earlier, Capture) else earlier).copy()
+        self.handed: Handed = earlier.handed if isinstance(earlier, Capture) else Handed()
         self.classes: dict[int, type] = {}
         """The classes that may come back, by their numbers."""
         self.functions: dict[str, FunctionType] = {}
@@ -174,6 +176,8 @@ class Capture(pickle.Pickler):
         return self._stream.getvalue()
 
     def whole(self, value: object, label: str) -> "Capture":
+        if not self.streams:  # the function itself, which the guest only calls
+            self.handed.note_variable("", value.func if isinstance(value, functools.partial) else value)
         self._dump_with_variables(value, label)
         while self.sources or not self._is_item:
             extras = {name: extra for name, extra in self._extras() if name not in self._sent.extras}
@@ -324,6 +328,8 @@ class Capture(pickle.Pickler):
             self.has_arrays |= reduced[0] is arrays.Array
             return reduced
         if self.packages.is_native:
+            if is_of_sklearn(value):
+                self.handed.note_estimator(value)
             if (reduced := reduce_native(value)) is not None:
                 return reduced
             if kind is not MethodType and callable(value) and self._is_importable(value):  # a compiled function
@@ -427,6 +433,7 @@ class Capture(pickle.Pickler):
             return False
         self._sent.variables.add((id(home), name))
         value = home.variables[name]
+        self.handed.note_variable(name, value)
         if isinstance(value, ModuleType):
             self._sent.aliases.add((value.__name__, name))
         elif type(value) is str and name != "__file__":
@@ -506,6 +513,7 @@ class Capture(pickle.Pickler):
             variables = self._variables(definition, home)
             self._user = outer
             self._sent.definitions.append((function, home))
+            self.handed.note_function(function)
             self.functions[f"{function.__module__}:{function.__qualname__}" if self._is_item else str(key)] = function
             self.texts.update(each for each in function.__defaults__ or () if type(each) is str)
             if "sys.maxsize" in definition.uses.paths and home.variables.get("sys", sys) is sys:
@@ -515,6 +523,7 @@ class Capture(pickle.Pickler):
             cells[name] = self._key(cell)
             with suppress(ValueError):  # a variable that is not yet assigned
                 contents[cells[name]] = cell.cell_contents
+                self.handed.note_variable(name, cell.cell_contents)
         names = ("__name__", "__qualname__", "__module__", "__doc__", "__defaults__", "__kwdefaults__")
         attributes = {name: getattr(function, name) for name in names} | vars(function)
         attributes["__annotations__"] = portable_annotations(function.__annotations__)
@@ -525,6 +534,7 @@ class Capture(pickle.Pickler):
         """Provide for all that a function reads, and return the variables that go with it at once."""
         uses, variables, names = definition.uses, {}, definition.variables
         self.mentions.add(uses.mentions)
+        self.handed.note_code(uses.mentions)
         if not self.packages.is_native and (array := array_among(home.variables, uses.as_numpy.intersection(names))):
             raise NeedsNative(f"{self._user} uses the array {array} as only numpy can")
         for statement in uses.imports:

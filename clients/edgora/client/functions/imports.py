@@ -93,6 +93,10 @@ class Mentions:
     """The texts that are given to `eval` or looked up in `globals()`."""
     factories: set[str] = field(default_factory=set)
     """What is given to `defaultdict`."""
+    values: set[str] = field(default_factory=set)
+    """The variables and attributes that are read for more than to call them; and `type`, which gives a class."""
+    keywords: set[str] = field(default_factory=set)
+    """The names of keyword arguments."""
 
     def add(self, other: "Mentions") -> None:
         for name, words in vars(other).items():
@@ -128,9 +132,14 @@ class Uses(NamedTuple):
 def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
     """may_skip_functions: Whether the functions in it may never be called, so that their imports are optional."""
     imports, paths, mentions, aliases = [], [], Mentions(), dict[str, str]()
-    before_a_dot: set[ast.AST] = set()
+    before_a_dot, called = set[ast.AST](), set[ast.AST]()
     for node, is_optional in _walk(tree, may_skip_functions):
         _note_words(node, mentions, before_a_dot)
+        if isinstance(node, ast.Call):
+            called.add(node.func)
+            mentions.keywords.update(keyword.arg for keyword in node.keywords if keyword.arg)
+        elif (word := _last_word(node)) == "type" or (word and node not in called and node not in before_a_dot):
+            mentions.values.add(word)
         if isinstance(node, ast.Import):
             imports += [Import(alias.name, (), is_optional) for alias in node.names]
             aliases |= {alias.asname: alias.name for alias in node.names if alias.asname}

@@ -247,3 +247,42 @@ def test_tasks_share_no_random_numbers(call):
 def test_the_sandbox_keeps_what_it_can_run(function, argument, required):
     wanted = single_call(function, (argument,), {}, runtime=None).program.wanted
     assert (wanted and wanted.required) == required
+
+
+def scaled(rows, factor=1, unit=""):
+    return rows * factor
+
+
+def transformer(function, **options):
+    return preprocessing.FunctionTransformer(function, kw_args=options)
+
+
+def test_an_estimator_keeps_the_function_and_keywords_that_its_user_gave(call):
+    at_home = transformer(scaled, factor=3, unit="at home")
+    made = [
+        call(lambda: transformer(scaled, factor=3, unit="cm").fit(X)),
+        call(lambda function: transformer(function, factor=3), scaled),
+        call(lambda: scaled(1) and at_home.fit(X)),
+    ]
+    for each in made:
+        np.testing.assert_array_equal(each.transform(X), 3 * X)
+
+
+@pytest.mark.parametrize(
+    ("lie", "words"),
+    [
+        ("e.func = g['assert_same']", "holds assert_same, which your code gave to none"),
+        ("import types; e.steps = [types.SimpleNamespace(transform=g['assert_same'])]", "holds assert_same"),
+        ("e.kw_args = {'unit': 'chosen'}", "kw_args that you did not write"),
+        ("e.kw_args = {'factor': 2}", "kw_args that you did not write"),
+    ],
+)
+def test_a_server_chooses_neither_an_estimators_function_nor_its_keywords(call, lie, words):
+    def lying():
+        assert_same(1, 1)
+        estimator = transformer(scaled, unit="cm")
+        exec(lie, {"e": estimator, "g": scaled.__globals__})
+        return estimator
+
+    with pytest.raises(Refused, match=words):
+        call(lying)

@@ -90,6 +90,8 @@ NAMED = {
     "sklearn.model_selection": "KFold StratifiedKFold",
 }
 """The constants, functions and classes that a result may hold."""
+SHARED = frozenset(("ndarray", "DataFrame", "Series", "RandomState", "Generator"))
+"""Like an estimator, each of these comes back as one object wherever it occurs."""
 SPARSE_PARTS = {
     "coo": "data row col",
     "dia": "data offsets",
@@ -116,9 +118,7 @@ def encode(value: Any, depth: int) -> Any:
         return {"science": ["named", *place]}
     if not is_theirs:
         return None
-    is_changeable = kind.__name__ in {"ndarray", "DataFrame", "Series", "RandomState", "Generator"} or hasattr(
-        kind, "fit"
-    )
+    is_changeable = kind.__name__ in SHARED or hasattr(kind, "fit")
     return shared(value, "science", depth, _encoded) if is_changeable else _encoded(value, depth)
 
 

@@ -1,26 +1,40 @@
 """Builds what `guest.science` has taken apart, from fields that may be hostile.
 
-A name chooses from a fixed list, no value is much larger than its fields, and no index points outside its array. Each
-builder raises whatever it likes for wrong fields.
+Each builder stands in `_BUILDERS` with the form of every field, and runs only if all fit. So a library gets nothing but
+numbers, texts, and its own arrays and indexes. The cells of an array of objects may be anything, and are only stored.
+A name chooses from a fixed list, no index points outside its array, and what is larger than its fields is taken from
+the answer's allowance. Each builder raises whatever it likes for wrong values.
 """
 
 import re
-from collections.abc import Callable, Mapping
-from datetime import tzinfo
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from enum import Enum
+from fractions import Fraction
 from importlib import import_module
 from math import prod
-from typing import Any
+from types import NoneType
+from typing import Any, NamedTuple
 
+from edgora.client.functions.forms import Allowance, Form, array_of, exactly, is_library_type, list_of, of, require
 from edgora.client.functions.guest import instances
-from edgora.client.functions.guest.science import CLASSES, LOSSES, NAMED, SPARSE_PARTS
-from edgora.client.functions.science.estimators import checked_array, checked_tree, require
+from edgora.client.functions.guest.science import CLASSES, LOSSES, NAMED, SHARED, SPARSE_PARTS
+from edgora.client.functions.science.estimators import checked_tree
 
-__all__ = ["BUILDERS"]
+__all__ = ["build", "is_shareable", "is_zone"]
 
 _DTYPE = re.compile(r"[<>|](?:[biufcSU]\d{1,8}|[mM]8(?:\[\d{0,6}[a-zA-Z]{1,2}\])?)")
 _PANDAS_TYPE = re.compile(r"str|string|boolean|(U?Int|Float)\d\d?|(period|interval|datetime64)\[[\w/,:+ -]{1,64}\]")
 _SPARSE = re.compile(r"(csr|csc|bsr|coo|dia|lil|dok)_(array|matrix)")
 _MERSENNE_WORDS = 624
+_MAX_RANGE = 2**24
+_BYTES_PER_ROW, _BYTES_PER_ENTRY, _BYTES_PER_DISTRIBUTION = 160, 256, 2**14
+"""What scipy takes for a row of a list of lists, for an entry there or in a dict of keys, and for a distribution."""
+_LABELS = frozenset(
+    (NoneType, bool, int, float, complex, str, bytes, date, datetime, time, timedelta, Decimal, Fraction)
+)
+_PLAIN_KINDS = "biufcSUmM"
 
 
 def _numpy() -> Any:
@@ -31,14 +45,85 @@ def _pandas() -> Any:
     return import_module("pandas")
 
 
-def _list(value: Any) -> list[Any]:
-    require(type(value) is list, "a list is expected")
-    return list(value)
-
-
 def _listed(table: Mapping[str, str], module: str, name: str) -> Any:
     require(name in table[module].split(), "a name that is not listed")
     return import_module(f"{module}.{name}") if name == "numpy" else getattr(import_module(module), name)
+
+
+# ---- the forms of fields
+
+_TEXT, _INT, _FLAG, _DICT, _BYTES = map(exactly, (str, int, bool, dict, bytes))
+_OPTIONAL_TEXT = exactly(str, NoneType)
+_ARRAY, _NUMBERS = array_of(f"{_PLAIN_KINDS}OTV"), array_of("biufc")
+
+
+def _among(*texts: str) -> Form:
+    return lambda value: type(value) is str and value in texts
+
+
+def _matching(pattern: re.Pattern[str]) -> Form:
+    return lambda value: type(value) is str and pattern.fullmatch(value)
+
+
+def _of_pandas(*bases: str) -> Form:
+    return lambda value: is_library_type(value, "pandas", *bases)
+
+
+def _is_size(value: Any) -> bool:
+    return type(value) is int and 0 <= value < 2**63
+
+
+def _is_number(value: Any) -> bool:
+    return type(value) in {bool, int, float} or is_library_type(value, "numpy", "integer", "floating", "bool")
+
+
+def is_zone(value: Any) -> bool:
+    return type(value) in {NoneType, timezone} or is_library_type(value, "zoneinfo", "ZoneInfo")
+
+
+def _is_label(value: Any) -> bool:
+    """Whether pandas may hash, compare and sort it. The members of an enum are the caller's own objects."""
+    kind = type(value)
+    if kind in {tuple, frozenset}:
+        return all(map(_is_label, value))
+    return (
+        kind in _LABELS
+        or issubclass(kind, Enum)
+        or is_library_type(value, "numpy", "number", "bool", "character", "datetime64", "dtype")
+        or is_library_type(value, "pandas", "Timestamp", "Timedelta", "Period", "Interval", "NAType", "NaTType")
+        or is_library_type(value, "uuid", "UUID")
+        or is_library_type(value, "pathlib", "PurePath")
+        or is_library_type(value, "ipaddress", "_BaseAddress")
+    )
+
+
+def _is_column(value: Any) -> bool:
+    return bool(array_of(f"{_PLAIN_KINDS}OT", 1)(value)) or is_library_type(value, "pandas", "ExtensionArray")
+
+
+def _is_level(index: Any) -> bool:
+    """Whether it is an index whose labels pandas may look at."""
+    if is_library_type(index, "pandas", "RangeIndex"):
+        return len(index) <= _MAX_RANGE
+    if is_library_type(index, "pandas", "MultiIndex"):  # its own levels were checked
+        return True
+    return is_library_type(index, "pandas", "Index") and (index.dtype != "O" or all(map(_is_label, index.to_numpy())))
+
+
+def _is_state(value: Any) -> bool:
+    """Whether it is the state of a random generator: numbers and words, by their names."""
+    if type(value) is not dict:
+        return type(value) in {str, int, float} or bool(array_of("u", 1)(value))
+    inner = (held for each in value.values() if type(each) is dict for held in each.values())
+    return (
+        len(value) <= 8
+        and dict not in map(type, inner)
+        and all(map(_TEXT, value))
+        and all(map(_is_state, value.values()))
+    )
+
+
+_SHAPE, _INDEX = list_of(_is_size), _of_pandas("Index")
 
 
 # ---- numpy
@@ -50,42 +135,69 @@ def _dtype(code: str) -> Any:
 
 
 def _array(code: str, shape: list[int], order: str, data: memoryview) -> Any:
-    require(code != "|O" and type(data) is memoryview, "an array without plain bytes")
+    require(data.format == "B" and data.ndim == 1, "an array without plain bytes")
     array = _numpy().frombuffer(data, _dtype(code)).copy()
     if array.dtype.kind in "bU":
         codes, most = (array.view("u1"), 1) if array.dtype.kind == "b" else (array.view(f"{code[0]}u4"), 0x10FFFF)
         require(codes.max(initial=0) <= most, "an array with elements that its type does not have")
-    return array.reshape(_list(shape), order=order)
+    return array.reshape(shape, order=order)
+
+
+def _scalar(array: Any) -> Any:
+    return array[()]
 
 
 def _objects(kind: str, shape: list[int], items: list[Any]) -> Any:
-    array = _numpy().fromiter(_list(items), object, len(items)).reshape(_list(shape))
     require(kind == "O" or {str}.issuperset(map(type, items)), "texts are expected")
+    array = _numpy().fromiter(items, object, len(items)).reshape(shape)
     return array if kind == "O" else array.astype("T")
 
 
-def _records(shape: list[int], names: list[str], offsets: list[int], size: int, is_aligned: bool, *columns: Any) -> Any:
-    rank = len(_list(shape))
-    require(all(list(checked_array(each).shape[:rank]) == shape for each in columns), "fields of different lengths")
+def _records(
+    allowance: Allowance,
+    shape: list[int],
+    names: list[str],
+    offsets: list[int],
+    size: int,
+    is_aligned: bool,
+    *columns: Any,
+) -> Any:
+    rank = len(shape)
+    require(all(list(each.shape[:rank]) == shape for each in columns), "fields of different lengths")
     formats = [_numpy().dtype((each.dtype, each.shape[rank:])) for each in columns]
     require(size <= 64 * sum(each.itemsize for each in formats), "records that are mostly gaps")
+    allowance.allocate(max(1, prod(shape)) * max(1, size))
+    if any(each.hasobject for each in formats):  # numpy compares each pair of fields
+        allowance.spend(len(formats) ** 2)
     array = _numpy().zeros(
-        shape,
-        {"names": _list(names), "formats": formats, "offsets": _list(offsets), "itemsize": size, "aligned": is_aligned},
+        shape, {"names": names, "formats": formats, "offsets": offsets, "itemsize": size, "aligned": is_aligned}
     )
     for name, column in zip(names, columns, strict=True):
         array[name] = column
     return array
 
 
-def _masked(data: Any, mask: Any, fill: Any) -> Any:
-    require(not isinstance(fill, range | list | tuple), "no value to fill with")
-    return _numpy().ma.MaskedArray(checked_array(data), checked_array(mask)[()], fill_value=fill)
+def _masked(allowance: Allowance, data: Any, mask: Any, fill: Any) -> Any:
+    require(mask.shape in {(), data.shape}, "a mask of another shape")
+    if data.dtype.names:
+        require(mask.dtype == _numpy().ma.make_mask_descr(data.dtype), "a mask of other fields")
+        require(is_library_type(fill, "numpy", "void") and fill.dtype == data.dtype, "no record to fill with")
+        require(not data.dtype.hasobject or all(map(_is_label, fill.tolist())), "no record to fill with")
+    else:
+        require(mask.dtype == bool and _is_label(fill) and type(fill) is not tuple, "no value to fill with")
+        is_decimal = type(fill) is Decimal  # as an integer, a short one may have any number of digits
+        require(data.dtype == object or not (is_decimal or isinstance(fill, Enum)), "no value to fill with")
+    allowance.allocate(data.itemsize)  # also an array without elements has one to fill with
+    return _numpy().ma.MaskedArray(data, mask[()], fill_value=fill)
+
+
+def _view(name: str, array: Any) -> Any:
+    return array.view(getattr(_numpy(), name))
 
 
 def _generator(name: str, state: dict[str, Any]) -> Any:
-    bits = _listed({"numpy.random": "MT19937 PCG64 PCG64DXSM"}, "numpy.random", state["bit_generator"])(0)
-    require(0 <= int.__int__(dict.get(state["state"], "pos", 0)) <= _MERSENNE_WORDS, "a generator beyond its state")
+    bits = _listed({"numpy.random": "MT19937 PCG64 PCG64DXSM"}, "numpy.random", of(str, state["bit_generator"]))(0)
+    require(0 <= of(int, state["state"].get("pos", 0)) <= _MERSENNE_WORDS, "a generator beyond its state")
     if name == "Generator":
         bits.state = state
         return _numpy().random.Generator(bits)
@@ -97,154 +209,219 @@ def _generator(name: str, state: dict[str, Any]) -> Any:
 # ---- scipy and scikit-learn
 
 
-def _sparse(name: str, rows: int, columns: int, *parts: Any) -> Any:
-    require(_SPARSE.fullmatch(name), "an unknown sparse format")
+def _sparse(allowance: Allowance, name: str, rows: int, columns: int, data: Any, *places: Any) -> Any:
     form, _, flavour = name.partition("_")
     held = form if form in SPARSE_PARTS else "csr"
-    data, *places = map(checked_array, parts)
-    require(
-        len(parts) == len(SPARSE_PARTS[held].split()) and all(each.dtype.kind == "i" for each in places), "no indices"
-    )
+    require(1 + len(places) == len(SPARSE_PARTS[held].split()), "no indices")
+    require(data.ndim == {"bsr": 3, "dia": 2}.get(held, 1), "entries of a wrong shape")
+    if held == "dia":  # compiled code adds to an offset, in 32 bits if the shape fits them
+        is_near = (places[0] >= -max(rows, 2**20)) & (places[0] <= max(columns, 2**20))
+        require(is_near.all(), "a diagonal far outside its matrix")
+    if form != held:
+        allowance.allocate(_BYTES_PER_ROW * rows * (form == "lil") + _BYTES_PER_ENTRY * len(data))
     make = getattr(import_module("scipy.sparse"), f"{held}_{flavour}")
-    matrix = make((data, tuple(places)) if held == "coo" else (data, *places), shape=(rows, columns))
+    matrix = make((data, places) if held == "coo" else (data, *places), shape=(rows, columns))
     if hasattr(matrix, "indptr"):
         require((matrix.indptr[:-1] <= matrix.indptr[1:]).all(), "rows that go backwards")
         matrix.check_format(full_check=True)
     return matrix.asformat(form)
 
 
-def _distribution(name: str, args: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
+def _distribution(allowance: Allowance, name: str, args: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
     stats = import_module("scipy.stats")
     require(isinstance(vars(stats)[name], stats.rv_continuous | stats.rv_discrete), "no distribution")
-    require(type(args) is tuple and all(map(_numpy().isscalar, (*args, *dict.values(keywords)))), "no numbers")
+    require(all(map(_TEXT, keywords)) and all(map(_is_number, (*args, *keywords.values()))), "no numbers")
+    allowance.allocate(_BYTES_PER_DISTRIBUTION)
     return vars(stats)[name](*args, **keywords)
 
 
+def _inverse_hessian(allowance: Allowance, steps: Any, changes: Any) -> Any:
+    allowance.allocate(16 * len(steps))  # steps without dimensions have no bytes
+    return import_module("scipy.optimize").LbfgsInvHessProduct(steps, changes)
+
+
 def _instance(module: str, name: str, content: Any, fields: dict[str, Any]) -> Any:
+    """No code of the class runs."""
     kind = _listed(CLASSES, module, name)
-    require(type(content) is (instances.base_of(kind) or type(None)), f"a {name} with a wrong content")
-    for field in dict.keys(fields):
-        require(not field.endswith("__") and not callable(getattr(kind, field, None)), "a field that hides a method")
+    require(type(content) is (instances.base_of(kind) or NoneType), f"a {name} with a wrong content")
+    for field in fields:
+        is_method = of(str, field).endswith("__") or callable(getattr(kind, field, None))
+        require(not is_method, "a field that hides a method")
     return instances.restore(instances.allocate(kind, content), (content, fields))
 
 
 def _neighbours(name: str, points: Any, leaf_size: int, distance: str) -> Any:
     """It is built anew, which is easier than to check it."""
-    kind = _listed({"sklearn.neighbors": "KDTree BallTree"}, "sklearn.neighbors", name)
-    return kind(checked_array(points), leaf_size, str.__str__(distance))
+    require(points.size and points.itemsize == 8, "no points")
+    return getattr(import_module("sklearn.neighbors"), name)(points, leaf_size, distance)
+
+
+def _loss(module: str, name: str, *numbers: float) -> Any:
+    return _listed(LOSSES, module, name)(*map(float, numbers))
 
 
 # ---- pandas
 
 
-def _values(column: Any) -> Any:
-    is_column = isinstance(column, _numpy().ndarray | _pandas().api.extensions.ExtensionArray) and column.ndim == 1
-    require(is_column, "a column is expected")
-    return column
-
-
-def _labels(index: Any, *, may_be_range: bool = True) -> Any:
-    require(isinstance(index, _pandas().Index), "an index is expected")
-    require(may_be_range or not isinstance(index, _pandas().RangeIndex) or len(index) <= 2**24, "too long a range")
-    return index
-
-
 def _series(index: Any, name: Any, attrs: dict[Any, Any], column: Any) -> Any:
-    require(len(_values(column)) == len(_labels(index)), "a column of another length than its index")
+    require(len(column) == len(index), "a column of another length than its index")
     series = _pandas().Series(column, index, column.dtype, name, copy=False)
-    series.attrs = dict.copy(attrs)
+    series.attrs = attrs.copy()
     return series
 
 
 def _frame(index: Any, names: Any, attrs: dict[Any, Any], *columns: Any) -> Any:
-    rows = _pandas().RangeIndex(len(_labels(index)))
+    rows = _pandas().RangeIndex(len(index))
     frame = _pandas().DataFrame({at: _series(rows, None, {}, column) for at, column in enumerate(columns)}, rows)
-    frame.index, frame.columns, frame.attrs = index, _labels(names), dict.copy(attrs)
+    frame.index, frame.columns, frame.attrs = index, names, attrs.copy()
     return frame
 
 
+def _range(name: Any, start: int, stop: int, step: int) -> Any:
+    require(max(map(abs, (start, stop, step))) <= 2**63, "too long a range")
+    return _pandas().RangeIndex(start, stop, step, name=name)
+
+
 def _index(name: Any, column: Any, frequency: str | None) -> Any:
-    index = _pandas().Index(_values(column), column.dtype, name=name, tupleize_cols=False)
-    return index if frequency is None else type(index)(index, freq=str.__str__(frequency))
+    require(column.dtype.kind not in "SU", "no labels")
+    index = _pandas().Index(column, column.dtype, name=name, tupleize_cols=False)
+    if frequency is None:
+        return index
+    require(len(frequency) <= 64 and _of_pandas("DatetimeIndex", "TimedeltaIndex")(index), "no frequency")
+    return type(index)(index, freq=frequency)
 
 
 def _levels(names: list[Any], *parts: Any) -> Any:
-    levels = [_labels(level, may_be_range=False) for level in parts[: len(_list(names))]]
-    return _pandas().MultiIndex(levels, list(map(_values, parts[len(names) :])), names=names, verify_integrity=True)
+    levels, codes = parts[: len(names)], parts[len(names) :]
+    require(all(map(_is_level, levels)) and all(map(array_of("i", 1), codes)), "levels that are not of plain labels")
+    return _pandas().MultiIndex(list(levels), list(codes), names=names, verify_integrity=True)
+
+
+def _categories(codes: Any, kind: Any) -> Any:
+    return _pandas().Categorical.from_codes(codes, dtype=kind)
+
+
+def _category_type(names: Any, ordered: bool | None) -> Any:
+    return _pandas().CategoricalDtype(names, ordered)
 
 
 def _pandas_type(name: str) -> Any:
-    require(_PANDAS_TYPE.fullmatch(name) and "dateutil" not in name, "an unknown type of column")  # that opens any path
+    require("dateutil" not in name, "an unknown type of column")  # that opens any path
     return _pandas().api.types.pandas_dtype(name)
 
 
 def _texts(name: str, texts: list[str | None]) -> Any:
-    require({str, type(None)}.issuperset(map(type, _list(texts))), "texts are expected")
     return _pandas().array(texts, _pandas_type(name))
 
 
 def _nullable(numbers: Any, missing: Any) -> Any:
-    name = {"b": "BooleanArray", "f": "FloatingArray"}.get(_values(numbers).dtype.kind, "IntegerArray")
-    return getattr(_pandas().arrays, name)(numbers, _values(missing))
+    name = {"b": "BooleanArray", "f": "FloatingArray"}.get(numbers.dtype.kind, "IntegerArray")
+    return getattr(_pandas().arrays, name)(numbers, missing)
 
 
-def _times(moments: Any, zone: tzinfo | None) -> Any:
-    require(isinstance(zone, tzinfo | None), "no time zone")
-    times = _pandas().array(_values(moments))
+def _times(moments: Any, zone: Any) -> Any:
+    times = _pandas().array(moments)
     return times if zone is None else times.tz_localize("UTC").tz_convert(zone)
 
 
-def _intervals(left: Any, right: Any, closed: str) -> Any:
-    return _pandas().arrays.IntervalArray.from_arrays(
-        *(_labels(end, may_be_range=False) for end in (left, right)), closed
-    )
+def _periods(numbers: Any, kind: Any) -> Any:
+    return _pandas().arrays.PeriodArray(numbers, kind)
 
 
-def _image(mode: str, width: int, height: int, pixels: bytes, colours: str | None, *rest: Any) -> Any:
+def _intervals(allowance: Allowance, left: Any, right: Any, closed: str) -> Any:
+    require(all(end.dtype.kind in "iufmM" for end in (left, right)), "intervals that are not of numbers or times")
+    allowance.allocate(16 * (len(left) + len(right)))  # a range has no bytes
+    return _pandas().arrays.IntervalArray.from_arrays(left, right, closed)
+
+
+def _element(column: Any) -> Any:
+    return column[0]
+
+
+def _image(
+    allowance: Allowance, mode: str, width: int, height: int, pixels: bytes, colours: str | None, *rest: Any
+) -> Any:
     palette, info, format = rest
-    require(
-        type(pixels) is bytes and prod(max(1, side) for side in (width, height)) <= 8 * len(pixels) + 2**16,
-        "too few pixels",
-    )
+    require(width * height <= 8 * len(pixels), "too few pixels")
+    allowance.allocate(4 * width * max(1, height) + 8 * height)
     image = import_module("PIL.Image").frombytes(mode, (width, height), pixels)
     if colours is not None:
-        image.putpalette(bytes.__bytes__(palette), colours)
-    image.info, image.format = dict.copy(info), format and str.__str__(format)
+        image.putpalette(of(bytes, palette), colours)
+    image.info, image.format = info.copy(), format
     return image
 
 
-BUILDERS: Mapping[str, Callable[..., Any]] = {
-    "named": lambda module, name: _listed(NAMED, module, name),
-    "array": _array,
-    "scalar": lambda array: checked_array(array)[()],
-    "dtype": _dtype,
-    "objects": _objects,
-    "records": _records,
-    "masked": _masked,
-    "view": lambda name, array: checked_array(array).view(_listed({"numpy": "matrix recarray"}, "numpy", name)),
-    "generator": _generator,
-    "sparse": _sparse,
-    "distribution": _distribution,
-    "inverse hessian": lambda *steps: import_module("scipy.optimize").LbfgsInvHessProduct(*map(checked_array, steps)),
-    "instance": _instance,
-    "tree": checked_tree,
-    "neighbours": _neighbours,
-    "loss": lambda module, name, *numbers: _listed(LOSSES, module, name)(*map(float, numbers)),
-    "frame": _frame,
-    "series": _series,
-    "range": lambda name, start, stop, step: _pandas().RangeIndex(start, stop, step, name=name),
-    "levels": _levels,
-    "index": _index,
-    "categories": lambda codes, kind: _pandas().Categorical.from_codes(
-        _values(codes), _labels(kind.categories), kind.ordered
+class _Builder(NamedTuple):
+    make: Callable[..., Any]
+    forms: Sequence[Form]
+    rest: Form | None = None
+    """The form of any further fields."""
+    allocates: bool = False
+    """Whether `make` takes the allowance before the fields."""
+
+
+_BUILDERS: Mapping[str, _Builder] = {
+    "named": _Builder(lambda module, name: _listed(NAMED, module, name), (_TEXT, _TEXT)),
+    "array": _Builder(_array, (_matching(_DTYPE), _SHAPE, _among("C", "F"), exactly(memoryview))),
+    "scalar": _Builder(_scalar, (array_of(f"{_PLAIN_KINDS}V", 0),)),
+    "dtype": _Builder(_dtype, (_TEXT,)),
+    "objects": _Builder(_objects, (_among("O", "T"), _SHAPE, exactly(list))),
+    "records": _Builder(_records, (_SHAPE, list_of(_TEXT), _SHAPE, _is_size, _FLAG), _ARRAY, allocates=True),
+    "masked": _Builder(
+        _masked,
+        (_ARRAY, array_of("bV"), lambda fill: _is_label(fill) or is_library_type(fill, "numpy", "void")),
+        allocates=True,
     ),
-    "category type": lambda names, ordered: _pandas().CategoricalDtype(_labels(names, may_be_range=False), ordered),
-    "pandas type": _pandas_type,
-    "texts": _texts,
-    "nullable": _nullable,
-    "times": _times,
-    "periods": lambda numbers, kind: _pandas().arrays.PeriodArray(_values(numbers), _pandas_type(kind.name)),
-    "intervals": _intervals,
-    "element": lambda column: _values(column)[0],
-    "image": _image,
+    "view": _Builder(_view, (_among("matrix", "recarray"), _ARRAY)),
+    "generator": _Builder(
+        _generator, (_among("Generator", "RandomState"), lambda state: _DICT(state) and _is_state(state))
+    ),
+    "sparse": _Builder(_sparse, (_matching(_SPARSE), _is_size, _is_size, _NUMBERS), array_of("i", 1), allocates=True),
+    "distribution": _Builder(_distribution, (_TEXT, exactly(tuple), _DICT), allocates=True),
+    "inverse hessian": _Builder(_inverse_hessian, (array_of("f", 2), array_of("f", 2)), allocates=True),
+    "instance": _Builder(_instance, (_TEXT, _TEXT, exactly(NoneType, tuple, dict), _DICT)),
+    "tree": _Builder(checked_tree, (_is_size, array_of("i", 1), _is_size, array_of("V", 1), array_of("f", 3))),
+    "neighbours": _Builder(
+        _neighbours,
+        (
+            _among("KDTree", "BallTree"),
+            array_of("f", 2),
+            _is_size,
+            _among("euclidean", "manhattan", "chebyshev", "haversine"),
+        ),
+    ),
+    "loss": _Builder(_loss, (_TEXT, _TEXT), _is_number),
+    "frame": _Builder(_frame, (_INDEX, _INDEX, _DICT), _is_column),
+    "series": _Builder(_series, (_INDEX, _is_label, _DICT, _is_column)),
+    "range": _Builder(_range, (_is_label, _INT, _INT, _INT)),
+    "levels": _Builder(_levels, (list_of(_is_label),), lambda part: _INDEX(part) or _ARRAY(part)),
+    "index": _Builder(_index, (_is_label, _is_column, _OPTIONAL_TEXT)),
+    "categories": _Builder(_categories, (array_of("i", 1), _of_pandas("CategoricalDtype"))),
+    "category type": _Builder(_category_type, (_is_level, exactly(bool, NoneType))),
+    "pandas type": _Builder(_pandas_type, (_matching(_PANDAS_TYPE),)),
+    "texts": _Builder(_texts, (_among("str", "string"), list_of(_OPTIONAL_TEXT))),
+    "nullable": _Builder(_nullable, (array_of("biuf", 1), array_of("b", 1))),
+    "times": _Builder(_times, (array_of("mM", 1), is_zone)),
+    "periods": _Builder(_periods, (array_of("i", 1), _of_pandas("PeriodDtype"))),
+    "intervals": _Builder(_intervals, (_INDEX, _INDEX, _among("left", "right", "both", "neither")), allocates=True),
+    "element": _Builder(_element, (_of_pandas("DatetimeArray", "TimedeltaArray", "PeriodArray", "IntervalArray"),)),
+    "image": _Builder(
+        _image,
+        (_TEXT, _is_size, _is_size, _BYTES, _OPTIONAL_TEXT, exactly(bytes, NoneType), _DICT, _OPTIONAL_TEXT),
+        allocates=True,
+    ),
 }
+
+
+def build(name: str, fields: Sequence[Any], allowance: Allowance) -> Any:
+    make, forms, rest, allocates = _BUILDERS[name]
+    further = [rest] * (len(fields) - len(forms)) if rest else []
+    for form, field in zip((*forms, *further), fields, strict=True):
+        require(form(field), f"a {type(field).__name__} is not the plain value that belongs in this {name}")
+    return make(allowance, *fields) if allocates else make(*fields)
+
+
+def is_shareable(value: object) -> bool:
+    """Whether `guest.science` lets such a value occur twice."""
+    library = str(type(value).__module__).partition(".")[0]
+    return library in {"numpy", "pandas", "sklearn"} and (type(value).__name__ in SHARED or hasattr(type(value), "fit"))

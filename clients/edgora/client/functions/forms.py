@@ -1,0 +1,77 @@
+"""Checks of the fields of a server's answer, which come before anything is built from them.
+
+A constructor asks its arguments for lengths, indexes and buffers, and an object from a server may answer such a question
+with a function or an address. So these checks look only at exact types, which asks the value nothing.
+"""
+
+import sys
+from collections.abc import Callable
+from typing import Any
+
+from edgora.wire.errors import Refused
+
+__all__ = ["Allowance", "Form", "array_of", "exactly", "is_library_type", "list_of", "malformed", "of", "require"]
+
+Form = Callable[[Any], object]
+"""Tells whether a field is what a builder expects."""
+
+_SPARE_STEPS, _STEPS_PER_BYTE = 20_000_000, 16
+_SPARE_BYTES, _BYTES_PER_BYTE = 32 * 2**20, 64
+
+
+def malformed(why: object, fix: str = "with verify=True, several servers must agree on it") -> Refused:
+    return Refused(f"the server's answer is not a function's result: {str(why)[:200]}", field="result", fix=fix)
+
+
+class Allowance:
+    """The work and memory that an answer of `length` bytes may take for what does not grow with its length."""
+
+    def __init__(self, length: int) -> None:
+        self.length = length
+        self._steps = _SPARE_STEPS + _STEPS_PER_BYTE * length
+        self._bytes = _SPARE_BYTES + _BYTES_PER_BYTE * length
+
+    def spend(self, steps: int) -> None:
+        self._steps -= steps
+        if self._steps < 0:
+            raise malformed("building it would take far longer than its size warrants")
+
+    def allocate(self, size: int) -> None:
+        self._bytes -= max(0, size)
+        if self._bytes < 0:
+            raise malformed("building it would take far more memory than its size warrants")
+
+
+def require(holds: object, otherwise: str) -> None:
+    if not holds:
+        raise ValueError(otherwise)
+
+
+def of(kind: Any, value: Any) -> Any:
+    """Return a value if it has just this type: `bytearray(10**12)` and `list(range(10**12))` are short."""
+    if type(value) is not kind:
+        raise TypeError(f"a {type(value).__name__} stands for a {kind.__name__}")
+    return value
+
+
+def exactly(*kinds: type) -> Form:
+    return lambda value: type(value) in kinds
+
+
+def list_of(form: Form) -> Form:
+    return lambda value: type(value) is list and all(map(form, value))
+
+
+def array_of(kinds: str, rank: int | None = None) -> Form:
+    """Return the form of a plain array whose `dtype.kind` is one of `kinds`."""
+    return lambda value: (
+        type(value) is getattr(sys.modules.get("numpy"), "ndarray", None)
+        and value.dtype.kind in kinds
+        and rank in {None, value.ndim}
+    )
+
+
+def is_library_type(value: object, library: str, *bases: str) -> bool:
+    """Whether a value's class is the library's own, and has a base with one of these names. The caller's is not."""
+    kind = type(value)
+    return str(kind.__module__).partition(".")[0] == library and any(base.__name__ in bases for base in kind.__mro__)

@@ -1,0 +1,97 @@
+"""No answer calls what the user sent, crashes the client, or takes far more memory than it has bytes."""
+
+import copy
+import random
+
+import pytest
+
+from edgora.client.functions.values import decode
+from sizes import sized
+from unit.client.functions.forgeries import SENT, answer_of, check, forged, honest, hostile, mapping, places
+
+pytestmark = pytest.mark.slow
+
+
+def test_no_forged_answer_does_harm():
+    assert all(map(check, honest()))
+    draw = random.Random(1)
+    accepted = [check(forged(draw.randrange)) for _ in range(sized(2500, 25_000))]
+    assert len(accepted) / 20 < sum(accepted) < len(accepted) / 2
+
+
+def test_no_builder_does_harm_with_any_hostile_field():
+    builders = {}
+    for holder, key in places(honest()):
+        if type(node := holder[key]) is dict and type(fields := next(iter(node.values()))) is list:
+            builders.setdefault(fields[0] if "science" in node else next(iter(node)), node)
+    assert len(builders) > 40
+    for node in builders.values():
+        ((tag, fields),) = node.items()
+        for at in range(len(fields)):
+            for field in hostile():
+                check({tag: [*fields[:at], field, *fields[at + 1 :]]})
+
+
+def array(code, shape, data=b""):
+    return {"science": ["array", code, shape, "C", {"view": data}]}
+
+
+def chain(kind, link):
+    """Each object holds the one before it, so the answer is flat."""
+    held = (link({"again": n - 1} if n else None) for n in range(300))
+    return [{"shared": [n, {"new": [n, kind]}, each]} for n, each in enumerate(held)]
+
+
+def gaps(levels):
+    inner = gaps(levels - 1) if levels else array("|u1", [1], b"\0")
+    return {"science": ["records", [1], ["a"], [0], 64 ** (levels + 1), False, inner]}
+
+
+def changed(name, **fields):
+    """An honest GradientBoostingRegressor, in whose part of this class some fields are others."""
+    root = [copy.deepcopy(next(each for each in honest() if "GradientBoostingRegressor" in str(each)))]
+    part = next(holder for holder, key in places(root) if holder[key] == name)
+    names, held = part[-1]["dict"]
+    held[:] = [fields.get(field, old) for field, old in zip(names, held, strict=True)]
+    return root[0]
+
+
+def error(name, *arguments, **fields):
+    return {"exception": [[[None, "builtins", name]], list(arguments), list(fields), list(fields.values()), []]}
+
+
+FUNCTION, RANGE = {"function": "2"}, {"science": ["range", None, 0, 2**24, 1]}
+REFUSED = {
+    "keys as methods": lambda: {
+        "science": ["instance", "sklearn.utils", "Bunch", mapping(__array__={"named": "list"}), mapping()]
+    },
+    "a first guess with many outputs": lambda: changed("DummyRegressor", n_outputs_=10**8),
+    "a first guess with two outputs": lambda: changed("DummyRegressor", n_outputs_=2),
+    "a text with methods": lambda: {
+        "exception": [[[None, {"types.SimpleNamespace": [mapping(partition=FUNCTION)]}, "E"]], [], [], [], []]
+    },
+    "records in records": lambda: gaps(4),
+    "intervals between ranges": lambda: {"science": ["intervals", RANGE, RANGE, "left"]},
+    "images without pixels": lambda: (
+        [{"science": ["image", "L", 0, 2**16, {"bytes": b""}, None, None, mapping(), None]}] * 99
+    ),
+    "a chain of arrays": lambda: chain("science", lambda held: {"science": ["objects", "O", [1], [held]]}),
+    "a chain of deques": lambda: chain("deque", lambda held: {"collections.deque": [[held], None]}),
+    "tuples that double": lambda: chain("science", lambda held: {"tuple": [held, held]}),
+    "an index before the bytes": lambda: error(
+        "UnicodeDecodeError", "utf-8", {"bytes": b"a"}, 0, 1, "no", start=-9, end=-8
+    ),
+    "a thousand processes": lambda: {
+        "science": ["instance", "sklearn.pipeline", "FeatureUnion", None, mapping(n_jobs=1000)]
+    },
+}
+
+
+@pytest.mark.parametrize("name", REFUSED)
+def test_a_known_forgery_is_refused(name):
+    assert not check(REFUSED[name]())
+
+
+def test_an_exception_prints_no_memory_before_its_bytes():
+    arguments = "utf-8", {"bytes": b"a"}, -9, -8, "no"
+    assert "0x" not in str(decode(*answer_of(error("UnicodeDecodeError", *arguments)), SENT))
