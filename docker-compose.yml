@@ -101,7 +101,7 @@ services:
     <<: *hardened
     image: ghcr.io/foundry-rs/foundry:v1.7.1
     entrypoint: [bash, /keep_anvil.sh, /home/foundry/anvil.json, anvil]
-    command: [--host=0.0.0.0, --port=8545, --chain-id=31337]
+    command: [--host=0.0.0.0, --port=8545, --chain-id=31337, --no-cors]
     environment:
       EDGORA_CHAIN_BLOCK_S: ${EDGORA_CHAIN_BLOCK_S:-}
       EDGORA_CHAIN_KEPT_BLOCKS: ${EDGORA_CHAIN_KEPT_BLOCKS:-}

@@ -2,7 +2,7 @@
 services:
   chain:
     image: ghcr.io/foundry-rs/foundry:v1.7.1
-    entrypoint: [anvil, --host=0.0.0.0, --port=8545, --chain-id=31337, --prune-history=64, --silent]
+    entrypoint: [anvil, --host=0.0.0.0, --port=8545, --chain-id=31337, --no-cors, --prune-history=64, --silent]
     read_only: true
     cap_drop: [ALL]
     volumes: [{ type: tmpfs, target: /tmp, tmpfs: { size: 268435456 } }]

@@ -147,3 +147,11 @@ async def test_positions_are_for_development_only(closed: httpx2.AsyncClient) ->
     answer = await closed.put("/v1/dev/positions", json={"items": [place(1)]})
     assert (answer.status_code, answer.json()["code"]) == (404, "not_found")
     assert (await closed.get("/v1/positions")).json() == {"items": [], "parts": []}
+
+
+async def test_a_node_takes_the_names_of_its_proxy_or_any_if_it_is_public(node: httpx2.AsyncClient) -> None:
+    async with Platform(live=False, settings={"host_names": "lab.example, Other.example"}) as running:
+        for host, status in (("lab.example", 200), ("other.example:443", 200), ("third.example", 403)):
+            assert (await running.clients[0].get("/v1/info", headers={"Host": host})).status_code == status
+        assert (await running.clients[0].get("/v1/info")).status_code == 200
+    assert (await node.get("/v1/info", headers={"Host": "third.example"})).status_code == 200

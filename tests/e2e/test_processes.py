@@ -40,6 +40,7 @@ def beyond_loopback(pid: int) -> set[str]:
         for child in (psutil.Process(pid), *psutil.Process(pid).children(recursive=True))
         for socket in child.net_connections("inet")
         if socket.status == psutil.CONN_LISTEN and socket.laddr.ip != "127.0.0.1"
+        if not (child.name() == "anvil" and socket.laddr.ip.startswith("127."))  # behind its door
     }
 
 

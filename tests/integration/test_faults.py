@@ -156,7 +156,7 @@ def test_a_killed_node_leaves_no_connection_behind_that_came_at_its_end(breakabl
         with connection:
             answer = b""
             with contextlib.suppress(ConnectionError):
-                connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: node\r\n\r\n")
+                connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
                 answer = connection.recv(1)
             assert answer == b""
 

@@ -41,7 +41,8 @@ def test_only_the_page_for_phones_listens_beyond_loopback(platform: Embedded) ->
     sockets = []
     for process in (here, *here.children(recursive=True)):
         with suppress(psutil.NoSuchProcess):  # other tests leave children that have ended
-            sockets += process.net_connections("inet")
+            is_hidden = process.name() == "anvil"  # at another address of loopback, behind its door
+            sockets += (s for s in process.net_connections("inet") if not (is_hidden and s.laddr.ip.startswith("127.")))
     listening = {(socket.laddr.ip, socket.laddr.port) for socket in sockets if socket.status == psutil.CONN_LISTEN}
     port = int(platform.cluster.phones_url.rpartition(":")[2])
     assert ("127.0.0.1", port) in listening, "the page for this machine"

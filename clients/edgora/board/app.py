@@ -23,7 +23,6 @@ from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
 from starlette.middleware.gzip import GZipMiddleware
-from starlette.middleware.trustedhost import TrustedHostMiddleware
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute, Mount, Route
@@ -40,6 +39,7 @@ from edgora.board.nodes import BoardNode, BoardNodes
 from edgora.board.problems import answer_problem
 from edgora.board.relay import calls_route, relay_route
 from edgora.board.settings import BoardSettings
+from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.urls import NOT_A_NODE_FIX
 
@@ -161,9 +161,8 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
         """Return the origins that the page connects to besides the board's. With the relay, there are none."""
         return [] if relay else [node.url for node in nodes.nodes]
 
-    allowed_hosts = ["127.0.0.1", "localhost", "[::1]"]
-    if settings.host not in {"0.0.0.0", "::"}:  # these mean "all interfaces" and name no host
-        allowed_hosts.append(settings.host)
+    names = {settings.host} - {"0.0.0.0", "::"}  # these mean "all interfaces" and name no host
+    hosts = OwnHosts("board", "open 127.0.0.1, or start the board with that name in --listen", names)
     return Starlette(
         routes=[
             Route("/", page),
@@ -178,7 +177,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
         ],
         middleware=[
             Middleware(_SecurityHeaders, node_origins=node_origins),
-            Middleware(TrustedHostMiddleware, allowed_hosts=allowed_hosts, www_redirect=False),
+            Middleware(OwnHostsMiddleware, hosts=hosts),
             Middleware(GZipMiddleware, compresslevel=6),
         ],
         exception_handlers={HTTPException: answer_problem, EdgoraError: answer_problem},

@@ -16,12 +16,12 @@ import msgspec
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
-from starlette.middleware.trustedhost import TrustedHostMiddleware
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
 from edgora.board.problems import answer_problem
+from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
 from edgora.ports.faults import FaultList, FaultOrder, Faults
 from edgora.wire.errors import EdgoraError, Forbidden, Refused, TooLarge
 
@@ -54,7 +54,12 @@ def fault_service(faults: Faults, names: list[str]) -> Starlette:
 
     return Starlette(
         routes=[Route("/healthz", healthz), *fault_routes(faults)],
-        middleware=[Middleware(TrustedHostMiddleware, allowed_hosts=names, www_redirect=False)],
+        middleware=[
+            Middleware(
+                OwnHostsMiddleware,
+                hosts=OwnHosts("service", "start it with that name in --name", names, has_loopback=False),
+            )
+        ],
         exception_handlers={HTTPException: answer_problem, EdgoraError: answer_problem},
     )
 

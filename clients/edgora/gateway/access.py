@@ -2,18 +2,17 @@
 
 import hmac
 import re
-from ipaddress import ip_address
 
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from edgora.gateway.problems import NoToken, problem_of, problem_response
-from edgora.gateway.settings import TOKEN_VARIABLE, GatewaySettings, is_loopback
+from edgora.gateway.settings import TOKEN_VARIABLE, GatewaySettings
+from edgora.own_hosts import OwnHosts
 from edgora.wire.errors import Forbidden, Refused
 
 __all__ = ["AccessMiddleware"]
 
-_HOST = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9_.-]+))(?::[0-9]{1,5})?")
 _PUBLIC_PATHS = re.compile(r"/|/healthz|/openapi\.json|/docs(/[\w.-]+)?")
 """What costs nothing and tells nothing about the owner. A browser cannot send a token for a page."""
 _FORWARDING_HEADERS = ("forwarded", "x-forwarded-for", "x-real-ip")
@@ -27,6 +26,8 @@ _RESPONSE_HEADERS = {
 class AccessMiddleware:
     def __init__(self, app: ASGIApp, *, settings: GatewaySettings) -> None:
         self._app, self._settings = app, settings
+        fix = f"call 127.0.0.1, or start the gateway with --name NAME and {TOKEN_VARIABLE}"
+        self._hosts = OwnHosts("gateway", fix, settings.names, bool(settings.token), settings.origins)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -42,7 +43,7 @@ class AccessMiddleware:
         app, headers = self._app, Headers(scope=scope)
         is_public = scope["method"] in {"GET", "HEAD"} and _PUBLIC_PATHS.fullmatch(scope["path"]) is not None
         try:
-            self._check_host(headers)
+            self._hosts.check_host(",".join(headers.getlist("host")))
             self._check_origin(headers, is_public=is_public)
             if not is_public:
                 self._check_token(headers)
@@ -50,23 +51,13 @@ class AccessMiddleware:
             app = problem_response(problem_of(error), scope["path"])
         await app(scope, receive, send_with_headers)
 
-    def _check_host(self, headers: Headers) -> None:
-        """A site can point its own name at 127.0.0.1, and is then of the same origin. Only Host gives it away."""
-        given = ",".join(headers.getlist("host")).lower()
-        match = _HOST.fullmatch(given)
-        host = match[1] or match[2] if match else ""
-        is_own = self._settings.token and (host in self._settings.names or _is_address(host))
-        if not (is_own or is_loopback(host)):
-            fix = f"call 127.0.0.1, or start the gateway with --name NAME and {TOKEN_VARIABLE}"
-            raise Forbidden(f"this gateway is not called {given[:80]!r}", field="Host", fix=fix)
-
     def _check_origin(self, headers: Headers, *, is_public: bool) -> None:
         """Any page may post a form here without asking. Its browser then says which page it was."""
         origin, host = headers.get("origin"), headers["host"]
         if origin is None:  # as for a link or a picture
             is_allowed = is_public or headers.get("sec-fetch-site", "none") in {"none", "same-origin"}
         else:
-            is_allowed = origin in {f"http://{host}", f"https://{host}", *self._settings.origins}
+            is_allowed = self._hosts.has_origin(origin, host)
         if not is_allowed:
             fix = "if the page is yours, start the gateway with --origin and its address"
             raise Forbidden(
@@ -83,11 +74,3 @@ class AccessMiddleware:
         if scheme.lower() != "bearer" or not hmac.compare_digest(token.strip().encode(), self._settings.token.encode()):
             fix = "send the header `Authorization: Bearer TOKEN`"
             raise NoToken("the token is missing or wrong", field="Authorization", fix=fix)
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ip_address(host)
-    except ValueError:
-        return False
-    return True

@@ -3,9 +3,9 @@
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from ipaddress import ip_address
 from pathlib import Path
 
+from edgora.own_hosts import is_loopback
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -29,13 +29,6 @@ _SHORTEST_TOKEN = 16
 
 def curl_line(url: str) -> str:
     return f"curl --data-binary @photo.jpg {url}/v1/run/sobel -o edges.png"
-
-
-def is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,7 +9,7 @@
 [ -n "$BASH_VERSION" ] || exec bash "$0" "$@"
 set +o posix -o pipefail
 export LC_ALL=C
-state=$1 copy=$1.$$ kept=${EDGORA_CHAIN_KEPT_BLOCKS:-256} port=8545 anvil=()
+state=$1 copy=$1.$$ kept=${EDGORA_CHAIN_KEPT_BLOCKS:-256} host=127.0.0.1 port=8545 anvil=()
 shift
 if ! [[ $kept =~ ^[1-9][0-9]*$ ]]; then
   echo "EDGORA_CHAIN_KEPT_BLOCKS is '$kept': give a number of blocks, such as 256" >&2
@@ -20,6 +20,7 @@ for tool in awk grep gzip sed "$(command -v basenc || echo xxd)"; do
 done
 for word; do
   [[ $word == --port=* || $last == --port ]] && port=${word#--port=}
+  [[ $last == --host && $word == 127.* ]] && host=$word
   [ "$word" = --silent ] || anvil+=("$word")
   last=$word
 done
@@ -29,7 +30,7 @@ call() { # METHOD PARAMS: prints the response
   local body="{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"$1\",\"params\":[$2]}"
   {
     printf 'POST / HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' ${#body} "$body" >&3 && cat <&3
-  } 3<>"/dev/tcp/127.0.0.1/$port"
+  } 3<>"/dev/tcp/$host/$port"
 }
 
 unhex() {

@@ -108,7 +108,7 @@ async def test_it_answers_under_its_own_names_only(browser: httpx2.AsyncClient) 
     for host in ("127.0.0.1:8080", "localhost:8080", "[::1]:8080"):
         assert (await browser.get("/", headers={"Host": host})).status_code == 200
     for host in ("evil.test", "127.0.0.1.evil.test:8080", ""):
-        assert (await browser.get("/", headers={"Host": host})).status_code == 400
+        assert (await browser.get("/", headers={"Host": host})).status_code == 403
 
 
 async def test_the_page_is_told_the_nodes(browser: httpx2.AsyncClient) -> None:

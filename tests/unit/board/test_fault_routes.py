@@ -14,7 +14,7 @@ from edgora.board.faults import HEADER, fault_routes, fault_service
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import BoardSettings
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
-from edgora.wire.errors import Conflict, NotFound, Refused, Unavailable
+from edgora.wire.errors import Conflict, Forbidden, NotFound, Refused, Unavailable
 
 URL = "http://127.0.0.1:8080"
 GOOD = {HEADER: "1", "Origin": URL}
@@ -182,7 +182,7 @@ async def test_a_board_without_a_panel_says_why() -> None:
 async def test_the_sidecar_answers_under_its_own_name_only(pretended: Pretended) -> None:
     service = fault_service(pretended, ["faults"])
     elsewhere = HttpFaults("http://127.0.0.1:8090", httpx2.ASGITransport(app=service))
-    with pytest.raises(Unavailable):
+    with pytest.raises(Forbidden):
         await elsewhere.nodes()
 
 

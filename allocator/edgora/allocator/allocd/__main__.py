@@ -27,6 +27,7 @@ from edgora.allocator.allocd.jobs.routes import create_jobs_app
 from edgora.allocator.allocd.planner import Planner, solve_in_child
 from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker, Role
 from edgora.node.host.process import stop_on_signal
+from edgora.own_hosts import NAMES_FIX, NAMES_VARIABLE, OwnHosts, OwnHostsMiddleware, is_loopback
 from edgora.telemetry import logs
 from edgora.telemetry.tracing import from_environment, open_tracing
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
@@ -128,6 +129,9 @@ async def _serve_until_signal(
     settings: argparse.Namespace, app: FastAPI, jobs: Jobs | None, *work: Coroutine[Any, Any, object]
 ) -> None:
     """Serve `app` and run the `work` coroutines until a signal arrives or one of them ends. Re-raises its exception."""
+    if is_loopback(settings.host):
+        names = os.environ.get(NAMES_VARIABLE, "").replace(",", " ").split()
+        app.add_middleware(OwnHostsMiddleware, hosts=OwnHosts("allocator", NAMES_FIX, names))
     server = uvicorn.Server(
         uvicorn.Config(app, http=HttpConnection, host=settings.host, port=settings.port, log_level="warning")
     )

@@ -244,6 +244,7 @@ def start_services(
         timeout_s=_ANVIL_START_S,
         arguments=("--chain-id", str(setup.genesis.chain_id)),
         group=group,
+        has_door=True,
     )
     chain_url = _external_chain_url(setup.scenario)
     backing = {} if chain_url else {"the chain": _BackingService("anvil", launch_anvil, stack)}

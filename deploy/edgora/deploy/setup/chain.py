@@ -193,7 +193,9 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
     with ExitStack() as cleanup:
         if not url:
             arguments = ("--chain-id", str(setup.genesis.chain_id))
-            anvil = await asyncio.to_thread(start_anvil, port=port or None, arguments=arguments, block_time_s=2)
+            anvil = await asyncio.to_thread(
+                start_anvil, port=port or None, arguments=arguments, block_time_s=2, has_door=True
+            )
             cleanup.callback(anvil.stop)
             url = anvil.url
         remote = RpcChain(url, market)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import httpx2
 
+from edgora.adapters.chain.door import Door, hidden_address
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
 from edgora.outbound.clients import http_client
@@ -79,8 +80,12 @@ def install_anvil(report: Callable[[str], None]) -> None:
 class Anvil(ServiceProcess):
     """A running anvil."""
 
+    door: Door | None = None
+
     def stop(self) -> None:
         """Stop anvil and wait until its last state is saved."""
+        if self.door is not None:
+            self.door.close()
         super().stop()
         if self._process.stdout is not None:
             self._process.stdout.read()  # returns when the process that copies the state has exited
@@ -105,13 +110,15 @@ def start_anvil(
     arguments: Sequence[str] = (),
     timeout_s: float = 15,
     group: ChildGroup | None = None,
+    has_door: bool = False,
 ) -> Anvil:
     """Start anvil and wait until it answers.
 
     Transactions are always mined at once. With `block_time_s`, anvil also mines an empty block at that interval, so
     that chain time advances while the chain is idle. `timestamp_s` is the time of the genesis block. `state` is a file
     that preserves the chain across restarts; anvil then ends from time to time to forget old blocks, and must be
-    started again. anvil joins the process group `group`; by default it ends with this process.
+    started again. anvil joins the process group `group`; by default it ends with this process. With `has_door`, the
+    port is that of a `Door` in this process, which keeps web pages out.
 
     Raises Unavailable if the port is taken, or with anvil's error output if anvil does not start.
     """
@@ -124,7 +131,8 @@ def start_anvil(
         )
     for _ in range(_START_ATTEMPTS):
         listen_port = port or free_port()
-        command = [str(executable), "--host", "127.0.0.1", "--port", str(listen_port), "--silent", *arguments]
+        host, own_port = (hidden_address(), free_port()) if has_door else ("127.0.0.1", listen_port)
+        command = [str(executable), "--host", host, "--port", str(own_port), "--silent", "--no-cors", *arguments]
         if block_time_s is not None:
             command += ["--block-time", str(block_time_s), "--mixed-mining"]
         if timestamp_s is not None:
@@ -140,7 +148,14 @@ def start_anvil(
         anvil = Anvil(process, f"http://127.0.0.1:{listen_port}")
         deadline = time.monotonic() + timeout_s
         while process.poll() is None and time.monotonic() < deadline:
-            if _is_up(anvil.url):
+            if _is_up(f"http://{host}:{own_port}"):
+                try:
+                    anvil.door = Door(listen_port, (host, own_port)) if has_door else None
+                except OSError as error:
+                    anvil.stop()
+                    raise Unavailable(
+                        f"127.0.0.1:{listen_port} cannot be used: {error.strerror}", field="port"
+                    ) from None
                 return anvil
             time.sleep(0.02)
         anvil.stop()

@@ -20,6 +20,7 @@ from edgora.node.api.middleware.traffic import BodyRule, TrafficLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.host.settings import LimitSettings
 from edgora.node.limits.rate_limits import TokenBuckets
+from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
 from edgora.wire import rest
 from edgora.wire.tasks.files import MAX_CHUNK_BYTES, MAX_MANIFEST_BYTES
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
@@ -75,12 +76,14 @@ def build_app(
     limits: LimitSettings,
     upload_folder: Path,
     client_header: str = "",
+    hosts: OwnHosts | None = None,
 ) -> FastAPI:
     """Build a node's API.
 
     `request_limit` applies to each client address. `origins` are the web origins that CORS allows. `upload_folder`
     holds large uploads until they are complete. `client_header` is the header in which a trusted proxy passes the
-    client's address. `uploaders` identifies who sends an upload before its body is read.
+    client's address. `uploaders` identifies who sends an upload before its body is read. With `hosts`, the node
+    refuses other names and pages.
     """
     app = FastAPI(
         title="Edgora node",
@@ -109,6 +112,8 @@ def build_app(
     )
     if origins:
         app.add_middleware(CorsMiddleware, origins=origins)
+    if hosts is not None:
+        app.add_middleware(OwnHostsMiddleware, hosts=hosts)
     setattr(app, "openapi", lambda: _openapi(app))  # noqa: B010 - FastAPI's own way to extend the document
     return app
 

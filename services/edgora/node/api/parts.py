@@ -2,6 +2,7 @@
 
 import importlib.metadata
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from urllib.parse import urlsplit
 
 from fastapi import FastAPI
 
@@ -13,9 +14,10 @@ from edgora.node.api.routes import channels, events, files, ledger, market, oper
 from edgora.node.api.routes import work as work_routes
 from edgora.node.chain.parts import ChainParts
 from edgora.node.data.parts import DataParts
-from edgora.node.host.settings import NodeSettings
+from edgora.node.host.settings import NodeSettings, listed_paths
 from edgora.node.serving.parts import Services
 from edgora.node.view.member import Member
+from edgora.own_hosts import NAMES_FIX, OwnHosts, is_loopback
 from edgora.ports.bus import Skipped
 from edgora.ports.consensus import Consensus
 from edgora.ports.runner import Runner
@@ -76,4 +78,14 @@ def create_app(
         limits=settings.limits,
         upload_folder=settings.data_dir,
         client_header=settings.client_header,
+        hosts=_own_hosts(settings),
     )
+
+
+def _own_hosts(settings: NodeSettings) -> OwnHosts | None:
+    """A node that users reach from elsewhere is open to every page anyway, and may have names that it does not know."""
+    public, inside = (urlsplit(url).hostname or "" for url in (settings.public_url, settings.network_url))
+    if not (is_loopback(public) or settings.host_names):
+        return None
+    names = public, inside, *listed_paths(settings.host_names)
+    return OwnHosts("node", NAMES_FIX, names, has_any_address=True, origins=settings.cors_origins)

@@ -191,6 +191,10 @@ class NodeSettings(BaseSettings):
     apply to that address. Set it only if clients cannot bypass the proxy. If empty, the address of the connection is
     used.
     """
+    host_names: str = ""
+    """Further names by which the node is called, as through a proxy, with commas between them. If this is set or
+    `public_url` is of loopback, the node answers only to these, the hosts of its two URLs, and IP addresses.
+    """
     cors_origins: tuple[str, ...] = ()
     """Origins whose web pages may read /v1 and send tasks, such as the board's http://127.0.0.1:8080."""
     consensus_socket: Path = Path("consensus.sock")

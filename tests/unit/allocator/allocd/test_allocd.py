@@ -472,6 +472,7 @@ async def test_the_service_from_the_command_line(redis_url: str, tmp_path: Path)
         assert 0 <= from_u128(answer.allocation.bound) - from_u128(answer.allocation.value) <= 1
         async with httpx2.AsyncClient(base_url=f"http://127.0.0.1:{port}") as client:
             assert (await client.get("/readyz")).status_code == 200
+            assert (await client.get("/readyz", headers={"Host": "other-site.invalid"})).status_code == 403
             while not (found := (await client.get("/status")).json()["proposed"]):  # counted once it was sent
                 await asyncio.sleep(0.1)
             assert found == 1
