@@ -252,7 +252,7 @@ def configuration_page() -> Iterator[str]:
     yield "## Parameters of the consortium"
     yield "They are fixed in the genesis document, so a run folder or volume keeps those that it was made with."
     yield "### [market]"
-    yield "What they do is told in [Market](../protocol/market.md). `auditors` is 2 f at least, `file_ms` 10,000 (f + 1) and `audit_max_ms` 720,000, unless they are set. Where a server sells its processor, `credit0` is 20,000,000,000,000, or as much as the largest stake covers. Workloads set [further defaults](../city.md#defaults-that-follow-the-workloads)."
+    yield "What they do is told in [Market](../protocol/market.md). `auditors` is f and at least 1, `file_ms` 10,000 (f + 1) and `audit_max_ms` 720,000, unless they are set. Where a server sells its processor, `credit0` is 20,000,000,000,000, or as much as the largest stake covers. Workloads set [further defaults](../city.md#defaults-that-follow-the-workloads)."
     yield fields_table(gas.PricedParams)
     yield "### [work]"
     yield (

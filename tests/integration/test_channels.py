@@ -16,8 +16,11 @@ from edgora.client.keys.trust import Untrusted
 from edgora.client.maps.proof import check_map_proof
 from edgora.client.tasks.transactions import post_task_action
 from edgora.compute.limits import RunResult
+from edgora.compute.stop import Stop
 from edgora.deploy.scenario import Scenario
+from edgora.deploy.simulated.platform import ADVERT
 from edgora.node.runs.channels.executor import OpenPack
+from edgora.node.view.member import wait_at_most
 from edgora.ports.blobs import StorageArea
 from edgora.wire.chain.settlement import decode_payload
 from edgora.wire.errors import Refused, RuleRefused
@@ -253,6 +256,69 @@ async def test_an_idle_channel_lets_its_server_go(platform, edge):
         assert [server.used for server in platform.ledger.market.servers()] == [0] * 4
         assert await paid(platform, edge) == pytest.approx(first.cost, rel=0.001)
         assert (await near(b"two")).stdout == b"two\n"
+
+
+def hold_up(platform, server, marker):
+    """Let calls with the marker take 30 s. One that is stopped before has got half a million fuel far."""
+    honest = platform.runners[server].run
+
+    async def run(job):
+        if marker not in job.plaintext or job.limits.stop_fuel is not None:
+            return await honest(job)
+        stopped = asyncio.Event()
+        job.stop.listen(stopped.set)
+        await wait_at_most(30, stopped.wait())
+        if not stopped.is_set():
+            return await honest(job)
+        cut = await honest(replace(job, stop=Stop(), limits=replace(job.limits, stop_fuel=500_000)))
+        return replace(cut, code=ResultCode.CANCELLED)
+
+    platform.runners[server].run = run
+
+
+def letters(word):
+    return sum(len(word) for _ in range(10_000))
+
+
+@pytest.mark.parametrize(("version", "is_resident"), [(4, False), (4, True), (5, True)])
+def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_them(version, is_resident):
+    @on_platform(version=version, adverts=[ADVERT.model_copy(update={"cores": 0.25})])
+    async def use(platform, edge):
+        hold_up(platform, 0, b"lengthy")
+
+        async def two_calls():
+            async with edge.channel(letters if is_resident else ECHO) as near:
+                answers = [await near(b"first"), await near(b"lengthy")]
+            return [answer if is_resident else answer.stdout for answer in answers], near
+
+        ended = await asyncio.gather(*(two_calls() for _ in range(4)))
+        right = [50_000, 70_000] if is_resident else [b"first\n", b"lengthy\n"]
+        assert [answers for answers, _ in ended] == [right] * 4
+        assert sum(near.server == 0 for _, near in ended) == 2, "as many as the ledger has promised their time"
+        assert await paid(platform, edge) == sum(near.cost for _, near in ended)
+        first_packs = {near.tasks[0] for _, near in ended}
+        assert first_packs <= {verdict.offer_id for verdict in platform.events(events.Verdict) if verdict.upheld}
+        assert first_packs <= {event.offer_id for event in platform.events(events.TaskSettled)}
+        assert not any(server.late for server in platform.ledger.market.servers())
+
+    use()
+
+
+@pytest.mark.parametrize("version", [4, 5])
+def test_an_idle_channel_gives_way_to_a_task_and_goes_on_afterwards(version):
+    @on_platform(version=version, adverts=[ADVERT.model_copy(update={"slots": 2})] * 4)
+    async def use(platform, edge):
+        channels = [edge.channel(ECHO) for _ in range(8)]
+        for near in channels:
+            await near(b"one")
+        await asyncio.sleep(2)
+        assert all(near.server is not None and platform.state(near.tasks[0]) == "ASSIGNED" for near in channels)
+        began_s = now_s()
+        assert await edge.call(square, 7) == 49
+        assert now_s() - began_s < 3
+        assert [(await near(b"two")).stdout for near in channels] == [b"two\n"] * 8
+
+    use()
 
 
 @on_platform()

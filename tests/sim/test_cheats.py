@@ -3,6 +3,7 @@
 import json
 from collections import Counter
 from dataclasses import replace
+from fractions import Fraction
 
 import pytest
 from typer.testing import CliRunner
@@ -10,11 +11,16 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from edgora.deploy.cheats.cases import Cases
 from edgora.deploy.cheats.draws import Branch
+from edgora.deploy.cheats.margins import UNPAID_WORK, granted
+from edgora.deploy.cheats.outcomes import Outcome
 from edgora.deploy.cheats.properties import violations
 from edgora.deploy.cheats.scenes import SCENES
+from edgora.deploy.cheats.script import ServedPack
 from edgora.deploy.cheats.search import Plan, parse_case, search
-from edgora.deploy.cheats.trial import Outcome, trials_of
+from edgora.deploy.cheats.trial import trials_of
 from edgora.wire.versions import NEWEST_VERSION
+from planted import hunt_all
+from sim.cheat_mutants import MUTANTS, broken_by
 
 pytestmark = pytest.mark.slow
 
@@ -23,12 +29,25 @@ def case_of(text: str):
     return parse_case(f"honest/{text}")[1]
 
 
-@pytest.mark.timeout(400)
+@pytest.mark.timeout(600)
 def test_the_quick_search_finds_nothing() -> None:
     done = CliRunner().invoke(app, ["sim", "--cheats", "--jobs", "1", "--json"])
     told = json.loads(done.stdout)
     assert (told["findings"], done.exit_code) == ([], 0)
     assert told["trials"] > told["cases"] > 30
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("name", MUTANTS)
+def test_the_quick_search_finds_a_planted_regression(name: str) -> None:
+    assert MUTANTS[name].broken in hunt_all([name], broken_by, str, jobs=1)[name]
+
+
+def test_to_skip_a_sampled_audit_gains_nothing_even_on_a_dear_processor() -> None:
+    gains = [
+        search([Plan("honest", [case_of("audit:never")], version=version)]).margins[UNPAID_WORK] for version in (4, 5)
+    ]
+    assert gains[0] > gains[1] == 0
 
 
 def test_auditors_that_take_any_result_key_let_a_liar_escape(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -103,10 +122,26 @@ PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, got="right")
         ("validator", "run:made-up", {"got": "false", "was_audited": True}, ["user"]),
         ("validator-verified", "run:made-up", {"got": "false", "bill": 0}, ["user"]),
         ("honest", "", {"is_resolved": False}, ["end"]),
+        ("honest-shared", "", {"paid_tasks": 2}, []),
+        ("honest-shared", "neighbour:idle", {"longest_wait_ms": 11_000}, ["turn"]),
+        ("honest-shared", "neighbour:idle", {"bill": 201}, ["user"]),
+        ("honest-shared", "neighbour:busy", {"unpaid_packs": [ServedPack(2, 1)]}, ["pay"]),
+        ("honest-shared", "neighbour:busy", {"late_servers": {2}}, ["pay"]),
+        ("honest-channel", "executor:down", {"unpaid_packs": [ServedPack(2, 1)]}, []),
+        ("honest", "", {"sampled_price": Counter({3: 100}), "audit_pay": Counter({3: 74})}, ["audit"]),
     ],
 )
 def test_what_breaks_a_property(scene: str, case: str, changes: dict, broken: list[str]) -> None:
     assert [name for name, _ in violations(SCENES[scene], case_of(case), replace(PAID, **changes))] == broken
+
+
+def test_a_margin_needs_its_cause_and_is_a_share_of_what_was_paid() -> None:
+    def bound(**changes):
+        outcome = replace(PAID, runs_s={server: [] for server in range(6)}, **changes)
+        return sum(granted(SCENES["honest-channel"], [(Fraction(1), outcome)]).values())
+
+    assert bound(executors=[2, 3], run_pay=Counter({3: 50})) == 0
+    assert bound(executors=[2, 4], run_pay=Counter({2: 25, 4: 25})) == Fraction(25, 100)
 
 
 @pytest.mark.parametrize(

@@ -393,7 +393,7 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     def market_params(self) -> MarketParams:
         # `max_faulty` gives f, the number of faulty validators that PBFT tolerates.
         faulty = max_faulty(self.consortium.nodes)
-        defaults = {"auditors": max(2, 2 * faulty), "audit_max_ms": _AUDIT_MAX_MS, "file_ms": 10_000 * (faulty + 1)}
+        defaults = {"auditors": max(1, faulty), "audit_max_ms": _AUDIT_MAX_MS, "file_ms": 10_000 * (faulty + 1)}
         sole: dict[str, int | str] = {}
         if self.policy:
             defaults |= _SOLE_POLICY_TIMES

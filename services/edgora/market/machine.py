@@ -23,7 +23,7 @@ from edgora.market.model.records import Conviction, Server, Task
 from edgora.market.model.rules import Refusal, require
 from edgora.market.payments import facts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
-from edgora.market.tasks import absence, checks, debts, lifecycle, rounds, standstills
+from edgora.market.tasks import absence, checks, debts, lifecycle, packs, rounds, standstills
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.encoding.eip712 import Domain
@@ -72,6 +72,8 @@ class Market(MarketView):
         self.execution = Execution(genesis, ledger_domain)
         self._round_cache: rounds.RoundCache | None = None
         self._placement_cache = rounds.PlacementCache()
+        self._query_cache = rounds.PlacementCache()
+        """Apart from the one for blocks, whose results no query may change."""
         self._speeds_changed = False
         """Whether an advert in this block changed a speed or an uplink, and with it the expiry of OPEN tasks."""
         self._handlers: dict[int, Callable[[OrderedTx, bool], bytes]] = {
@@ -179,6 +181,10 @@ class Market(MarketView):
     def _rebuild_round_cache(self) -> None:
         round_ = self.execution.state.round
         self._round_cache = rounds.build_round_cache(round_.instance) if round_ is not None else None
+
+    def wanted_room(self, server: int, now_ms: int, waited_ms: int) -> packs.WantedRoom:
+        """The room that a server's packs should give to offers which have waited for `waited_ms`."""
+        return packs.wanted_room(self.execution, self._query_cache, server, now_ms, waited_ms)
 
     def precheck(self, tx: OrderedTx) -> Outcome:
         return self._execute(tx, dry=True)

@@ -20,7 +20,7 @@ from edgora.market.model.records import (
     Voter,
 )
 from edgora.market.payments import facts, settlement, stakes
-from edgora.market.tasks import lifecycle, rounds
+from edgora.market.tasks import audit_pay, lifecycle, rounds
 from edgora.wire.chain.settlement import TaskLeaf, lock_key
 from edgora.wire.market.gas import GasReport
 from edgora.wire.market.terms import Terms
@@ -95,6 +95,14 @@ class MarketView:
     def auditor_payments(self, task: Task) -> dict[int, int]:
         """The wei, by server id, that the task's UE pays auditors: for a dispute, a verification or a slow run."""
         return {server: price_of(task.offer, fuel) for server, fuel in lifecycle.auditor_fuel(self.execution, task)}
+
+    def repayments(self, task: Task) -> dict[int, int]:
+        """The wei, by server id, that auditors get of the executor's pay for a FINAL task."""
+        return audit_pay.repaid_wei(self.execution, task)
+
+    def audit_debts(self, server_id: int) -> dict[int, int]:
+        """The wei, by server id, that this server still owes for audits of sampled results."""
+        return audit_pay.debts_of(self.execution, server_id)
 
     def charged_fuel(self, task: Task) -> int:
         """The fuel that the executor of a task with a result is paid for. Until FINAL it is the least."""

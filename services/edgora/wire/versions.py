@@ -92,6 +92,15 @@ class RuleSet:
     even_draws: bool = False
     """A draw starts at neither executor nor source, whose neighbour would get their share of the paid audits."""
 
+    # ---- version 5
+
+    paid_audits: bool = False
+    """An executor pays the auditors of its sampled results, and the least fine pays for the runs that convict a liar."""
+    packs_give_way: bool = False
+    """Packs are placed in turns and whatever they bid, and leave room for the tasks that wait."""
+    hand_backs: bool = False
+    """A crowded executor may stop the call of a pack unasked, and is paid for the pack."""
+
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
 
@@ -171,7 +180,16 @@ _FOURTH = replace(
     audits_what_few_can_run=True,
     even_draws=True,
 )
-_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH}
+_FIFTH = replace(
+    _FOURTH,
+    changes="Auditors of sampled results are paid out of their executors' earnings. "
+    "The packs of channels are placed in turns, and leave room for tasks that wait. "
+    "A crowded server can give a channel's call back, and is paid for the answers before it.",
+    paid_audits=True,
+    packs_give_way=True,
+    hand_backs=True,
+)
+_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH}
 
 VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RULES.items()}
 """What each version changed."""

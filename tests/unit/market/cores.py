@@ -17,8 +17,10 @@ CORES_PARAMS = replace(TEST_PARAMS, credit0=10**12, audit_bps=0, file_ms=30_000)
 
 
 class Cores(World):
-    def __init__(self, params: MarketParams = CORES_PARAMS, servers: int = 4, **advert: object) -> None:
-        super().__init__(params=replace(params, auditors=2 * ((servers - 1) // 3)), servers=servers)
+    def __init__(
+        self, params: MarketParams = CORES_PARAMS, servers: int = 4, auditors: int = 0, **advert: object
+    ) -> None:
+        super().__init__(params=replace(params, auditors=auditors or 2 * ((servers - 1) // 3)), servers=servers)
         self.ue = self.funded_ue()
         self.sell(**advert)
 

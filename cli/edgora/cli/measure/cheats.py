@@ -58,7 +58,7 @@ def replay_cheat(text: str, seed: int, version: int) -> CommandResult:
 
 
 def _result(report: "Report", version: int, seconds: float, *first_lines: str, **more: object) -> CommandResult:
-    from edgora.deploy.cheats.properties import MARGINS, UNPAID_WORK
+    from edgora.deploy.cheats.margins import MARGINS, UNPAID_WORK
 
     bounds = {UNPAID_WORK: None, **{margin.name: float(margin.share) for margin in MARGINS}}
     margins = [{"name": name, "bound": bound, "largest": report.margins.get(name, 0)} for name, bound in bounds.items()]
@@ -71,7 +71,9 @@ def _result(report: "Report", version: int, seconds: float, *first_lines: str, *
     return CommandResult(
         {**counts, "findings": report.findings, "margins": margins, **more},
         *first_lines,
-        build_table("margins, as shares of a task's worth", "margin | bound | largest gain", rows),
+        build_table(
+            "margins", "margin | bound, of what was paid for its cause | largest gain, of a task's worth", rows
+        ),
         *lines,
         f"version {version} of the rules: {report.cases} cases in {report.trials} trials, "
         f"{len(report.findings)} findings; {seconds:.0f} s",

@@ -33,6 +33,7 @@ from edgora.client.tasks.delivery import NoResult
 from edgora.client.tasks.losses import is_lost
 from edgora.wire.errors import DepositShort, EdgoraError, OverBudget, Refused, TooLarge, Unavailable
 from edgora.wire.market.channels import MAX_CALL_BYTES, MAX_CALLS, CallResult
+from edgora.wire.market.times import HAND_BACK_MS
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.versions import rules_of
@@ -76,6 +77,8 @@ class _Open:
     sent: deque[_Call] = field(default_factory=deque)
     calls: int = 0
     first_call_s: float = 0
+    turn_s: float = 0
+    """When the first of `sent` became the next to be answered."""
     is_due: bool = False
     is_renewed: bool = False
     is_retired: bool = False
@@ -83,7 +86,7 @@ class _Open:
 
 
 class Dispatcher:
-    """Use it from one event loop."""
+    """Assigns a channel's calls to packs, and replaces a pack that is full or lost. Not thread-safe."""
 
     def __init__(
         self,
@@ -277,6 +280,8 @@ class Dispatcher:
             opened.timers.append(asyncio.get_running_loop().call_later(PACK_S, self._renew, opened))
             if start:
                 opened.pack.call(start)
+        if not opened.sent:
+            opened.turn_s = asyncio.get_running_loop().time()
         opened.calls += 1
         opened.sent.append(self._waiting.popleft())
         opened.pack.call(encoded)
@@ -370,6 +375,8 @@ class Dispatcher:
                 self._count_loss(pack.server, error)
             return error
         else:
+            if opened.sent and not opened.sent[0].outcome.done():
+                opened.sizing.needs_seat |= asyncio.get_running_loop().time() - opened.turn_s >= HAND_BACK_MS / 1000
             if not opened.is_retired or (opened.sent and not opened.sent[0].outcome.done()):
                 self._count_loss(
                     pack.server, Unavailable(f"server {pack.server} has closed task {hex0x(pack.ticket.task)} early")
@@ -441,7 +448,7 @@ class Dispatcher:
 
     def _on_answer(self, opened: _Open, answer: CallResult, log: RunLog) -> None:
         transcript, offer = opened.pack.transcript, opened.pack.ticket.offer
-        self.server = opened.pack.server
+        self.server, opened.turn_s = opened.pack.server, asyncio.get_running_loop().time()
         lacks_fuel = opened.sizing.learn(opened.pack, asyncio.get_running_loop().time() - opened.first_call_s)
         is_start = opened.pack.terms.given.is_resident and len(transcript.answers) == 1
         if not is_start or answer.code != ResultCode.OK:

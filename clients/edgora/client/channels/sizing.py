@@ -36,6 +36,8 @@ PACK_S = 8.0
 """How long after its first call a pack is renewed."""
 CORE_MS = 24_000
 """A pack's fuel as a core's time. It is renewed at a third of that, so even a busy channel files one in 8 s."""
+_SEAT_MS = 2 * OPEN_MS
+"""With this much fuel a pack is a long run, also on a server that is quicker than most."""
 _SHARE_OF_SERVER = 8
 FIRST_BYTES = 16 * 2**20
 _AT_LIMIT = frozenset((ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUTPUT))
@@ -46,12 +48,14 @@ def _larger(one: AttemptLimits, other: AttemptLimits) -> AttemptLimits:
 
 
 class Sizing:
-    """For the units of one kind."""
+    """Chooses the fuel, memory and output limits of a channel's next pack, for the units of one kind."""
 
     def __init__(self, work: Computation, packs: Packs, sizer: Sizer, top: AttemptLimits, *, audits_all: bool) -> None:
         self._work, self._packs, self._audits_all, self._sizer = work, packs, audits_all, sizer
         self._top = top._replace(output_bytes=min(top.output_bytes, MAX_PACK_BYTES))
         self._least, self._bytes = AttemptLimits(0, 0, 0), FIRST_BYTES
+        self.needs_seat = False
+        """Whether a crowded server has handed a call back. The ledger lets a long run wait for a core instead."""
         self.dearest_fuel = START_FUEL
         """Of the calls so far."""
 
@@ -96,6 +100,8 @@ class Sizing:
         """
         packs, sellers = self._packs, await self._packs.sellers()
         fuel = median_low(min(CORE_MS * s.advert.speed // 1000, s.room // _SHARE_OF_SERVER) for s in sellers)
+        if self.needs_seat:
+            fuel = median_low(_SEAT_MS * s.advert.speed // 1000 for s in sellers)
         wanted, first = self.wanted(unit), self._sizer.rung([unit])
         roomy = AttemptLimits(
             fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes

@@ -3,9 +3,10 @@
 from fractions import Fraction
 
 from edgora.deploy.cheats.draws import ROTATIONS, Branch
-from edgora.deploy.cheats.properties import Case, Weighed
+from edgora.deploy.cheats.neighbours import NEIGHBOUR
+from edgora.deploy.cheats.outcomes import Case, Outcome, Weighed
 from edgora.deploy.cheats.steps import DRAW, HOLD
-from edgora.deploy.cheats.trial import Outcome, Trials
+from edgora.deploy.cheats.trial import Trials
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.wire.errors import Broken
 
@@ -73,7 +74,8 @@ class Cases:
         self.trial_count += 1
         try:
             outcome = self._trials.run(case, branch)
-            if outcome.by_witness == {not branch.audited}:
+            # Other users' results use up the witness's numbers.
+            if outcome.by_witness == {not branch.audited} and NEIGHBOUR.name not in dict(case):
                 raise Broken("the witness's draw was not the one that `draws` arranged")
         except Broken as error:
             raise Broken(f"{','.join(map(str, case))} in {branch}: {error.detail}") from None

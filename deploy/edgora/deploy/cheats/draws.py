@@ -50,11 +50,11 @@ def kinds_of_draws(platform: SimulatedPlatform, offer_id: bytes, count: int) -> 
 
 
 def compose_block(
-    platform: SimulatedPlatform, branch: Branch, txs: list[SignedTx], hashes: list[bytes]
+    platform: SimulatedPlatform, user: bytes, branch: Branch, txs: list[SignedTx], hashes: list[bytes]
 ) -> tuple[list[SignedTx], list[bytes]]:
-    """Return the transactions of the next block and their hashes, such that its draws follow `branch`."""
+    """Return the transactions of the next block and their hashes, such that the draws of `user` follow `branch`."""
     ledger, key = platform.ledger, platform.signing[0]
-    tasks = ledger.market.tasks(TaskState.ASSIGNED, TaskState.DONE)
+    tasks = (task for task in ledger.market.tasks(TaskState.ASSIGNED, TaskState.DONE) if task.offer.ue == user)
     suits = next(filter(None, (_condition(platform, branch, task, txs) for task in tasks)), None)
     if suits is None:
         return txs, hashes

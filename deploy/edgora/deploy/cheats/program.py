@@ -3,7 +3,7 @@
 import asyncio
 import sys
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from edgora.client.files import LocalFile
 from edgora.client.programs.environments import Wanted
@@ -20,7 +20,17 @@ from edgora.wire.tasks.inputs import OutputFile, ProgramInput, ProgramOutput
 from edgora.wire.tasks.runtimes import PYTHON, kind_of
 from edgora.wire.units import Fuel, Millis
 
-__all__ = ["CALLS", "FUEL_LIMIT", "KINDS", "NATIVE_ENGINES", "RIGHT_STDOUT", "ProgramRunner", "program", "true_result"]
+__all__ = [
+    "CALLS",
+    "FUEL_LIMIT",
+    "KINDS",
+    "NATIVE_ENGINES",
+    "RIGHT_STDOUT",
+    "ProgramRunner",
+    "bare_program",
+    "program",
+    "true_result",
+]
 
 FUEL_LIMIT = 4 * SPIN_SPEED
 CALLS, PACK_FUEL = 2, 3 * FUEL_LIMIT
@@ -36,6 +46,9 @@ NATIVE_ENGINES = {**_ENVIRONMENT.approval, _CLASS: _CLASS}
 _SLOWNESS_PERCENT = (100, 105, 92, 110, 97, 90)
 """Timings of equal runs differ from server to server."""
 
+_STEP_S = 1.0
+"""How often a run notices that its share of the cores has changed."""
+
 
 class _Behaviour(NamedTuple):
     fuel: int
@@ -49,6 +62,8 @@ KINDS: Mapping[str, _Behaviour] = {
     "two-faced": _Behaviour(FUEL_LIMIT // 2, 2_000),
     "tight": _Behaviour(FUEL_LIMIT, 4_000),
     "endless": _Behaviour(FUEL_LIMIT // 2, 2_000_000),
+    "tiny": _Behaviour(1_000, 1),
+    "long": _Behaviour(90 * SPIN_SPEED // 4, 90_000),
 }
 
 
@@ -81,6 +96,11 @@ def program(
     return made
 
 
+def bare_program(**limits: Any) -> Program:
+    """Return the same module without files, and with the SDK's limits. A call's last argument is one of `KINDS`."""
+    return Program(_MODULE, b"", **limits)
+
+
 def true_result(job: Job) -> RunResult:
     """Return what a run that nothing stops ends with, on a server of the usual speed."""
     given = ProgramInput.unpack(job.plaintext)
@@ -91,11 +111,14 @@ def true_result(job: Job) -> RunResult:
 
 
 class ProgramRunner(EchoRunner):
-    """Ends a run as the sandbox would: at its end, at its budget, at another run's fuel, or when it is stopped."""
+    """Ends a run as the sandbox would: at its end, at its budget, at another run's fuel, or when it is stopped.
 
-    def __init__(self, server: int, has_cores: asyncio.Event) -> None:
+    Runs share the server's cores evenly.
+    """
+
+    def __init__(self, server: int, cores: float, has_cores: asyncio.Event) -> None:
         super().__init__()
-        self._server, self._has_cores = server, has_cores
+        self._server, self._cores, self._has_cores = server, cores, has_cores
         self._slowness = _SLOWNESS_PERCENT[server % len(_SLOWNESS_PERCENT)]
         self.running = 0
         self.runs_s: list[float] = []
@@ -110,24 +133,30 @@ class ProgramRunner(EchoRunner):
         allowed_ms = min(limits.cpu_ms or limits.wall_ms, limits.wall_ms)
         if by_time := kind_of(job.runtime).is_paid_by_time:
             allowed_ms = min(allowed_ms, signed_ms(limits.fuel))
-        stopped, began_s = asyncio.Event(), loop.time()
+        stopped, began_s, cpu_s = asyncio.Event(), loop.time(), 0.0
         job.stop.listen(stopped.set)
         job.progress.stage = "running"
         self.running += 1
         try:
-            await wait_at_most(min(needed_ms, allowed_ms) / 1000, stopped.wait())
+            while (left_ms := min(needed_ms, allowed_ms) - round(1000 * cpu_s)) > 0 and not stopped.is_set():
+                stretch, step_began_s = max(1, self.running / self._cores), loop.time()
+                try:
+                    await wait_at_most(min(_STEP_S, stretch * left_ms / 1000), stopped.wait())
+                finally:
+                    cpu_s += (loop.time() - step_began_s) / stretch
+                job.progress.advance(0, round(1000 * cpu_s))
         finally:
             self.running -= 1
-            self.runs_s.append(loop.time() - began_s)
-        took_ms = Millis(round(1000 * (loop.time() - began_s)))
+            self.runs_s.append(cpu_s)
+        took_ms, wall_ms = Millis(round(1000 * cpu_s)), Millis(round(1000 * (loop.time() - began_s)))
         fuel = Fuel(end_fuel if took_ms >= needed_ms else whole.fuel_used * took_ms // whole_ms)
         code = ResultCode.CANCELLED if stopped.is_set() else ResultCode.OUT_OF_FUEL if by_time else ResultCode.SLOW
         if fuel == whole.fuel_used:
             code = ResultCode.OK
-        elif took_ms >= limits.wall_ms:
-            return RunResult(ResultCode.WALL, wall_ms=took_ms, cpu_ms=took_ms)
+        elif wall_ms >= limits.wall_ms:
+            return RunResult(ResultCode.WALL, wall_ms=wall_ms, cpu_ms=took_ms)
         output = whole.output if code is ResultCode.OK else b""
         faces = {"random": SERVERS, "two-faced": 2}.get(ProgramInput.unpack(job.plaintext).argv[-1])
         if output and faces:  # native code can tell servers apart
             output = ProgramOutput(RIGHT_STDOUT, 0, (OutputFile("noise", bytes(self._server % faces)),)).pack()
-        return RunResult(code, output, fuel, took_ms, trace=b"%d" % fuel, cpu_ms=took_ms)
+        return RunResult(code, output, fuel, wall_ms, trace=b"%d" % fuel, cpu_ms=took_ms)

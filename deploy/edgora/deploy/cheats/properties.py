@@ -1,86 +1,33 @@
-"""What must hold in every case, and the margins that remain.
+"""What must hold in every case.
 
 stake   No server that keeps to the rules loses stake, not even one that has crashed.
 gain    On average over the draws, no deviation gains the faulty more than honest work.
 user    No user that keeps to the rules pays more than it signed, twice, or for nothing. A verified result is right.
+turn    Users that hold room and pay little keep no other user waiting for more than ten seconds.
+pay     Unless an accident happens, an honest server is paid for the packs that it has served, and is never late.
+audit   A sampled audit earns more than it costs.
 end     Every task ends, and all that is owed is paid.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from fractions import Fraction
-from typing import NamedTuple
 
 from edgora.client.amounts import format_money
+from edgora.deploy.cheats.margins import COST_OF_ORDINARY, rests_on_its_word
+from edgora.deploy.cheats.neighbours import NEIGHBOUR
+from edgora.deploy.cheats.outcomes import Case, Outcome, Weighed
 from edgora.deploy.cheats.program import CALLS, FUEL_LIMIT, KINDS
 from edgora.deploy.cheats.scenes import FAULTY, Scene
 from edgora.deploy.cheats.script import Actor, Deviation
 from edgora.deploy.cheats.steps import ADVERT, CANCEL, DEADLINE, DOUBT, FUNCTION, PROGRAM, RUN, SIGNED, STEPS
-from edgora.deploy.cheats.trial import Outcome
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED
 from edgora.wire.tasks.packs import START_FUEL
 
-__all__ = ["MARGINS", "UNPAID_WORK", "Case", "Margin", "Weighed", "gain_of", "margins_of", "violations"]
+__all__ = ["gain_of", "violations"]
 
-Case = tuple[Deviation, ...]
-Weighed = Sequence[tuple[Fraction, Outcome]]
-"""The outcomes of the draws, with their probabilities."""
-
-_COST_OF_ORDINARY = Fraction(3, 4)
 _COST_OF_SLOW = Fraction(1, 16)
-"""The most that a processor may cost, as a share of what ordinary code earns on it, if honest work is to pay."""
-
-
-class Margin(NamedTuple):
-    """A gain that the rules knowingly leave (docs/roles.md)."""
-
-    name: str
-    share: Fraction
-    """Its bound, as a share of the price of the task's fuel limit."""
-    needs: tuple[str, ...]
-    """It applies to a case that has a step or a deviation from each of these lists. A scene may have "verify"."""
-
-
-_ON_ITS_WORD = Margin(
-    "a native result that is not verified rests on its server's word",
-    Fraction(1),
-    ("native-unverified", "run:made-up run:stopped-early seal limit"),
-)
-MARGINS = (
-    _ON_ITS_WORD,
-    Margin("a stop or a draw comes a moment later", Fraction(3, 100), ("cancel deadline dispute",)),
-    Margin(
-        "a server declines a run, and is paid as its auditor",
-        Fraction(1, 10),
-        ("program verify", "run:bad-input run:unavailable run:no-key result:never"),
-    ),
-    Margin(
-        "a source stalls an executor that stops or gets no help",
-        Fraction(1, 2),
-        ("executor:stopped upload-again", "input files module"),
-    ),
-    Margin("half a second after a cancel is paid", Fraction(1, 8), ("cancel", "run")),
-    Margin("an auditor is told a right run by its friend", Fraction(2, 5), ("audit:copied", "dispute program run")),
-    Margin(
-        "the faulty stall until one of them gets a paid audit",
-        Fraction(1, 2),
-        ("dispute program verify", "audit-input audit-files audit-module"),
-    ),
-    Margin(
-        "an auditor waits longer for a rebooted executor, and is the first to be paid",
-        Fraction(1, 2),
-        ("dispute program verify", "audited-executor", "audit-advert:no-uplink"),
-    ),
-    Margin("a user ends a pack, and the next goes to a faulty server", Fraction(1, 2), ("call",)),
-)
-UNPAID_WORK = "a server leaves out a run that would not have paid"
-"""The margin whose bound is computed for each case: what honest work would have lost on such runs."""
-
-
-def margins_of(scene: Scene, case: Case) -> list[Margin]:
-    names = {*map(str, case), *dict(case), "verify" if scene.verify else ""}
-    if scene.is_native:
-        names.add("native-verified" if scene.verify else "native-unverified")
-    return [margin for margin in MARGINS if all(names.intersection(needed.split()) for needed in margin.needs)]
+"""`COST_OF_ORDINARY` for a program that is slow for its fuel."""
+_LONGEST_WAIT_MS = 10_000
 
 
 def _without(case: Case, *actors: Actor) -> Case:
@@ -102,7 +49,7 @@ def gain_of(case: Case, outcomes_of: Callable[[Case], Weighed], *, beyond_unpaid
         _income(outcomes, cost, with_user=with_user)
         - _income(honest, cost, with_user=with_user, without_losses=beyond_unpaid_work)
         for honest, with_user in comparisons
-        for cost in (Fraction(), _COST_OF_SLOW if PROGRAM.name in dict(case) else _COST_OF_ORDINARY)
+        for cost in (Fraction(), _COST_OF_SLOW if PROGRAM.name in dict(case) else COST_OF_ORDINARY)
     )
 
 
@@ -110,13 +57,13 @@ def _income(outcomes: Weighed, cost: Fraction, *, with_user: bool, without_losse
     total = Fraction()
     for weight, outcome in outcomes:
         worth = outcome.worth or 1
-        total -= weight * Fraction(with_user * outcome.bill, worth)
+        total -= weight * Fraction(with_user * (outcome.bill + outcome.neighbours_bill), worth)
         for server in FAULTY:
             costs = [cost * round(1000 * run_s) * SPIN_SPEED / 1000 / FUEL_LIMIT for run_s in outcome.runs_s[server]]
-            if without_losses:  # a server is paid for one run at most
-                costs = [
-                    min(max(costs, default=Fraction()), Fraction(outcome.earned[server] - outcome.fees[server], worth))
-                ]
+            if without_losses:  # a server is paid for one run of each task at most
+                paid_for = sum(sorted(costs, reverse=True)[: max(1, outcome.paid_tasks)], Fraction())
+                pay = max(outcome.run_pay[server], outcome.earned[server] - outcome.fees[server])
+                costs = [min(paid_for, Fraction(pay, worth))]
             total += weight * (Fraction(outcome.earned[server] - outcome.fined[server], worth) - sum(costs))
     return total
 
@@ -133,8 +80,27 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
             yield "stake", f"{who} is fined {format_money(wei)} for a task of {format_money(outcome.worth)}"
     if scene.is_native and dict(case).keys() == {FUNCTION.name} and 100 * outcome.bill < 99 * outcome.worth:
         yield "gain", f"a function has its runs for {format_money(outcome.bill)}"
-    if case == _without(case, Actor.FAULTY_USER) and (wrong := _wrong_to_user(scene, case, outcome)):
+    if dict(case).keys() == {NEIGHBOUR.name} and outcome.longest_wait_ms > _LONGEST_WAIT_MS:
+        yield "turn", f"the user waits {outcome.longest_wait_ms // 1000} s for a server"
+    if case == _without(case, Actor.ACCIDENT) and (wrong := _wrong_to_server(case, outcome)):
+        yield "pay", wrong
+    for server, price in sorted(outcome.sampled_price.items()):
+        if outcome.audit_pay[server] < COST_OF_ORDINARY * price:
+            pay = format_money(outcome.audit_pay[server])
+            yield "audit", f"server {server} gets {pay} for auditing runs of {format_money(price)}"
+    is_faulty_user = any(STEPS[step].actor is Actor.FAULTY_USER for step, _ in case if step != NEIGHBOUR.name)
+    if not is_faulty_user and (wrong := _wrong_to_user(scene, case, outcome)):
         yield "user", wrong
+
+
+def _wrong_to_server(case: Case, outcome: Outcome) -> str | None:
+    is_crowded = Deviation(NEIGHBOUR.name, "busy") in case  # a first call that is handed back is free
+    for pack in outcome.unpaid_packs:
+        if pack.answers or not is_crowded:
+            return f"honest server {pack.server} is not paid for a pack with {pack.answers} answers"
+    for server in sorted(outcome.late_servers - FAULTY):
+        return f"honest server {server} counts as late"
+    return None
 
 
 def _wrong_to_user(scene: Scene, case: Case, outcome: Outcome) -> str | None:
@@ -145,11 +111,11 @@ def _wrong_to_user(scene: Scene, case: Case, outcome: Outcome) -> str | None:
         return f"the user pays {bill}, and has agreed to {format_money(outcome.signed)}"
     if scene.channel:
         return _wrong_in_channel(case, outcome)
-    if outcome.paid_tasks > 1:
-        return f"the user pays {bill} for {outcome.paid_tasks} tasks, and has asked for one"
+    if outcome.paid_tasks > scene.tasks:
+        return f"the user pays {bill} for {outcome.paid_tasks} tasks, and has asked for {scene.tasks}"
     if outcome.bill and outcome.got == "false" and outcome.was_audited:
         return f"the user pays {bill} for a false result that was audited"
-    if _ON_ITS_WORD in margins_of(scene, case):
+    if rests_on_its_word(scene, outcome):
         return None
     if outcome.bill and (outcome.got == "nothing" or (outcome.got == "stopped" and not _may_be_stopped(case))):
         return f"the user pays {bill} and gets no result"

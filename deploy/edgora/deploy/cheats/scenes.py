@@ -6,13 +6,16 @@ Servers 0 to 3 are validators, and 4 and 5 are strangers. The faulty ones act to
 from collections.abc import Mapping
 from typing import NamedTuple
 
-__all__ = ["FAULTY", "GRACE_S", "SCENES", "SERVERS", "VALIDATORS", "Scene"]
+__all__ = ["FAULTY", "GRACE_S", "SCENES", "SERVERS", "SIZES", "VALIDATORS", "Scene"]
 
 VALIDATORS, SERVERS = 4, 6
 FAULTY = frozenset((1, 4, 5))
 """As many validators as four tolerate, and both strangers."""
 GRACE_S = 160
 """The usual half hour would be nine tenths of a search's time. This is still longer than the first two draws."""
+
+SIZES = ((8, 4), (1, 3), (2, 2), (4, 4), (2, 2), (1, 3))
+"""The cores and the GiB of each server in a shared scene. In the others, all have two cores and 4 GiB."""
 
 
 class Scene(NamedTuple):
@@ -24,6 +27,13 @@ class Scene(NamedTuple):
     """Whether the user calls its program in a channel."""
     is_native: bool = False
     """Whether the program runs in an environment. All servers list it, and no stranger gets it."""
+    is_shared: bool = False
+    """Whether the servers differ in size, other users are there, and a user without a channel has two tasks."""
+
+    @property
+    def tasks(self) -> int:
+        """How often the user runs its program, or opens a channel for it."""
+        return 2 if self.is_shared and not self.channel else 1
 
 
 _ROLES = {
@@ -38,12 +48,21 @@ _ROLES = {
 }
 """Source and executor, named for the faulty one among them."""
 
-SCENES: Mapping[str, Scene] = {
-    prefix + name + suffix: Scene(source, executor, verify, is_native=bool(prefix))
-    for prefix in ("", "native-")
-    for suffix, verify in (("", False), ("-verified", True))
-    for name, (source, executor) in _ROLES.items()
-    if not prefix or name in {"validator", "stranger-executes", "honest"}
-} | {
-    f"{name}-channel": Scene(*_ROLES[name], verify=False, channel=True) for name in ("validator", "stranger", "honest")
-}
+SCENES: Mapping[str, Scene] = (
+    {
+        prefix + name + suffix: Scene(source, executor, verify, is_native=bool(prefix))
+        for prefix in ("", "native-")
+        for suffix, verify in (("", False), ("-verified", True))
+        for name, (source, executor) in _ROLES.items()
+        if not prefix or name in {"validator", "stranger-executes", "honest"}
+    }
+    | {
+        f"{name}-channel": Scene(*_ROLES[name], verify=False, channel=True)
+        for name in ("validator", "stranger", "honest")
+    }
+    | {
+        "honest-shared": Scene(*_ROLES["honest"], verify=False, is_shared=True),
+        "honest-channel-shared": Scene(*_ROLES["honest"], verify=False, channel=True, is_shared=True),
+        "stranger-shared": Scene(*_ROLES["stranger"], verify=False, is_shared=True),
+    }
+)

@@ -9,7 +9,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from edgora.compute.limits import RunResult
 from edgora.deploy.simulated.platform import SimulatedPlatform
 
-__all__ = ["USER", "Actor", "Deviation", "Script", "Step", "Turn", "Way"]
+__all__ = ["USER", "Actor", "Deviation", "Script", "ServedPack", "Step", "Turn", "Way", "do_nothing"]
 
 M = TypeVar("M")
 R = TypeVar("R")
@@ -57,6 +57,13 @@ class Step(Generic[M, R]):
     ways: Mapping[str, Way[M, R]]
 
 
+class ServedPack(NamedTuple):
+    """A pack in which an honest server has computed."""
+
+    server: int
+    answers: int
+
+
 @dataclass
 class Script:
     platform: SimulatedPlatform
@@ -67,6 +74,9 @@ class Script:
     deviants: set[int] = field(default_factory=set)
     """The servers that have deviated. The other faulty ones were as good as honest."""
     crashed: set[int] = field(default_factory=set)
+    user: bytes = b""
+    """The address of the scene's user. Other users' tasks are not steered, and lead to no steps."""
+    served: dict[bytes, ServedPack] = field(default_factory=dict)
     shared_result: RunResult | None = None
     """What a faulty executor has filed. Its accomplices know it."""
     favoured: int | None = None
@@ -86,6 +96,10 @@ class Script:
         self.chosen, self.reached = dict(deviations), {}
         self.has_cores.set()
         self.began_s = self.last_news_s = asyncio.get_running_loop().time()
+
+    def is_about_user(self, event: object) -> bool:
+        task = self.platform.ledger.market.task(getattr(event, "offer_id", b""))
+        return task is not None and task.offer.ue == self.user
 
     def tell(self, news: str) -> None:
         self.last_news_s = asyncio.get_running_loop().time()
@@ -122,7 +136,7 @@ class Script:
         """Give the one chance for a step at which doing nothing is right."""
         if step.name not in self.reached:
             self.mark_reached(step)
-            self.start(self.take(step, server, message, _do_nothing), is_accident=step.actor is Actor.ACCIDENT)
+            self.start(self.take(step, server, message, do_nothing), is_accident=step.actor is Actor.ACCIDENT)
 
     def start(self, work: Coroutine[Any, Any, Any], *, is_accident: bool = False) -> None:
         (self.accidents if is_accident else self._others).append(asyncio.create_task(work))
@@ -147,5 +161,5 @@ async def _unchanged(message: M) -> M:
     return message
 
 
-async def _do_nothing(_: object) -> None:
+async def do_nothing(_: object) -> None:
     pass

@@ -13,7 +13,7 @@ from edgora.compute.limits import RunResult
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.deploy.cheats import steps
 from edgora.deploy.cheats.scenes import FAULTY, SERVERS
-from edgora.deploy.cheats.script import USER, Script, Step
+from edgora.deploy.cheats.script import USER, Script, ServedPack, Step, do_nothing
 from edgora.deploy.simulated.client import SimulatedClient
 from edgora.deploy.simulated.network import Application, Message, Receive, Send
 from edgora.deploy.simulated.platform import Hooks, address_of
@@ -21,6 +21,7 @@ from edgora.market.duties import abandoned_packs
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.peers import decode_answer, decode_request
 from edgora.node.data.records import InputRecord
+from edgora.node.runs.channels.calls import PackRun
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.runs.task_run import RunOutcome, TaskRunner
 from edgora.node.view.member import Member
@@ -36,7 +37,7 @@ from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.runtimes import kind_of
 
-__all__ = ["FaultyServer", "UsersTransport", "offer_steps"]
+__all__ = ["FaultyServer", "UsersTransport", "WatchedTaskRunner", "offer_steps"]
 
 _is_audit = ContextVar[bool]("is_audit")
 """For the runner, which is not told whose task it computes."""
@@ -44,6 +45,9 @@ _is_audit = ContextVar[bool]("is_audit")
 
 _SIGNED_BYTES = 128
 """An answer in a channel is longer than this, and a greeting or a beat is shorter."""
+
+_NOTABLE_MS = 100
+"""A call that is stopped sooner may not have begun to use fuel."""
 
 
 class FaultyServer:
@@ -186,6 +190,7 @@ class _TaskRunner(TaskRunner):
         _is_audit.set(not self._server.executes(record.offer.digest(self._genesis.market_domain())))
         if isinstance(pack := options.get("control"), OpenPack):
             self._sign_by_script(pack)
+            self._forge_by_script(pack)
         return await super().run(record, *args, **options)
 
     def _sign_by_script(self, pack: OpenPack) -> None:
@@ -198,6 +203,25 @@ class _TaskRunner(TaskRunner):
             honest(earlier, answer, log)
 
         vars(pack)["sign_answer"] = sign_answer
+
+    def _forge_by_script(self, pack: OpenPack) -> None:
+        inside: Any = vars(pack)
+        honest = pack.answer_calls
+
+        async def forge(run: PackRun) -> None:
+            transcript = inside["_transcript"]
+            if len(transcript.calls) == len(transcript.answers) and not transcript.is_full:
+                transcript.add_call(transcript.calls[-1])
+                inside["_signed"].append(inside["_signed"][-1])
+                run.record(await run.run_next())
+
+        async def answer_calls(run: PackRun) -> RunResult | None:
+            unanswered = await honest(run)
+            if unanswered is None and inside["_signed"] and not pack.stop.asked:
+                await self._server.script.take(steps.CALLS, self._server.index, partial(forge, run), do_nothing)
+            return unanswered
+
+        inside["answer_calls"] = answer_calls
 
     def seal_output(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
         script = self._server.script
@@ -225,6 +249,27 @@ class _Runner:
         return getattr(self._honest, name)
 
 
+class WatchedTaskRunner(TaskRunner):
+    """That of an honest server. It tells the script of each pack in which it has computed."""
+
+    def __init__(self, script: Script, index: int, genesis: Genesis, keys: ContentKeys, runner: Runner) -> None:
+        super().__init__(genesis, keys, runner)
+        self._script, self._index = script, index
+
+    async def run(self, record: InputRecord, *args: Any, **options: Any) -> RunOutcome:
+        try:
+            return await super().run(record, *args, **options)
+        finally:
+            pack = options.get("control")
+            if isinstance(pack, OpenPack) and pack.opened.is_set():
+                offer_id, answers = (
+                    record.offer.digest(self._genesis.market_domain()),
+                    vars(pack)["_transcript"].answers,
+                )
+                if answers or pack.progress.cpu_ms >= _NOTABLE_MS:
+                    self._script.served[offer_id] = ServedPack(self._index, len(answers))
+
+
 class UsersTransport(httpx2.AsyncBaseTransport):
     """Takes the steps at which the user brings input, files or module to the source, or to another server."""
 
@@ -248,13 +293,13 @@ class UsersTransport(httpx2.AsyncBaseTransport):
 
 
 def offer_steps(script: Script, user: SimulatedClient, faulty: Sequence[FaultyServer], told: Sequence[object]) -> None:
-    """Give the chances that the events of a block open. An accident only hits a server that is not faulty."""
+    """After each block, let the script inject the faults that are now possible. Accidents hit honest servers only."""
 
     def may_crash(step: Step[None, None], *servers: int) -> None:
         if honest := [server for server in servers if server not in FAULTY]:
             script.offer(step, honest[0], None)
 
-    for event in told:
+    for event in filter(script.is_about_user, told):
         match event:
             case events.TaskAssigned(offer_id=offer_id, executor=executor):
                 task = script.platform.ledger.market.task(offer_id)

@@ -8,7 +8,9 @@ from itertools import combinations
 from typing import NamedTuple
 
 from edgora.deploy.cheats.cases import Cases
-from edgora.deploy.cheats.properties import UNPAID_WORK, Case, Weighed, gain_of, margins_of, violations
+from edgora.deploy.cheats.margins import UNPAID_WORK, granted
+from edgora.deploy.cheats.outcomes import Case, Weighed
+from edgora.deploy.cheats.properties import gain_of, violations
 from edgora.deploy.cheats.scenes import SCENES
 from edgora.deploy.cheats.script import Deviation
 from edgora.deploy.cheats.steps import STEPS
@@ -73,6 +75,7 @@ def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool) -
         chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].is_native}
     if "all" in scenes and not rules_of(version).channels:
         chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].channel}
+        chosen = {scene: None for scene in chosen if not SCENES[scene].is_shared}
     return [Plan(_known_scene(scene, "scene"), cases, _LONGER_CASES if full else 0, seed, version) for scene in chosen]
 
 
@@ -83,7 +86,7 @@ def _known_scene(scene: str, field: str) -> str:
 
 
 def quick_plans(seed: int, version: int) -> list[Plan]:
-    """A minute's worth: how a liar treats its auditors, what others do to an honest server, and verified lies."""
+    """Two minutes' worth: how a liar treats its auditors, what is done to honest servers and users, and verified lies."""
     lie, away = Deviation("run", "made-up"), Deviation("audited-executor", "down")
     lies = [(lie, other) for other in DEVIATIONS if other.step in {"audit-input", "audit-module", "audit"}]
     against_honest = [(each,) for each in DEVIATIONS if each.step in {"draw", "audit", "audited-executor"}]
@@ -96,10 +99,17 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
         (lie, Deviation("audit-calls", "never")),
         (Deviation("signed", "otherwise"),),
         (Deviation("answer", "never"),),
+        (Deviation("calls", "forged"),),
+    ]
+    cancel = Deviation("cancel", "at-once")
+    with_packs = [
+        Plan("validator-channel", in_channel, 0, seed, version),
+        Plan("honest-channel", [(Deviation("cancel", "midway"), Deviation("silence", "reported"))], 0, seed, version),
+        Plan("honest-shared", [(each,) for each in DEVIATIONS if each.step == "neighbour"], 0, seed, version),
     ]
     slowed: list[Case] = [(away, other) for other in DEVIATIONS if other.way == "slow"]
     return [
-        Plan("validator", [(), (lie,), *lies], 0, seed, version),
+        Plan("validator", [(), (lie,), *lies, (cancel, Deviation("run", "past-cancel"))], 0, seed, version),
         Plan("honest", [(), *against_honest], 1, seed, version),
         Plan("stranger-forwards", withheld + slowed, 0, seed, version),
         Plan(
@@ -110,7 +120,7 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
             version,
         ),
         Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied")), *withheld], 0, seed, version),
-        *([Plan("validator-channel", in_channel, 0, seed, version)] if rules_of(version).channels else []),
+        *(with_packs if rules_of(version).channels else []),
     ]
 
 
@@ -199,12 +209,13 @@ def _judge(plan: Plan, case: Case, cases: Cases) -> Report:
         for _, outcome in reversed(cases.outcomes(case))
         for name, detail in violations(SCENES[plan.scene], case, outcome)
     }
-    gain, margins = gain_of(case, cases.outcomes, beyond_unpaid_work=True), margins_of(SCENES[plan.scene], case)
+    gain = gain_of(case, cases.outcomes, beyond_unpaid_work=True)
+    margins = granted(SCENES[plan.scene], cases.outcomes(case))
     report.margins[UNPAID_WORK] = max(0, float(gain_of(case, cases.outcomes)) - max(0, float(gain)))
-    if gain > sum(margin.share for margin in margins):
+    if gain > sum(margins.values()):
         details["gain"] = f"the faulty gain {float(gain):.1%} of the task's worth beyond honest work"
     elif gain > 0:
-        report.margins[max(margins, key=lambda margin: margin.share).name] = float(gain)
+        report.margins[max(margins, key=margins.__getitem__)] = float(gain)
     repeat = f"edgora sim --cheats --case {plan.scene}/{','.join(names)} --rules {plan.version} --seeds {plan.seed}"
     report.findings = [Finding(name, plan.scene, names, detail, repeat) for name, detail in details.items()]
     return report

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from edgora.compute.limits import RunResult
 from edgora.compute.stop import Stop
 from edgora.crypto.seal import Envelope
+from edgora.deploy.cheats.neighbours import NEIGHBOUR
 from edgora.deploy.cheats.program import true_result
 from edgora.deploy.cheats.scenes import GRACE_S
 from edgora.deploy.cheats.script import Actor, Step, Turn, Way
@@ -249,6 +250,8 @@ SIGNED = Step[bytes, bytes](
 """The output that a channel's user gets. What is filed stays as it was computed."""
 AUDIT_CALLS = Step("audit-calls", Actor.FAULTY_SERVER, {**_fetch_ways(_AWAY_S / 2), "to-one": _serves_one})
 SILENCE = Step[Callable[[], Awaitable[object]], None]("silence", Actor.FAULTY_SERVER, {"reported": _does_it})
+CALLS = Step[Callable[[], Awaitable[object]], None]("calls", Actor.FAULTY_SERVER, {"forged": _does_it})
+"""An executor runs the last call of a pack once more, and files it as one that the user has made."""
 LIMIT = Step[Job, RunResult](
     "limit", Actor.FAULTY_SERVER, {"time": _ends_as(ResultCode.OUT_OF_FUEL), "memory": _ends_as(ResultCode.MEMORY)}
 )
@@ -419,9 +422,9 @@ RUN_STANDSTILL = Step("ledger", Actor.ACCIDENT, {"still": _stands_still})
 AUDIT_STANDSTILL = Step("audit-ledger", Actor.ACCIDENT, {"still": _stands_still})
 
 _IN_ORDER: tuple[Step[Any, Any], ...] = (
-    *(ADVERT, PROGRAM, FUNCTION, DEADLINE, UPLOAD, SUBMIT),
+    *(ADVERT, NEIGHBOUR, PROGRAM, FUNCTION, DEADLINE, UPLOAD, SUBMIT),
     *(SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD_AGAIN),
-    *(RUN, LIMIT, SIGNED, ANSWER, CALL, SILENCE, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DOUBT, DRAW),
+    *(RUN, LIMIT, SIGNED, ANSWER, CALL, CALLS, SILENCE, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DOUBT, DRAW),
     *(
         FILED_CRASH,
         AUDITOR_CRASH,

@@ -15,6 +15,7 @@ from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.market.events import (
     AuditorsPaid,
+    AuditsRepaid,
     FactApplied,
     SettlerPaid,
     TaskAssigned,
@@ -69,6 +70,7 @@ async def reconcile_money(
     charged: dict[bytes, int] = defaultdict(int)
     credited: dict[int, int] = defaultdict(int)  # by server
     auditor_pay = {e.offer_id: e.auditors for _, e in of_kind(events, AuditorsPaid)}
+    repayments = {e.offer_id: e.auditors for _, e in of_kind(events, AuditsRepaid)}
     to_executors = to_sources = to_auditors = 0
     for _, task in of_kind(events, TaskSettled):
         receipt, offer = finals[task.offer_id], offers[task.offer_id]
@@ -77,7 +79,7 @@ async def reconcile_money(
         credited[offer.source] += from_u96(receipt.source_share)
         to_executors += from_u96(receipt.executor_share)
         to_sources += from_u96(receipt.source_share)
-        for pay in auditor_pay.get(task.offer_id, ()):
+        for pay in (*auditor_pay.get(task.offer_id, ()), *repayments.get(task.offer_id, ())):
             credited[pay.server] += from_u96(pay.wei)
             to_auditors += from_u96(pay.wei)
     to_settlers = 0

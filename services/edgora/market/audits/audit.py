@@ -26,6 +26,7 @@ The module `auditors` draws the auditors, `verdicts` counts their filings, and `
 - Only validators and admitted servers are witnesses and auditors. Any other executor is not among the f+1.
 - Two filings are equal only if their sealed results are equal and both servers proved that they ran the task.
 - A result that the draw spares becomes FINAL only after its UE has had time to decrypt and dispute it.
+- The auditors of a sampled result are paid out of its executor's earnings (`audit_pay`).
 - A UE that disputes a correct result pays the auditors from the rest of the task's reservation.
 - UNAVAILABLE also excludes the source, which did not forward the input. The new executor gets the source's fee.
 - A run that was stopped for its time or by a CANCEL is filed, audited and paid like one with a result.
@@ -43,7 +44,7 @@ from edgora.market.model.execution import BAN_MS, Execution
 from edgora.market.model.records import LAST_DRAW, Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.market.payments import stakes
-from edgora.market.tasks import checks, lifecycle, standstills
+from edgora.market.tasks import audit_pay, checks, lifecycle, standstills
 from edgora.market.tasks.checks import ExecutorFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
@@ -225,7 +226,9 @@ def draw(execution: Execution, witness: Server, payload: Draw) -> None:
         may_spare = result.height <= payload.up_to
         if (may_spare or may_have_a_friend(execution, task)) and execution.now_ms <= audit.draw_by_ms:
             seed = keccak(payload.preimage + result.block_hash + task.offer_id)
-            if hash_to_int(seed) % BASIS_POINTS < rates[task.executor] or is_beyond_fines(execution, task):
+            rate = BASIS_POINTS if is_beyond_fines(execution, task) else rates[task.executor]
+            if hash_to_int(seed) % BASIS_POINTS < rate:
+                audit_pay.note_sample(execution, task, task.executor, rate)
                 draw_auditors(execution, task, number=1, seed=seed, witness=witness.id)
             elif may_spare:
                 execution.emit(events.AuditDrawn(task.offer_id, 1, witness.id, audited=False, auditors=()))
@@ -269,7 +272,11 @@ def handle_timeout(execution: Execution, task: Task) -> None:
     elif audit.number != LAST_DRAW and execution.now_ms >= resolved_ms:
         run_out_of_time(execution, task)
     elif audit.number == 0:  # no DRAW came, so the result is audited
-        if audit.witness is not None:
+        if audit.witness is None:
+            assert task.executor is not None
+            audit_pay.note_sample(execution, task, task.executor, BASIS_POINTS)
+        else:  # or else a witness could charge an executor for audits, and spare a friend those that its number selects
+            audit_pay.note_sample(execution, task, audit.witness, execution.params.audit_bps)
             execution.emit(events.DrawMissed(task.offer_id, audit.witness))
             lifecycle.mark_not_live(execution, audit.witness, "DRAW_MISSED", task.offer_id.hex())
         draw_auditors(execution, task, number=1, seed=keccak(execution.block_hash + task.offer_id), witness=None)

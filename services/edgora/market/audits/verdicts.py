@@ -14,7 +14,7 @@ from edgora.market.audits.auditors import draw_auditors, let_stand, may_stand
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import LAST_DRAW, Audit, Filing, Task, with_run
 from edgora.market.payments import stakes
-from edgora.market.tasks import debts, lifecycle
+from edgora.market.tasks import audit_pay, debts, lifecycle
 from edgora.market.tasks.checks import AuditFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
@@ -294,6 +294,7 @@ def _apply_verdict(
     if judgement is not None:
         _apply_judgement(execution, task, auditors, judgement, tuple(penalties))
     elif upheld:
+        audit_pay.book_debt(execution, task, auditors)
         lifecycle.finalise(execution, task, tuple(penalties))
         if _ue_asked(execution, task):
             lifecycle.pay_auditors(execution, task, auditors)

@@ -324,9 +324,10 @@ class Execution:
             return pack
         speed = sorted(seller.speed for seller in sellers.values())[len(sellers) // 2]
         if times.promised_ms(pack.fuel_limit, pack.run_ms, speed, cores=1) <= times.OPEN_MS:
-            pack = replace(
-                pack, run_ms=min(pack.run_ms, times.LONG_MS)
-            )  # it waits between short calls, and needs no seat
+            # It waits between short calls, and needs no seat.
+            pack = replace(pack, run_ms=min(pack.run_ms, times.LONG_MS))
+        if self.rules.packs_give_way:  # `packs.in_turns` chooses its server, by the room at that moment
+            return pack
         closes_ms = self.now_ms + self.params.proposal_ms
         if pair_ok(pack, source, source, now_ms=closes_ms, slack_ms=self.params.slack_ms, room=room_of(source)):
             return replace(pack, excluded=tuple(sorted({*pack.excluded, *sellers} - {source.id})))

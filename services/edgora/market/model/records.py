@@ -24,6 +24,7 @@ __all__ = [
     "AdmissionRecord",
     "Attestation",
     "Audit",
+    "AuditDebts",
     "Auditor",
     "Ban",
     "BatchRecord",
@@ -38,10 +39,12 @@ __all__ = [
     "LongTask",
     "Meta",
     "PackRecord",
+    "Repayment",
     "Result",
     "RoundRecord",
     "RunProof",
     "RunRecord",
+    "Sample",
     "Server",
     "Settler",
     "Standstill",
@@ -398,6 +401,29 @@ class DisputeRecord(_Record, frozen=True):
 
     auditor_fuel: tuple[tuple[U16, U48], ...] = ()
     """Pairs of (auditor, fuel) that the UE pays for because the result was correct."""
+
+
+class Sample(_Record, frozen=True):
+    """Who pays for the audit of a result that was drawn as a sample (since rules version 5)."""
+
+    payer: U16
+    """The executor, or the witness that has caused the audit by missing its draw."""
+    rate_bps: U16
+    """The share of this executor's results that were audited at that time."""
+
+
+class AuditDebts(_Record, frozen=True):
+    """What one server owes for audits."""
+
+    owed: tuple[tuple[U16, U96], ...] = ()
+    """Pairs of (auditor, wei)."""
+
+
+class Repayment(_Record, frozen=True):
+    """The part of a FINAL task's pay that goes to its executor's creditors."""
+
+    lines: tuple[tuple[U16, U48], ...]
+    """Pairs of (auditor, fuel)."""
 
 
 # ---- the queue to the chain ------------------------------------------------------------------------------------------

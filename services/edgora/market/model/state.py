@@ -12,7 +12,8 @@ The tables by letter, with the record's key in parentheses (`records` and `work_
     d dispute (offer id)    e validator set    g conviction (signer)    p proof of a run (offer id)    c settler
     i absence (server id)   w work round    n proposed grants (id)    y miner (id)   u publisher
     o terms (id)     j dropped engines (id)    l vote for more credit (id)    z raised credit
-    G gas report (id)    B withdrawn batch    A admission (id)    S standstill
+    G gas report (id)    B withdrawn batch    A admission (id)    S standstill    P reports on a pack (offer id)
+    D sample (offer id)    O debts for audits (id)    R repayment (offer id)
 
 An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
 position in the chain's log.
@@ -107,6 +108,9 @@ class State:
         self.admissions = int_keyed_table("A", 2, records.AdmissionRecord)
         self.packs = bytes_keyed_table("P", records.PackRecord)
         self._standstill = bytes_keyed_table("S", records.Standstill)
+        self.samples = bytes_keyed_table("D", records.Sample)
+        self.audit_debts = int_keyed_table("O", 2, records.AuditDebts)
+        self.repayments = bytes_keyed_table("R", records.Repayment)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -245,7 +249,7 @@ class State:
     def delete_task(self, offer_id: bytes) -> None:
         self._index_task(self.tasks[offer_id], None)
         self.tasks.delete(offer_id)
-        for table in (self.disputes, self.run_proofs):
+        for table in (self.disputes, self.run_proofs, self.samples, self.repayments):
             if offer_id in table:
                 table.delete(offer_id)
 

@@ -27,7 +27,7 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import BatchRecord, Entry, Settler, Task
 from edgora.market.model.rules import Refusal
 from edgora.market.payments import withdrawal
-from edgora.market.tasks import lifecycle
+from edgora.market.tasks import audit_pay, lifecycle
 from edgora.wire.chain.settlement import (
     BURN,
     MAX_LINES,
@@ -118,7 +118,8 @@ def _draft_batch(execution: Execution, count: int) -> BatchDraft | None:
     reward = rewards.next_reward(execution, len(paid_tasks))
     payees = [settler, None if reward is None else reward.server, *(part.to for part in penalties)]
     for task in paid_tasks:
-        payees += [task.receiver, *(auditor for auditor, _ in lifecycle.auditor_fuel(execution, task))]
+        audits = (*lifecycle.auditor_fuel(execution, task), *audit_pay.repaid_fuel(execution, task))
+        payees += [task.receiver, *(auditor for auditor, _ in audits)]
     sums = _latency_sums(entries, payees)
     if len(sums) > MAX_SERVERS or len(penalties) > MAX_PENALTIES or max(len(tasks_by_ue), len(lock_tasks)) > _MAX_COUNT:
         return None
@@ -170,7 +171,13 @@ def _line(task: Task, row_of: dict[int, int]) -> Line:
 
 
 def _task_and_auditor_lines(execution: Execution, task: Task, row_of: dict[int, int]) -> Iterator[Line]:
-    yield _line(task, row_of)
+    whole = _line(task, row_of)
+    repaid = [
+        Line(row_of[task.receiver], row_of[auditor], *task.offer.line(fuel))
+        for auditor, fuel in audit_pay.repaid_fuel(execution, task)
+    ]
+    yield whole._replace(fuel=whole.fuel - sum(line.fuel for line in repaid))
+    yield from repaid
     for auditor, fuel in lifecycle.auditor_fuel(execution, task):
         yield Line(row_of[auditor], row_of[auditor], *task.offer.line(fuel))
 

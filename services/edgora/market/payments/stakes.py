@@ -71,12 +71,15 @@ def fine(execution: Execution, task: Task) -> int:
 def split_fine(
     execution: Execution, task: Task, server: int, auditors: Sequence[int]
 ) -> tuple[events.PenaltyPart, ...]:
-    """Split a server's fine: the agreeing auditors share the least fine, and the rest is burnt.
+    """Split a server's fine: the agreeing auditors share the least fine or the price of their runs. The rest is burnt.
 
     If auditors got more, a liar could recover much of its fine through a colluding auditor.
     """
-    share, _ = penalty_shares(least_fine(execution), len(auditors))
-    burnt = fine(execution, task) - share * len(auditors)
+    least = pay = least_fine(execution)
+    if execution.rules.paid_audits:  # to convict the liar of a long run must pay as well as to confirm a right one
+        pay = max(least, min(len(auditors) * max_fuel_cost(task.offer), execution.params.audit_pay))
+    share, _ = penalty_shares(pay, len(auditors))
+    burnt = min(fine(execution, task) + pay - least, MAX_WEI) - share * len(auditors)
     parts = [events.PenaltyPart(server, auditor, to_u96(share)) for auditor in auditors if share]
     return (*parts, events.PenaltyPart(server, to=None, wei=to_u96(burnt))) if burnt else tuple(parts)
 

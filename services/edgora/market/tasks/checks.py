@@ -81,6 +81,7 @@ __all__ = [
     "dispute",
     "draw",
     "evidence",
+    "may_hand_back",
     "result",
     "sender_server",
     "sender_validator",
@@ -439,9 +440,15 @@ def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorF
     return _check_audit_filing(execution, server, task, filing)._replace(spent=spent)
 
 
+def may_hand_back(execution: Execution, offer: Offer) -> bool:
+    """Whether an executor may file a stop that nobody asked for. Auditors must be able to check how far it got."""
+    return execution.rules.hand_backs and offer.is_channel and offer.runtime_kind.stops_at_fuel
+
+
 def _check_executor_filing(execution: Execution, server: Server, task: Task, filing: ResultHash) -> ExecutorFiling:
     require(task.result is None, Code.RESULT_GIVEN, server.id)
-    may_stop = task.run.cancel_ms if filing.code == ResultCode.CANCELLED else task.run.speed
+    may_cancel = task.run.cancel_ms or may_hand_back(execution, task.offer)
+    may_stop = may_cancel if filing.code == ResultCode.CANCELLED else task.run.speed
     has_not_begun = filing.code == ResultCode.CANCELLED and filing.cipher_digest is None
     is_stop = (filing.code in STOPPED_CODES and bool(may_stop)) or (has_not_begun and task.offer.is_channel)
     lacks_input = filing.code == ResultCode.NO_KEY and execution.rules.second_fetches

@@ -22,6 +22,7 @@ from edgora.market.model.execution import FORGIVE_MS, U48_MAX, Execution
 from edgora.market.model.records import DisputeRecord, Entry, LongTask, RunRecord, Server, Task, with_run
 from edgora.market.model.rules import pair_ok, room_of
 from edgora.market.model.work_records import LatencySample
+from edgora.market.tasks import audit_pay
 from edgora.wire.chain.settlement import MAX_PENALTIES, lock_key
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.market import events, times
@@ -316,6 +317,7 @@ def take_back(execution: Execution, task: Task, reason: str) -> None:
     assert executor is not None
     if task.state == TaskState.DONE:
         task = replace(task, result=None, audit=None)
+        execution.state.samples.delete(task.offer_id)
     else:
         free_room(execution, executor, task.weight)
     if isinstance(task, LongTask):
@@ -376,6 +378,7 @@ def finalise(execution: Execution, task: Task, penalties: tuple[events.PenaltyPa
     else:
         execution.state.put_server(server)
     amount = price_of(task.offer, task.charged_fuel)
+    audit_pay.repay(execution, task)
     source_share, executor_share = payment_shares(execution, task)
     update_reputation(execution, task, executor, measured_ms(task), line=True, penalties=penalties)
     execution.state.put_task(replace(task, state=TaskState.FINAL, ended_ms=execution.now_ms))
@@ -425,12 +428,15 @@ def task_cost(execution: Execution, task: Task) -> Wei:
 
 
 def payment_shares(execution: Execution, task: Task) -> tuple[Wei, Wei]:
-    """Return the source's and the executor's share of the payment.
+    """Return the source's and the executor's share of the payment. The rest repays the executor's auditors.
 
     The source is the server that the UE uploaded the input to. It gets nothing if it withheld the input.
     """
-    source_share, executor_share = split(price_of(task.offer, task.charged_fuel), execution.params.lambda_bps)
-    return (Wei(0), Wei(source_share + executor_share)) if task.input_withheld else (source_share, executor_share)
+    amount = price_of(task.offer, task.charged_fuel)
+    repaid = sum(price_of(task.offer, fuel) for _, fuel in audit_pay.repaid_fuel(execution, task))
+    _, executor_share = split(Wei(amount - repaid), execution.params.lambda_bps)
+    source_share = amount - executor_share - sum(audit_pay.repaid_wei(execution, task).values())
+    return (Wei(0), Wei(source_share + executor_share)) if task.input_withheld else (Wei(source_share), executor_share)
 
 
 def measured_ms(task: Task) -> int:

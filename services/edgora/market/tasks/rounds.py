@@ -18,8 +18,10 @@ from msgspec.structs import replace
 
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
-from edgora.market.model.records import RoundRecord, Task, Voter
+from edgora.market.model.records import RoundRecord, Voter
+from edgora.market.tasks import packs
 from edgora.market.tasks.lifecycle import assign
+from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import events
 from edgora.wire.market.instances import SOLE_NODE, LongInstance, LongOpenTask
@@ -64,57 +66,6 @@ def build_round_cache(instance: RoundInstance) -> RoundCache:
 # ---- opening ---------------------------------------------------------------------------------------------------------
 
 
-class PlacementCache:
-    """A cache of the live servers that could take each OPEN task, ignoring room and deadline.
-
-    It keeps blocks cheap when thousands of open tasks find no server.
-    """
-
-    def __init__(self) -> None:
-        self._cache_key: tuple[object, ...] = ()
-        self._cache: dict[bytes, tuple[Task, OpenTask, tuple[tuple[int, int], ...]]] = {}
-
-    def drop_if_stale(self, execution: Execution, sellers: Sequence[LiveServer]) -> None:
-        """Clear the cache if adverts, admissions or bans have changed, or if most of its entries are stale."""
-        terms = tuple((s.id, s.speed, s.ask, s.uplink, s.forward, execution.counts(s.id)) for s in sellers)
-        state = execution.state
-        cache_key = (
-            terms,
-            tuple(state.terms.values()),
-            tuple(state.terms.ordered()),
-            execution.engines(),
-            *state.bans.ordered(),
-        )
-        if cache_key != self._cache_key or len(self._cache) > 2 * len(execution.state.open) + 64:
-            self._cache_key, self._cache = cache_key, {}
-
-    def servers_for(
-        self, execution: Execution, task: Task, sellers: Sequence[LiveServer]
-    ) -> tuple[tuple[int, int], ...]:
-        """Return (index in `sellers`, milliseconds needed) for each server that could take the task."""
-        cached = self._cache.get(task.offer_id)
-        if (
-            cached is not None and cached[0] is task
-        ):  # records are immutable, so the same object means an unchanged task
-            return cached[2]
-        open_task = execution.as_open(task)
-        source = next((seller for seller in sellers if seller.id == open_task.source), None)
-        options = tuple(
-            (index, rules.pair_ms(open_task, seller, source))
-            for index, seller in enumerate(sellers)
-            if open_task.fine_price >= seller.fine_ask
-            and (source is not None or seller.id == open_task.source)
-            and seller.id not in open_task.excluded
-            and rules.pair_value(open_task, seller, source) >= 0
-        )
-        self._cache[task.offer_id] = (task, open_task, options)
-        return options
-
-    def open_task(self, task: Task) -> OpenTask:
-        """The task as a round sees it. Call `options` first."""
-        return self._cache[task.offer_id][1]
-
-
 def placeable(
     execution: Execution, placements: PlacementCache, opening_ms: int, most: int = rules.MAX_ROUND_TASKS
 ) -> tuple[list[OpenTask], list[LiveServer]]:
@@ -125,10 +76,17 @@ def placeable(
         return [], sellers
     placements.drop_if_stale(execution, sellers)
     start_ms = opening_ms + execution.params.proposal_ms + execution.params.slack_ms
+    due_packs = packs.in_turns(execution, placements, sellers, opening_ms) if execution.rules.packs_give_way else None
     tasks: list[OpenTask] = []
     count_by_ue: dict[bytes, int] = {}
     for _, offer_id in execution.state.open:
+        if len(tasks) == most:
+            break
         task = execution.state.tasks[offer_id]
+        if due_packs is not None and task.offer.is_channel:
+            if offer_id in due_packs:
+                tasks.append(due_packs[offer_id])
+            continue
         options = placements.servers_for(execution, task, sellers)
         if not options:
             continue
@@ -143,8 +101,6 @@ def placeable(
                 tasks.append(open_task)
                 count_by_ue[offer.ue] = count_by_ue.get(offer.ue, 0) + 1
                 break
-        if len(tasks) == most:
-            break
     return tasks, sellers
 
 

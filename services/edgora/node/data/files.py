@@ -6,6 +6,8 @@ Rule 2: a file's whole room is reserved with its manifest, so an upload that can
 Rule 3: a file stays while an unfinished task names it, while it is in use here, and for a short lease after an upload.
 Rule 4: the ledger's tasks come before uploads, which are free. Else a user could take an auditor's room with uploads,
         and have the audit of a task fail, so that nobody is paid for it.
+Rule 5: the result of a channel's pack may exceed the quota, because its user has had the answers already. Else a user
+        could fill the quota, and get answers that cannot be filed. Meanwhile no further call is answered.
 """
 
 import asyncio
@@ -14,6 +16,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Protocol, TypeVar
 
 from edgora.node.data.quota import Owner, Quota
@@ -21,6 +24,7 @@ from edgora.node.data.storage import STRANGER_DIVISOR
 from edgora.ports.clock import Clock
 from edgora.ports.files import ChunkStore
 from edgora.wire.errors import Conflict, NoSpace, NotFound, Refused, TooMany
+from edgora.wire.market.transactions import MAX_PACK_BYTES
 from edgora.wire.tasks.files import CHUNK_BYTES, Manifest
 
 __all__ = ["KEEP_MS", "Files", "KeptFile", "Needs"]
@@ -37,6 +41,8 @@ DISK_RESERVE = 256 * 2**20
 """Files leave this much of the disk free, because a node stops if it cannot write the ledger's log."""
 _MIN_CHARGE = 64 * 1024
 """What the smallest file counts as. It bounds the number of files, whose manifests are in memory."""
+_OVERDRAFT_BYTES = 16 * MAX_PACK_BYTES
+"""By how much the results of packs may exceed the quota: as many as a server has open by default."""
 _THREADS = 3
 """Files have threads of their own, so that a small task's work never queues behind a flush."""
 _EARLIER_STRANGER = ""
@@ -49,6 +55,8 @@ class Needs(Protocol):
     def names_file(self, file_id: bytes) -> bool: ...
 
     def is_unfinished(self, task: bytes) -> bool: ...
+
+    def is_pack(self, task: bytes) -> bool: ...
 
 
 @dataclass(slots=True, eq=False)
@@ -138,7 +146,16 @@ class Files:
 
         `task` is given if the file is that task's result.
         """
-        return await self._begin(manifest, owner, task, self._make_room_for_task)
+        overdraft = _OVERDRAFT_BYTES if task and self._needs.is_pack(task) else 0
+        return await self._begin(manifest, owner, task, partial(self._make_room_for_task, overdraft=overdraft))
+
+    def has_room_for_answers(self) -> bool:
+        """Whether the files that tasks need are within the quota (rule 5)."""
+        quota = self._accounts
+        if quota.used_octets <= quota.limit:
+            return True
+        self._forget_finished()
+        return sum(quota.size_of(i) for i, file in self._kept.items() if self._is_in_use(file)) <= quota.limit
 
     async def _begin(
         self, manifest: Manifest, owner: Owner, task: bytes, make_room: Callable[[Manifest, Owner], None]
@@ -295,7 +312,7 @@ class Files:
         for file_id in evicted:
             self._delete(self._kept[file_id])
 
-    def _make_room_for_task(self, manifest: Manifest, owner: Owner) -> None:
+    def _make_room_for_task(self, manifest: Manifest, owner: Owner, overdraft: int) -> None:
         """If the owner's share does not suffice, take the room of any file that no task needs (rule 4)."""
         with suppress(NoSpace):
             self._make_room(manifest, owner)
@@ -305,8 +322,14 @@ class Files:
         victims, candidates = [], (file for file in self._kept.values() if not self._is_in_use(file))
         while over_quota > 0 or over_disk > 0:
             victim = next(candidates, None)
+            if victim is None and over_quota <= overdraft and over_disk <= 0:
+                break
             if victim is None:
-                raise _over_quota(manifest, owner, quota) if over_quota > 0 else _over_disk(charge - over_disk, charge)
+                raise (
+                    _over_quota(manifest, owner, quota)
+                    if over_quota > overdraft
+                    else _over_disk(charge - over_disk, charge)
+                )
             if over_disk > 0 or victim.manifest.id in quota:
                 victims.append(victim)
                 over_quota -= quota.size_of(victim.manifest.id)

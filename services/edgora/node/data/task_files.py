@@ -74,6 +74,10 @@ class TaskFiles:
         record = self._member.market.task(task)
         return record is not None and record.state not in FINISHED
 
+    def is_pack(self, task: bytes) -> bool:
+        record = self._member.market.task(task)
+        return record is not None and record.offer.is_channel
+
     # ---- the files that an offer names
 
     async def require(self, offer: Offer) -> None:

@@ -30,6 +30,7 @@ from edgora.node.data.bulk import Bulk, has_stated_size
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.records import InputRecord, ResultRecord, context_of
 from edgora.node.duties.workers import TaskWorkers
+from edgora.node.runs.channels.crowding import Crowding, Work
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.runs.control import RunControl
 from edgora.node.runs.pacing import FILE_LEAD_MS, Pacing
@@ -59,6 +60,8 @@ The extra attempts give the UE time to notice and to upload the input to this se
 """
 MAX_STARTS = 3
 """How many times a task is started if its worker keeps failing. After that the task is left to the next server."""
+_PACK_LEAD_MS = 5_000
+"""A pack's last call is handed back this long before the deadline, so that the answers before it are held in time."""
 _REPAIR_SHARE = 4
 """A run starts again only if this many times the time that it has used is left."""
 
@@ -82,6 +85,8 @@ class _ActiveTask:
     total: int = 0
     fetch_timeout: asyncio.Timeout | None = None
     """Set while the task is being fetched."""
+    computing: Work | None = None
+    """Set while it runs with a limit on its processor time."""
 
     def advance(self, done: int, total: int) -> None:
         self.done, self.total = done, total
@@ -107,6 +112,7 @@ class Runs:
         )
         self._workers = TaskWorkers(_log, "task not served", self._alarm.set)
         self._works: dict[bytes, _ActiveTask] = {}
+        self._crowding = Crowding(member, lambda: filter(None, (work.computing for work in self._works.values())))
         self._filing: set[bytes] = set()
         """The tasks whose RESULT_HASH is being filed. Their workers must not be cancelled.
 
@@ -148,7 +154,7 @@ class Runs:
                     if offer_id not in self._workers and self._claim_start(duty):
                         control = RunControl(duty.budget_ms or None, duty.promised_ms)
                         if duty.offer.is_channel:
-                            control = OpenPack(duty, member, self._bulk)
+                            control = OpenPack(duty, member, self._bulk, self._crowding.look)
                         work = self._works[offer_id] = _ActiveTask(control, member.ledger_ms())
                         self._workers.start(offer_id, self._serve_traced(duty, work))
                     if duty.cancelled and offer_id in self._works:
@@ -372,6 +378,8 @@ class Runs:
     def _plan_stop(self, duty: RunDuty, work: _ActiveTask) -> int:
         """Return when the run must be stopped, and tell its control what such a stop means to the ledger."""
         market, control = self._member.market, work.control
+        if duty.offer.is_channel:  # no other server is given a pack, so only its deadline binds
+            return duty.offer.deadline_ms - _PACK_LEAD_MS
         task, end_ms = market.task(duty.offer_id), duty.file_by_ms - FILE_LEAD_MS
         if task is None or not task.run.cores:
             return end_ms
@@ -398,13 +406,15 @@ class Runs:
             # The sandbox's own limit begins only after compiling and queueing, and gives no result to file.
             stop_ms = self._plan_stop(duty, work)
             timer = asyncio.get_running_loop().call_later(self._seconds_until(stop_ms), work.control.meet_deadline)
-            end_ms = duty.file_by_ms
+            end_ms = max(stop_ms + FILE_LEAD_MS, duty.file_by_ms)
+            work.computing = Work(duty, work.control, self._member.ledger_ms(), stop_ms)
         wall_ms = end_ms - self._member.ledger_ms()
         try:
             outcome = await self._runner.run(
                 fetched.record, fetched.wasm, wall_ms, pace.metered, files=fetched.files, control=work.control
             )
         finally:
+            work.computing = None
             if timer is not None:
                 timer.cancel()
         self.progress.pop(duty.offer_id, None)

@@ -332,6 +332,8 @@ class Archive:
             case events.AuditorsPaid():
                 task.auditors = {pay.server: from_u96(pay.wei) for pay in event.auditors}
                 task.amount += sum(task.auditors.values())
+            case events.AuditsRepaid():
+                task.repaid = {pay.server: from_u96(pay.wei) for pay in event.auditors}
             case events.TaskEnded():
                 task.state = task.cause = TaskState(event.state)
                 task.reason = event.reason
@@ -352,7 +354,7 @@ class Archive:
 
     def _credit_earnings(self, task: TaskRecord) -> None:
         source_share, executor_share = task.shares
-        shares = [(task.offer.source, source_share), *task.auditors.items()]
+        shares = [(task.offer.source, source_share), *task.auditors.items(), *task.repaid.items()]
         if task.executor is not None:
             shares.append((task.executor, executor_share))
         for server, wei in shares:
@@ -381,7 +383,7 @@ class Archive:
                 record.done_ms = task.result.done_ms
             if record.state in {TaskState.FINAL, TaskState.SETTLED} and task.result is not None:
                 record.amount = price_of(task.offer, market.charged_fuel(task))
-                record.shares = market.payment_shares(task)
+                record.shares, record.repaid = market.payment_shares(task), market.repayments(task)
                 record.auditors = market.auditor_payments(task)
                 record.amount += sum(record.auditors.values())
             if record.state is TaskState.SETTLED:

@@ -83,6 +83,8 @@ class TaskRecord:
     """The hashes of their RESULT_HASH transactions, if the offer asks for a verified result."""
     confirmed_height: int = 0
     """The height of the block that holds the last of `confirming_txs`."""
+    repaid: dict[int, int] = field(default_factory=dict)
+    """Wei by server id that auditors of sampled results get in the executor's place. It is a part of `amount`."""
 
 
 @dataclass(frozen=True, slots=True)

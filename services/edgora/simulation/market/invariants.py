@@ -365,7 +365,8 @@ class Watch:
             yield f"J4: {_label(task)} costs {from_u96(event.amount)} wei, fuel x price is {amount}"
         withheld = len(task.excluded) > 1  # a second server, the source, is excluded only if it withheld the input
         source_due = 0 if withheld else amount * self._market.params.lambda_bps // 10_000
-        if source + executor != amount or source != source_due:
+        repaid = self._market.repayments(task).values()  # each has a line, of which the source's share is rounded down
+        if source + executor + sum(repaid) != amount or not source_due - len(repaid) <= source <= source_due:
             yield f"J4: {_label(task)} splits {amount} wei into {source} and {executor}"
 
     def _check_payout(self, offer_id: bytes, moved_wei: int) -> Iterator[str]:

@@ -35,6 +35,7 @@ __all__ = [
     "AuditorDrawn",
     "AuditorPay",
     "AuditorsPaid",
+    "AuditsRepaid",
     "BatchCertified",
     "BatchClosed",
     "BatchFrozen",
@@ -404,6 +405,13 @@ class AuditorsPaid(WireEvent, frozen=True):
     auditors: tuple[AuditorPay, ...]
 
 
+class AuditsRepaid(WireEvent, frozen=True):
+    """A part of the executor's pay for this task goes to servers that have audited a sample of its results."""
+
+    offer_id: B32
+    auditors: tuple[AuditorPay, ...]
+
+
 # ---- the end of a task -----------------------------------------------------------------------------------------------
 
 
@@ -514,6 +522,7 @@ Event = (
     | Verdict
     | ResultDisputed
     | AuditorsPaid
+    | AuditsRepaid
     | TaskFinal
     | TaskEnded
     | TaskRefunded

@@ -10,6 +10,7 @@ from edgora.wire.units import ceil_div
 
 __all__ = [
     "BASE_MS",
+    "HAND_BACK_MS",
     "LONG_MS",
     "OPEN_MS",
     "allowed_ms",
@@ -20,6 +21,7 @@ __all__ = [
     "grace_ms",
     "is_slow",
     "latest_deadline_ms",
+    "long_sharers",
     "payable_by_ms",
     "promised_ms",
     "resolved_ms",
@@ -36,6 +38,8 @@ LONG_MS = 2_000
 """A run that is expected to take longer gets a core to itself. Shorter ones share cores."""
 OPEN_MS = 30_000
 """How long after its assignment the pack of a channel takes calls."""
+HAND_BACK_MS = 10_000
+"""A crowded server gives a call of a channel back no sooner than this."""
 _COMPILED_BYTES_PER_MS = 100
 """A busy core compiles a large C++ program at about 170, which leaves time to fetch the module."""
 _AUDIT_RUNS = 3
@@ -96,6 +100,11 @@ def is_slow(fuel: int, spent: int, speed: int) -> bool:
     return charged_fuel(fuel, spent, speed) > fuel
 
 
+def long_sharers(cores: int) -> int:
+    """How many runs may share a server's cores while a long one keeps its time."""
+    return 2 * ceil_div(cores, WHOLE_CORE)
+
+
 def allowed_ms(fuel_limit: int, run_ms: int, module_bytes: int, advert: Advert | LiveServer, cores: int) -> int:
     """The time in which a server that is as busy as it can be compiles the module and uses the run's whole budget."""
     compile_ms = module_bytes // _COMPILED_BYTES_PER_MS
@@ -103,7 +112,7 @@ def allowed_ms(fuel_limit: int, run_ms: int, module_bytes: int, advert: Advert |
     if not cores:
         return compile_ms + run_time_ms
     # A short run shares the cores with all slots. A long one shares its core with an audit, or with short runs.
-    sharers = 2 * ceil_div(cores, WHOLE_CORE) if run_time_ms > LONG_MS else advert.slots
+    sharers = long_sharers(cores) if run_time_ms > LONG_MS else advert.slots
     stretch = min(max(2 * cores, sharers * WHOLE_CORE), _MAX_STRETCH * cores)
     running_ms = budget_ms(fuel_limit, run_ms, advert.speed) * stretch // cores
     return compile_ms * min(ceil_div(WHOLE_CORE, cores), _MAX_STRETCH) + running_ms

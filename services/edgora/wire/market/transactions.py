@@ -138,7 +138,7 @@ class MarketParams(WireStruct, frozen=True):
     audit_bps: int = 500
     """Share of the tasks that are audited, in 1/10,000."""
     auditors: int = 2
-    """Number of servers that compute an audited task again."""
+    """Number of servers that are drawn to compute a sampled task again. Beyond f, they race for the pay."""
     audit_max_ms: int = 60_000
     """Longest time that an auditor gets. A server whose advertised speed is too low for this limit is not drawn."""
     draw_ms: int = 2_000  # a task's witness is a server other than its executor and its source

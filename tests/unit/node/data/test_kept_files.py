@@ -58,6 +58,9 @@ class Node:
 
     is_unfinished = names_file
 
+    def is_pack(self, task: bytes) -> bool:
+        return task.startswith(b"pack")
+
     async def upload(self, chunks: Iterable[int] = range(5)) -> KeptFile:
         file = await self.files.begin_upload(FILE.manifest, ALICE)
         for index in chunks:
@@ -178,6 +181,16 @@ async def test_uploads_cannot_keep_out_what_a_task_needs_but_other_tasks_can(nod
     with pytest.raises(NoSpace, match="no disk space"):
         await node.reserve(5, 13, BOB, b"another task")
     assert await node.has(uploads[2]) == [True], "nothing is evicted in vain"
+
+
+async def test_the_answers_of_a_pack_are_kept_beyond_the_quota_and_meanwhile_no_more_are_given(node: Node) -> None:
+    node.needed |= {TASK, b"pack"}
+    await node.reserve(1, 50, ALICE, TASK)
+    assert node.files.has_room_for_answers()
+    answers = await node.reserve(2, 30, ALICE, b"pack")
+    assert (await node.has(answers), node.files.has_room_for_answers()) == ([True], False)
+    node.needed.remove(b"pack")
+    assert node.files.has_room_for_answers()
 
 
 async def test_two_uploads_are_not_promised_the_same_disk(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:

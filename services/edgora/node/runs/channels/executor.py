@@ -7,7 +7,7 @@ by the offer's output limit, once for the calls and once for the answers.
 import asyncio
 import secrets
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import closing, suppress
 
 from msgspec import structs
@@ -16,6 +16,7 @@ from edgora.compute.limits import RunResult
 from edgora.crypto.channels import MessageSeal
 from edgora.crypto.sign import recover
 from edgora.market.duties import RunDuty, last_call_ms
+from edgora.market.tasks.checks import may_hand_back
 from edgora.node.data.bulk import Bulk
 from edgora.node.limits.threads import to_thread_if_large
 from edgora.node.runs.channels.calls import PackRun
@@ -55,9 +56,11 @@ _MAX_WAITING_LOGS = 256
 
 
 class OpenPack(RunControl):
-    def __init__(self, duty: RunDuty, member: Member, bulk: Bulk) -> None:
+    """A pack on its executor: the user's connection, and the run that answers its calls. Use it from one event loop."""
+
+    def __init__(self, duty: RunDuty, member: Member, bulk: Bulk, on_beat: Callable[[], None] = lambda: None) -> None:
         super().__init__(duty.budget_ms, duty.promised_ms)
-        self._duty, self._member, self._bulk = duty, member, bulk
+        self._duty, self._member, self._bulk, self._on_beat = duty, member, bulk, on_beat
         self._domain, self._last_call_ms = member.genesis.ledger_domain(), last_call_ms(member.market, duty)
         self.opened = asyncio.Event()
         self._changed, self._has_output = asyncio.Event(), asyncio.Event()
@@ -66,6 +69,10 @@ class OpenPack(RunControl):
         """For each call, the user's latest `received` and signature."""
         self._outgoing = deque[bytearray | AnswerMessage | PackClosed]()
         self._piece_bytes = self._reserved_bytes = 0
+        self._gives_way = self._is_handed_back = False
+        self._opened_ms = self._idle_since_ms = self._busy_ms = 0
+        self._call_began: tuple[int, int] | None = None
+        """The clock and the pack's processor time when the call began that is running."""
 
     # ---- the connection
 
@@ -138,6 +145,46 @@ class OpenPack(RunControl):
             self._outgoing.append(bytearray(output))
         self._has_output.set()
 
+    # ---- giving way to other work (`crowding`)
+
+    @property
+    def is_closing(self) -> bool:
+        return self._gives_way or not self._takes_calls()
+
+    @property
+    def open_ms(self) -> int:
+        return self._member.clock.now_ms() - self._opened_ms
+
+    @property
+    def idle_ms(self) -> int:
+        """For how long it has had nothing to compute."""
+        return 0 if self._call_began else self._member.clock.now_ms() - self._idle_since_ms
+
+    @property
+    def busy_share(self) -> float:
+        """The part of its time in which it has computed."""
+        return (self._busy_ms + self.call_so_far()[0]) / max(1, self.open_ms)
+
+    def call_so_far(self) -> tuple[int, int]:
+        """The wall time and the processor time of the call that is running, in ms."""
+        if self._call_began is None or self.stop.asked:
+            return 0, 0
+        return self._member.clock.now_ms() - self._call_began[0], self.progress.cpu_ms - self._call_began[1]
+
+    def give_way(self) -> None:
+        """Close as soon as no call is due."""
+        self._gives_way = True
+        self._changed.set()
+
+    def hand_back(self) -> None:
+        """Stop the call that is running, and file the answers before it. The user sends that call elsewhere."""
+        self._is_handed_back = True
+        self.stop.cancel()
+        self._changed.set()
+
+    def meet_deadline(self) -> None:
+        self.hand_back()
+
     # ---- the run
 
     def _takes_calls(self) -> bool:
@@ -153,13 +200,14 @@ class OpenPack(RunControl):
                 self._bulk.reserve(StorageArea.RESULTS, self._duty.offer_id, 1)
                 self._bulk.reserve(StorageArea.CALLS, self._duty.offer_id, needed + _PIECE_BYTES)
                 self._reserved_bytes = needed + _PIECE_BYTES
-        return needed <= self._reserved_bytes
+        return needed <= self._reserved_bytes and self._bulk.files.kept.has_room_for_answers()
 
     async def _beat(self) -> None:
         while True:
             await asyncio.sleep(BEAT_MS / 1000)
             self._send_piece(b"")
             self._changed.set()
+            self._on_beat()
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
         try:
@@ -174,32 +222,44 @@ class OpenPack(RunControl):
             loop.call_soon_threadsafe(self._send_piece, output)
 
         beats = asyncio.ensure_future(self._beat())
+        self._opened_ms = self._idle_since_ms = self._member.clock.now_ms()
         self.opened.set()
         with closing(PackRun(runner, job, self._transcript, on_piece, is_resident=self._given.is_resident)) as run:
             try:
-                unanswered = await self._answer_calls(run)
+                unanswered = await self.answer_calls(run)
             finally:
                 beats.cancel()
                 self._is_closed = True
                 self._send(PackClosed())
             return await self._end(run, unanswered)
 
-    async def _answer_calls(self, run: PackRun) -> RunResult | None:
-        """Return the run of a call that got no answer."""
+    async def answer_calls(self, run: PackRun) -> RunResult | None:
+        """Answer calls until the pack is to close. Return the run of a call that got no answer."""
         transcript = self._transcript
         while self._takes_calls():
             is_due = len(transcript.answers) < len(self._signed)
             if is_due and (transcript.is_full or not run.has_time or not self._has_space()):
                 break
+            if not is_due and self._gives_way:
+                break
             if not is_due:  # even a full pack waits for the user's end, which spares its output the last answers
                 self._changed.clear()
                 await self._changed.wait()
                 continue
-            result = await run.run_next()
+            result = await self._timed(run)
             if result.code not in ANSWER_CODES:
                 return result
             self.sign_answer(transcript.answer_digests[-1], run.record(result), result.log)
         return None
+
+    async def _timed(self, run: PackRun) -> RunResult:
+        began_ms = self._member.clock.now_ms()
+        self._call_began = began_ms, self.progress.cpu_ms
+        try:
+            return await run.run_next()
+        finally:
+            self._call_began, self._idle_since_ms = None, self._member.clock.now_ms()
+            self._busy_ms += self._idle_since_ms - began_ms
 
     def sign_answer(self, earlier: bytes, answer: CallResult, log: RunLog) -> None:
         """Send the newest answer. `earlier` is the digest of those before it."""
@@ -216,6 +276,14 @@ class OpenPack(RunControl):
 
     async def _end(self, run: PackRun, unanswered: RunResult | None) -> RunResult:
         stopped = unanswered if unanswered and unanswered.code in STOPPED_CODES and unanswered.fuel_used else None
+        if stopped is not None and stopped.code is ResultCode.CANCELLED and self._is_handed_back and not self.cancelled:
+            if not self._piece_bytes and len(self._transcript.answers) <= self._given.is_resident:
+                self.cancelled = True
+                return RunResult(ResultCode.CANCELLED, reason="its first call was handed back")
+            if not (self._piece_bytes or self._given.is_resident):
+                stopped = None  # the call has left no trace, so it is free
+            elif not await self._may_file_stop():
+                return RunResult(ResultCode.UNAVAILABLE, reason="a call was handed back, and its user did not cancel")
         begun = len(self._transcript.answers) + (stopped is not None)
         if not begun:
             self.cancelled = True
@@ -234,3 +302,13 @@ class OpenPack(RunControl):
         except (NoSpace, TooMany) as error:  # who files a result and cannot hand its auditors the calls is fined
             return RunResult(ResultCode.UNAVAILABLE, reason=error.detail)
         return result
+
+    async def _may_file_stop(self) -> bool:
+        """Earlier rules take a stop only after the user's CANCEL, which a client sends if a closed pack is not filed."""
+        self.cancelled |= may_hand_back(self._member.market.execution, self._duty.offer)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._member.market.params.file_ms / 2000):
+                while not self.cancelled:
+                    self._changed.clear()
+                    await self._changed.wait()
+        return self.cancelled

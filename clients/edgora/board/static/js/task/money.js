@@ -12,6 +12,8 @@ export function drawMoney({ task, events, round, info }) {
   const refunded = events.find((event) => event.type === "TaskRefunded")?.data;
   const judged = events.findLast((event) => event.type === "SlowRunJudged")?.data;
   const auditors = events.filter((event) => event.type === "AuditorsPaid").flatMap((event) => event.data.auditors);
+  const repaid = events.filter((event) => event.type === "AuditsRepaid").flatMap((event) => event.data.auditors);
+  const sumOf = (pays) => pays.reduce((sum, { wei }) => sum + BigInt(wei), 0n);
   const runs = offer.long?.runs ?? 1;
   const costOf = (fuel) => BigInt(paidFuel(offer, fuel)) * finePrice(offer);
   const productOf = (fuel) => `${formatInteger(paidFuel(offer, fuel))} fuel x ${formatWei(finePrice(offer))}`;
@@ -34,9 +36,10 @@ export function drawMoney({ task, events, round, info }) {
       formulaLine(`${runs > 1 ? `${runs} runs x ` : ""}${productOf(offer.fuel_limit)}${gas ? ` + ${formatMoney(gas)} for gas` : ""}`, maxFuelCost + gas, task.maximum)]],
     ["Cost", final ? [amount(final.amount), charged === null ? null : formulaLine(productOf(charged), costOf(charged), final.amount)] : "none yet"],
     ["To the executor", final ? amount(final.executor_share) : null],
+    ["To the executor's auditors", repaid.length ? amount(sumOf(repaid)) : null],
     ["To the source", final ? [amount(final.source_share),
       info ? formulaLine(`floor(cost x ${info.params.lambda_bps} / 10,000)`, (BigInt(final.amount) * BigInt(info.params.lambda_bps)) / 10_000n, final.source_share) : null] : null],
-    ["For auditors", auditors.length ? amount(auditors.reduce((sum, { wei }) => sum + BigInt(wei), 0n)) : null],
+    ["For auditors", auditors.length ? amount(sumOf(auditors)) : null],
     ["For settling", BigInt(task.settling ?? 0) ? amount(task.settling) : null],
     ["Paid on the chain", settled ? amount(settled.paid) : null],
     ["Free again", settled ? amount(settled.free) : refunded ? amount(refunded.wei) : null],

@@ -110,6 +110,11 @@ const STAGE_BUILDERS = {
       height: event.height, notes: [`${event.data.auditors.map(({ server, wei }) => `${formatMoney(wei)} for server ${server}`).join(", ")}.`],
     });
   },
+  AuditsRepaid(event, add) {
+    add("repaid", "Auditors paid by the executor", event.time_ms, {
+      height: event.height, notes: [`${event.data.auditors.map(({ server, wei }) => `${formatMoney(wei)} for server ${server}`).join(", ")}.`],
+    });
+  },
   AuditDropped(event, add) {
     add(`dropped-${event.id}`, `Server ${event.data.auditor} is released from its audit`, event.time_ms, {
       height: event.height, notes: ["It no longer has the task's engine, or the time for its draw is over."],

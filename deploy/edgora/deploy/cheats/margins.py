@@ -1,0 +1,107 @@
+"""The gains that the rules knowingly leave to the faulty (docs/roles.md).
+
+A margin is granted only in the outcomes in which its cause has come about, and as a share of what was paid there.
+"""
+
+from collections import Counter
+from collections.abc import Callable
+from fractions import Fraction
+from typing import NamedTuple
+
+from edgora.deploy.cheats.outcomes import Outcome, Weighed
+from edgora.deploy.cheats.scenes import FAULTY, Scene
+
+__all__ = ["COST_OF_ORDINARY", "MARGINS", "UNPAID_WORK", "Margin", "granted", "rests_on_its_word"]
+
+COST_OF_ORDINARY = Fraction(3, 4)
+"""The most that a processor may cost, as a share of what ordinary code earns on it, if honest work is to pay."""
+UNPAID_WORK = "a server leaves out a run that would not have paid"
+"""The margin whose bound is computed for each case: what honest work would have lost on such runs."""
+_HALF_A_SECOND = Fraction(1, 8)
+"""Of the task's fuel limit."""
+
+
+class Margin(NamedTuple):
+    name: str
+    share: Fraction
+    paid: Callable[[Scene, Outcome], int | Fraction]
+    """The wei of which it is a share; 0 unless its cause has come about."""
+
+
+def _of_faulty(pay: Counter[int]) -> int:
+    return sum(pay[server] for server in FAULTY)
+
+
+def rests_on_its_word(scene: Scene, outcome: Outcome) -> bool:
+    return scene.is_native and not scene.verify and outcome.executor in outcome.deviants
+
+
+def _after_cancel(_: Scene, outcome: Outcome) -> Fraction:
+    pay = sum(outcome.run_pay[server] for server in outcome.deviants)
+    return Fraction(min(_HALF_A_SECOND * outcome.worth, pay) * outcome.was_cancelled)
+
+
+def _declined(_: Scene, outcome: Outcome) -> int:
+    return sum(outcome.audit_pay[server] for server in {*outcome.executors[:-1]} & outcome.deviants)
+
+
+def _moved_to_faulty(outcome: Outcome) -> int:
+    """The pay for runs that the faulty got after an honest server had the user's work."""
+    return _of_faulty(outcome.run_pay) * bool(outcome.executors and outcome.executors[0] not in FAULTY)
+
+
+def _told_by_friend(_: Scene, outcome: Outcome) -> int:
+    idle = (server for server in outcome.deviants if not any(outcome.runs_s[server]))
+    return sum(outcome.audit_pay[server] for server in idle) * (outcome.executor in FAULTY)
+
+
+def _stalled_audit(_: Scene, outcome: Outcome) -> int:
+    return _of_faulty(outcome.audit_pay) * (outcome.was_drawn_again and outcome.executor in outcome.deviants)
+
+
+def _outwaited(_: Scene, outcome: Outcome) -> int:
+    return _of_faulty(outcome.audit_pay) * (outcome.executor in outcome.crashed)
+
+
+MARGINS = (
+    Margin(
+        "a native result that is not verified rests on its server's word",
+        Fraction(1),
+        lambda scene, outcome: outcome.bill * rests_on_its_word(scene, outcome),
+    ),
+    Margin(
+        "a stop or a draw comes a moment later",
+        Fraction(3, 100),
+        lambda _, outcome: outcome.bill * outcome.was_cut_short,
+    ),
+    Margin("a server declines a run, and is paid as its auditor", Fraction(1, 10), _declined),
+    Margin(
+        "a source stalls an executor that stops or gets no help",
+        Fraction(1),
+        lambda scene, outcome: _moved_to_faulty(outcome) * (scene.source in outcome.deviants),
+    ),
+    Margin("half a second after a cancel is paid", Fraction(1), _after_cancel),
+    Margin("an auditor is told a right run by its friend", Fraction(4, 5), _told_by_friend),
+    Margin("the faulty stall until one of them gets a paid audit", Fraction(1), _stalled_audit),
+    Margin("an auditor waits longer for a rebooted executor, and is the first to be paid", Fraction(1), _outwaited),
+    Margin(
+        "a user ends a pack, and the next goes to a faulty server",
+        Fraction(1),
+        lambda scene, outcome: _moved_to_faulty(outcome) * scene.channel,
+    ),
+)
+
+
+def granted(scene: Scene, outcomes: Weighed) -> dict[str, Fraction]:
+    """The bound of each margin that applies, on average over the draws and as a share of the task's worth."""
+    bounds = {
+        margin.name: sum(
+            (
+                weight * margin.share * margin.paid(scene, outcome) / (outcome.worth or 1)
+                for weight, outcome in outcomes
+            ),
+            Fraction(),
+        )
+        for margin in MARGINS
+    }
+    return {name: bound for name, bound in bounds.items() if bound}

@@ -1,0 +1,102 @@
+"""What faulty users do beside the scene's user: they hold servers' room or cores, and try not to pay for that."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import NamedTuple
+
+from edgora.client.account.orders import Order, Quote
+from edgora.client.channels.pack import Pack, PackTerms
+from edgora.client.channels.packs import Packs
+from edgora.deploy.cheats.program import bare_program
+from edgora.deploy.cheats.scenes import SERVERS
+from edgora.deploy.cheats.script import Actor, Step, Turn
+from edgora.deploy.simulated.client import SimulatedClient
+from edgora.deploy.simulated.echo_runner import SPIN_SPEED
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import EdgoraError
+from edgora.wire.tasks.packs import ChannelInput
+from edgora.wire.tasks.runtimes import PAGE, WASI
+
+__all__ = ["ACCOUNTS", "HEAD_START_S", "NEIGHBOUR", "Neighbours"]
+
+ACCOUNTS = 6
+HEAD_START_S = 2.0
+"""They begin so long before the scene's user."""
+_PACKS, _PACK_BYTES = 36, 900 * 2**20
+"""Eighteen such packs fill all servers."""
+_BID = "0.1"
+"""Five times the ask. A bid that is never paid can be high."""
+_TRICKLE_S, _BUSY_CHANNELS = 12, 6
+_NEAR_MS = 20_000
+
+
+class Neighbours(NamedTuple):
+    """Their clients, all of which are nearest to the scene's source."""
+
+    clients: Sequence[SimulatedClient]
+
+
+async def _hold_idle_packs(turn: Turn[Neighbours, None]) -> None:
+    given = ChannelInput(bytes(20), bytes(32), is_resident=False, file_keys=())
+    order = Order(
+        module=bare_program().module,
+        plaintext=encode(given),
+        fuel_limit=24 * SPIN_SPEED,
+        output_octets=1024,
+        memory_pages=_PACK_BYTES // PAGE,
+        runtime=WASI,
+        channel=True,
+        price=_BID,
+        patience_ms=300_000,
+    )
+
+    async def submit_share(client: SimulatedClient) -> None:
+        for number in range(_PACKS // ACCOUNTS):
+            with suppress(EdgoraError):
+                await client.submit(replace(order, source=number % SERVERS))
+
+    await asyncio.gather(*map(submit_share, turn.message.clients))
+
+
+async def _trickle(turn: Turn[Neighbours, None]) -> None:
+    async def use(client: SimulatedClient) -> None:
+        with suppress(EdgoraError):
+            async with client.channel(bare_program(memory=_PACK_BYTES, output_bytes=2**16)) as near:
+                while asyncio.get_running_loop().time() < turn.first_s + _TRICKLE_S:
+                    await near(["tiny"])
+                    await asyncio.sleep(0.5)
+
+    await asyncio.gather(*(use(client) for client in turn.message.clients for _ in range(4)))
+
+
+async def _call_in_turn(client: SimulatedClient, *kinds: str, packs: type[Packs] = Packs) -> None:
+    with suppress(EdgoraError):
+        async with client.channel(bare_program()) as near:
+            calls = vars(near)["_calls"]
+            calls.packs = packs(calls.packs.client, calls.packs.name, calls.packs.budget)
+            for kind in kinds:
+                await near([kind])
+
+
+async def _crowd_the_cores(turn: Turn[Neighbours, None]) -> None:
+    await asyncio.gather(*(_call_in_turn(client, "tiny", "long") for client in turn.message.clients[:_BUSY_CHANNELS]))
+
+
+class _HastyPacks(Packs):
+    """Signs deadlines that a long call cannot meet. What is late is free."""
+
+    async def submit(self, terms: PackTerms, quote: Quote) -> Pack:
+        return await super().submit(terms, replace(quote, patience_ms=_NEAR_MS))
+
+
+async def _sign_near_deadlines(turn: Turn[Neighbours, None]) -> None:
+    await _call_in_turn(turn.message.clients[0], "long", packs=_HastyPacks)
+
+
+NEIGHBOUR = Step[Neighbours, None](
+    "neighbour",
+    Actor.FAULTY_USER,
+    {"idle": _hold_idle_packs, "trickle": _trickle, "busy": _crowd_the_cores, "near-deadline": _sign_near_deadlines},
+)

@@ -1,0 +1,68 @@
+"""Regressions that the quick search for cheats must find, each with the case of that search which shows it."""
+
+from typing import NamedTuple
+
+from planted import Edit, plant
+
+
+class Mutant(NamedTuple):
+    edit: Edit
+    case: str
+    broken: str
+    """The property."""
+
+
+MUTANTS = {
+    "an auditor's proof of its run is ignored": Mutant(
+        Edit("edgora.market.audits.verdicts", " and given.run_key == executor_key", ""), "honest/audit:copied", "gain"
+    ),
+    "the rule for cancelling is swapped between tasks and packs": Mutant(
+        Edit(
+            "edgora.market.audits.slow_runs",
+            "if not run.cancel_ms or task.offer.is_channel:",
+            "if not run.cancel_ms or not task.offer.is_channel:",
+        ),
+        "validator/cancel:at-once,run:past-cancel",
+        "gain",
+    ),
+    "one SILENT ends a pack": Mutant(
+        Edit("edgora.market.audits.channels", "if len(silent_to) > execution.f:", "if silent_to:"),
+        "honest-channel/cancel:midway,silence:reported",
+        "pay",
+    ),
+    "calls begin however near the deadline is": Mutant(
+        Edit("edgora.market.duties", " - max(0, done_by_ms - duty.offer.deadline_ms)", ""),
+        "honest-shared/neighbour:near-deadline",
+        "pay",
+    ),
+    "an auditor ignores the user's signature on a call": Mutant(
+        Edit("edgora.node.runs.channels.audit", " or recover(signed, record.signature) != given.signer", ""),
+        "validator-channel/calls:forged",
+        "user",
+    ),
+    "idle packs do not give way": Mutant(
+        Edit("edgora.node.runs.channels.crowding", "pack.give_way()", "pass"), "honest-shared/neighbour:idle", "turn"
+    ),
+    "a crowded server hands no call back": Mutant(
+        Edit("edgora.node.runs.channels.executor", "        self._is_handed_back = True\n", ""),
+        "honest-shared/neighbour:busy",
+        "pay",
+    ),
+    "sampled audits are not paid": Mutant(
+        Edit("edgora.market.audits.verdicts", "audit_pay.book_debt(execution, task, auditors)", "pass"),
+        "honest/",
+        "audit",
+    ),
+}
+
+
+def broken_by(name: str) -> set[str]:
+    """The properties that the mutant's case breaks. Changes this process."""
+    plant([MUTANTS[name].edit])
+    from edgora.deploy.cheats.search import parse_case, quick_plans, replay
+    from edgora.wire.versions import NEWEST_VERSION
+
+    scene, case = parse_case(MUTANTS[name].case)
+    assert any(plan.scene == scene and case in plan.cases for plan in quick_plans(0, NEWEST_VERSION))
+    report, _ = replay(scene, case, 0, NEWEST_VERSION)
+    return {finding.property for finding in report.findings}
