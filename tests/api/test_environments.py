@@ -2,7 +2,9 @@
 
 import datetime as dt
 import time
+from contextlib import ExitStack
 from importlib import metadata
+from unittest import mock
 
 import numpy as np
 import pandas as pd
@@ -141,6 +143,22 @@ def test_validators_approve_without_running_and_no_real_node_takes_its_own_users
         assert edge.plan(program).servers == 1
         with pytest.raises(NoLiveRuntime, match=r"3 servers must run .* and 1 do"):
             edge.limited(verify=True).plan(program, patience_ms=0)
+
+
+def test_a_node_offers_an_environment_only_after_it_has_run_a_task_there(science):
+    """The service is sound, and the nodes lack what they need to hand it a task."""
+    lack = mock.patch(
+        "edgora.compute.runtimes.environments.runtime.memory_file", side_effect=OSError(38, "no such call")
+    )
+    with ExitStack() as lacking:
+        lacking.enter_context(lack)
+        with Virtual() as platform:
+            platform.until(lambda: "science is not offered" in platform.get("/v1/status").text)
+            platform.sleep(5)
+            assert "no such call" in platform.get("/v1/status").text
+            assert science.runtime not in platform.get("/v1/servers").text
+            lacking.close()
+            start(platform, lambda listed: science.runtime in listed)
 
 
 def with_async_client(test):

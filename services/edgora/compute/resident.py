@@ -5,8 +5,17 @@ from dataclasses import dataclass
 
 from edgora.compute.limits import Limits, Progress, RunResult
 from edgora.compute.stop import Stop
+from edgora.wire.tasks.module import BadModule
 
-__all__ = ["Resident"]
+__all__ = ["Answerer", "Resident", "not_resident"]
+
+Answerer = Callable[[bytes, Limits, Stop, Progress], RunResult]
+"""Runs one call of a resident program."""
+
+
+def not_resident(runtime: str) -> BadModule:
+    """Return the error of a runtime that starts each run afresh."""
+    return BadModule(f"nothing stays resident in the runtime {runtime!r}")
 
 
 @dataclass(slots=True)
@@ -19,6 +28,7 @@ class Resident:
 
     on_piece: Callable[[bytes], object]
     """Gets, in another thread, what the program flushes before its answer is complete."""
-    go_on: Callable[[bytes, Limits, Stop, Progress], RunResult] | None = None
+    go_on: Answerer | None = None
+    """Runs the next call, once there is an instance."""
     close: Callable[[], None] = lambda: None
     """Frees the instance if it has not ended."""

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 from edgora import kernels
 from edgora.compute.generations import FIRST, as_ended_in
@@ -20,22 +20,18 @@ from edgora.compute.runtimes.classic.cache import ArtifactCache
 from edgora.compute.runtimes.classic.compiler import compile_bounded
 from edgora.compute.runtimes.classic.engine import compile_module
 from edgora.compute.runtimes.classic.runtime import ClassicRuntime
-from edgora.compute.runtimes.registry import CommandRuntime, Runtime, open_runtime
+from edgora.compute.runtimes.registry import Runtime, open_runtime
 from edgora.compute.runtimes.wasi.snapshots import Snapshots
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.classes import is_generating
-from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
 from edgora.wire.tasks.packs import is_pack
-from edgora.wire.tasks.runtimes import CLASSIC, PYTHON, WASI
+from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import Millis, ModuleDigest
 
 if TYPE_CHECKING:
-    from edgora.compute.runtimes.environments.runtime import EnvironmentRuntime
     from edgora.compute.runtimes.installed.in_use import BuildsInUse
-    from edgora.compute.runtimes.own_models.generating.runtime import GeneratingRuntime
     from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 
 __all__ = ["Sandbox"]
@@ -129,29 +125,13 @@ class Sandbox:
         stop, progress = stop or Stop(), progress or Progress()
         progress.stage = "compiling"
 
-        def run_resident(handle: Resident) -> RunResult:
-            if is_generating(runtime):
-                model = cast("GeneratingRuntime", self._runtime(runtime))
-                return model.stream(digest, plaintext, limits, stop, progress, handle.on_piece)
-            if handle.go_on is None and is_environment(runtime):
-                cast("EnvironmentRuntime", self._runtime(runtime)).keep_resident(handle, digest, files)
-            if handle.go_on is not None:
-                progress.stage = "running"
-                return handle.go_on(plaintext, limits, stop, progress)
-            if runtime not in {WASI, PYTHON}:
-                raise BadModule(f"nothing stays resident in the runtime {runtime!r}")
-            from edgora.compute.runtimes.wasi.worker import run_in_worker  # a device that runs kernels need not load it
-
-            code = cast("CommandRuntime", self._runtime(runtime)).machine_code(digest, wasm, stop)
-            progress.stage = "running"
-            return run_in_worker(*code, plaintext, files, limits, stop, progress, resident=handle)
-
         def run_once(one_input: bytes, own_limits: Limits, own_progress: Progress) -> RunResult:
             return self._runtime(runtime).run(digest, wasm, one_input, files, own_limits, stop, own_progress)
 
         try:
             if resident is not None:
-                result = run_resident(resident)
+                answer = resident.go_on or self._runtime(runtime).open_resident(resident, digest, wasm, files, stop)
+                result = answer(plaintext, limits, stop, progress)
             elif runtime != CLASSIC and is_pack(plaintext):
                 self._runtime(runtime).prepare(digest, wasm, stop)
                 result = run_pack(run_once, plaintext, limits, stop, progress)

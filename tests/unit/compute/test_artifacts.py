@@ -317,4 +317,4 @@ def test_a_fault_of_this_machine_makes_no_bad_module(end, tmp_path, monkeypatch)
 @pytest.mark.skipif(sys.platform != "linux", reason="no address space limit there")
 def test_a_module_that_does_not_even_fit_into_the_memory_is_refused():
     with pytest.raises(BadModule, match="within 1 MiB"):
-        compile_bounded(bytes(2**22), memory=2**20)
+        compile_bounded(bytes(2**25), memory=2**20)  # more than the heap that its imports leave free

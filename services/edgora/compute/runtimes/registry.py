@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from edgora.compute.generations import FIRST
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.resident import Answerer, Resident
 from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.compute.runtimes.wasi.snapshots import Snapshots
 from edgora.compute.stop import Stop
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from edgora.compute.runtimes.installed.in_use import BuildsInUse
     from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 
-__all__ = ["CommandRuntime", "Runtime", "engine_ids", "open_runtime"]
+__all__ = ["Runtime", "engine_ids", "open_runtime"]
 
 
 class Runtime(Protocol):
@@ -55,12 +56,13 @@ class Runtime(Protocol):
         """Prepare and run a module. The caller fills in `wall_ms`."""
         ...
 
+    def open_resident(
+        self, handle: Resident, digest: ModuleDigest, wasm: bytes | None, files: Sequence[Readable], stop: Stop
+    ) -> Answerer:
+        """Prepare a program that takes one call after another, and return what runs its first. Call that at once.
 
-class CommandRuntime(Runtime, Protocol):
-    """One whose runs are WASI commands, which can stay resident."""
-
-    def machine_code(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> tuple[Path, ModuleDigest]:
-        """Prepare a module. Return the file and the digest of what a worker runs for it."""
+        While an instance waits for a further call, the handle has its `go_on` and its `close`.
+        """
         ...
 
 

@@ -7,8 +7,9 @@ from pathlib import Path
 
 from edgora.compute.runtimes.environments.lock import read_lock
 from edgora.compute.runtimes.environments.messages import Hello
-from edgora.compute.runtimes.environments.runtime import greet
+from edgora.compute.runtimes.environments.runtime import greet, try_out
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
+from edgora.compute.stop import Stop
 from edgora.node.host.settings import DEV_CHAINS, NodeSettings, listed_paths
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
@@ -30,21 +31,27 @@ class Environments:
         self._member, self._in_use, self._settings = member, in_use, settings
         approved = (read_lock(source).environment for source in listed_paths(settings.approved_environments))
         self._approved = {environment.name: environment for environment in approved}
+        self._served: set[tuple[str, Path]] = set()
+        """Each class and socket that answered at the last look, and has run a task for this node."""
         self.says = "not started"
 
     async def run(self) -> None:
         self._list({})  # before anything is awaited, so that the first advert has the approvals
         while True:
-            served, lines = {}, []
+            served, lines = [], []
             for path in map(Path, listed_paths(self._settings.environments)):
                 try:
                     hello = await self._greet(path)
+                    self._approved[hello.environment.name] = hello.environment
+                    runtime = hello.environment.class_of(hello.mark)
+                    if (runtime, path) not in self._served:
+                        await _run_once(hello.environment.name, runtime, path)
                 except Unavailable as error:
                     lines.append("; ".join(filter(None, (error.detail, error.fix))))
                 else:
-                    self._approved[hello.environment.name] = hello.environment
-                    served[hello.environment.class_of(hello.mark)] = path
-            if (says := "; ".join([*lines, *self._list(served)])) != self.says:
+                    served.append((runtime, path))
+            self._served = set(served)
+            if (says := "; ".join([*lines, *self._list(dict(served))])) != self.says:
                 self.says = says
                 _log.info("environments", extra={"detail": says})
             await asyncio.sleep(_POLL_S)
@@ -85,3 +92,14 @@ class Environments:
         if served and not member.market.execution.counts(member.index):
             lines.append("this server gets no native task until a quorum admits it")
         return lines
+
+
+async def _run_once(name: str, runtime: str, path: Path) -> None:
+    """A service has tried itself, but a run also needs this node's Python and its rights. Raises Unavailable."""
+    stop = Stop()
+    try:
+        await asyncio.to_thread(try_out, runtime, path, stop)
+    except Unavailable as error:
+        raise Unavailable(f"{name} is not offered: {error.detail.strip()}", fix=error.fix) from None
+    finally:
+        stop.stop()  # ends the run if the node is stopping

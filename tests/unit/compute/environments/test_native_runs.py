@@ -1,6 +1,7 @@
 """A native task does what Python does, keeps to its limits, and fails alone. All that it reaches for is the test's own."""
 
 import os
+import resource
 import signal
 import socket
 import subprocess
@@ -14,6 +15,8 @@ import pytest
 from edgora import Program
 from edgora.client.programs.environments import Wanted
 from edgora.compute.resident import Resident
+from edgora.compute.runtimes.children import process
+from edgora.compute.runtimes.wasi.snapshots import Snapshot
 from edgora.compute.stop import Stop
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramOutput
@@ -38,6 +41,12 @@ def printed(science, text, **options):
     result = science.run(script(text, **options))
     assert result.code is ResultCode.OK, (result.reason, result.log.stderr)
     return ProgramOutput.unpack(result.output).stdout.decode().strip()
+
+
+CHECKED = """c = ctypes.CDLL(None, use_errno=True)
+def checked(result):
+  if result < 0: raise OSError(ctypes.get_errno(), '')
+"""
 
 
 def test_a_script_has_its_input_and_files_and_leaves_what_it_wrote(science, tmp_path):
@@ -79,18 +88,18 @@ def test_it_reaches_no_listener_and_no_other_process(science):
             f"socket.socket().connect({listener.getsockname()})",
             f"socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET).connect({str(science.socket)!r})",
             f"os.kill({other.pid}, 9)",
-            f"os.pidfd_open({other.pid})",
+            f"checked(c.syscall(434, {other.pid}, 0))",
             f"fcntl.fcntl(0, fcntl.F_SETOWN, {other.pid})",
             f"resource.prlimit({other.pid}, resource.RLIMIT_NOFILE, (9, 9))",
             f"open('/proc/{other.pid}/environ')",
             f"ctypes.CDLL(None).ptrace(0x4206, {other.pid}, 0, 0) == -1 and os.fork()",
             "os.execv(sys.executable, ['python', '-V'])",
             "threading.Thread().start()",
-            "os.memfd_create('more')",
+            "checked(c.memfd_create(b'more', 0))",
             "mmap.mmap(-1, 4096)",
             "os.nice(1)",
         ]
-        text = (
+        text = CHECKED + (
             "import fcntl, resource, socket, threading\nfor attempt in sys.argv[1:]:\n"
             "  try: eval(attempt); print(attempt)\n  except (PermissionError, RuntimeError): pass"
         )
@@ -152,9 +161,8 @@ def test_nothing_lets_it_cancel_a_stop_or_hold_memory_that_is_not_counted(scienc
         "select.epoll().register(3)",
         "checked(c.shmget(0, 4096, 0o600))",
     ]
-    text = (
-        "import fcntl, select, signal; c = ctypes.CDLL(None, use_errno=True)\n"
-        "def checked(result):\n  if result < 0: raise OSError(ctypes.get_errno(), '')\n"
+    text = CHECKED + (
+        "import fcntl, select, signal\n"
         "for attempt in sys.argv[1:]:\n  try: eval(attempt); print(attempt)\n  except PermissionError: pass\n"
         "signal.signal(signal.SIGUSR1, lambda *_: print('other signals arrive'))\n"
         "os.kill(os.getpid(), signal.SIGUSR1); signal.raise_signal(signal.SIGUSR1)"
@@ -240,6 +248,36 @@ def test_a_task_leaves_disk_space_to_the_others(science, monkeypatch):
     assert printed(science, "print(open('/tmp/small', 'w').write('x' * 9999))") == "9999"
     result = science.run(script(FILL))
     assert (result.code, "other tasks" in result.reason) == (ResultCode.TRAP, True)
+
+
+def test_it_dumps_no_core_even_to_a_program(science):
+    """Linux pipes a dump to a program whatever the limit is, unless it is 1."""
+    text = "import resource; print(resource.getrlimit(resource.RLIMIT_CORE)[0])"
+    assert printed(science, text) == ("1" if resource.getrlimit(resource.RLIMIT_CORE)[1] else "0")
+
+
+def test_a_warm_process_that_hangs_is_replaced(monkeypatch):
+    monkeypatch.setattr(process, "TIMEOUT_S", 5)
+    others = set(psutil.Process().children())
+    with science_served() as served:
+        (warm,) = set(psutil.Process().children()) - others
+        warm.suspend()
+        lost = served.run(script("pass"))
+        monkeypatch.undo()
+        assert (lost.code, lost.reason) == (
+            ResultCode.UNAVAILABLE,
+            "the environment's warm process did not answer in time",
+        )
+        assert printed(served, "print(7)") == "7"
+
+
+def test_it_works_with_a_python_that_was_built_on_an_old_system(monkeypatch):
+    """conda-forge's lacks these functions."""
+    for module, name in (os, "memfd_create"), (os, "pidfd_open"), (signal, "pidfd_send_signal"):
+        monkeypatch.delattr(module, name, raising=False)
+    with science_served() as served:
+        assert printed(served, "print(7)") == "7"
+    Snapshot.new_file(is_sealed=True).close()
 
 
 def test_it_can_be_cancelled(science):

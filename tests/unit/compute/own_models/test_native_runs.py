@@ -186,7 +186,7 @@ def test_the_process_is_filtered_and_has_nothing_of_its_node(server, installed):
             serving += [child] if str(installed[0]) in child.cmdline() else []
     (process,) = serving
     assert {"Seccomp:\t2", "NoNewPrivs:\t1"} <= set(Path(f"/proc/{process.pid}/status").read_text().splitlines())
-    assert process.num_fds() == 4, "three for /dev/null, and the socket to the node"
+    assert process.num_fds() == 4, "the standard three, and the socket to the node"
     assert process.environ()["ORT_DISABLE_TELEMETRY"] == "1"
     assert not [name for name in process.environ() if name.startswith("EDGORA")]
 

@@ -9,6 +9,7 @@ import psutil
 import pytest
 
 from edgora.compute.limits import Progress
+from edgora.compute.runtimes.children.process import ChildProcess
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import Extent, ProgramOutput
@@ -106,6 +107,22 @@ def test_a_killed_worker_costs_nothing_and_the_next_run_gets_another(launch):
     result = launch(ENDLESS, fuel=10**13, env=PADDING, progress=progress)
     assert (result.code, result.fuel_used) == (ResultCode.UNAVAILABLE, 0)
     assert launch(command(""), env=PADDING).code is ResultCode.OK
+
+
+def test_a_worker_that_never_stops_is_ended(launch, monkeypatch):
+    monkeypatch.setattr("edgora.compute.runtimes.wasi.worker._GRACE_S", 0.1)
+    monkeypatch.setattr(ChildProcess, "close_input", lambda _: None)  # so it goes on, and reports
+    stop = Stop()
+    result = launch(ENDLESS, fuel=10**13, env=PADDING, stop=stop, progress=Watched(1, stop.cancel))
+    assert (result.code, result.reason) == (ResultCode.UNAVAILABLE, "the run did not stop in time")
+
+
+def test_a_worker_dumps_no_core_even_to_a_program(launch):
+    """Linux pipes a dump to a program whatever the limit is, unless it is 1."""
+    launch(command(""), env=PADDING)
+    limits = {worker.rlimit(psutil.RLIMIT_CORE) for worker in workers()}
+    assert limits
+    assert all(soft == (1 if hard else 0) for soft, hard in limits)
 
 
 class Zeros:

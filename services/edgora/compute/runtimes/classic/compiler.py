@@ -14,6 +14,7 @@ import sys
 import threading
 
 from edgora.compute.limits import COMPILE_MEMORY, COMPILE_MS
+from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.compute.runtimes.classic.engine import compile_module, validate
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule
@@ -69,7 +70,7 @@ def _child_main() -> int:
         with contextlib.suppress(ValueError, OSError):  # macOS defines this limit but refuses to set it
             resource.setrlimit(resource.RLIMIT_AS, (memory, memory))
         resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s + 1))  # SIGXCPU first, SIGKILL a second later
-        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        forbid_core_dumps()
         os.nice(5)
     except ImportError:  # Windows has no resource limits; the wall time limit still applies
         pass

@@ -3,10 +3,11 @@
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final
+from typing import Final, NoReturn
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.priority import lower_thread_priority
+from edgora.compute.resident import not_resident
 from edgora.compute.runtimes.classic.cache import Artifact, ArtifactCache
 from edgora.compute.runtimes.classic.engine import compile_module, validate
 from edgora.compute.runtimes.classic.execution import execute
@@ -15,6 +16,7 @@ from edgora.wire.errors import Unavailable, WireError
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import BadModule, Form, ModuleInfo, inspect, module_digest
+from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import ModuleDigest
 
 __all__ = ["ClassicRuntime"]
@@ -80,3 +82,6 @@ class ClassicRuntime:
             except KeyboardInterrupt:
                 stop.stop()
                 raise
+
+    def open_resident(self, *_: object, **__: object) -> NoReturn:
+        raise not_resident(CLASSIC)

@@ -17,6 +17,8 @@ from typing import Final
 import msgspec
 
 from edgora.compute.priority import LONG_RUN_MS, lower_process_priority
+from edgora.compute.runtimes.children.process import TIMEOUT_S
+from edgora.compute.runtimes.children.system import open_process, signal_process
 from edgora.compute.runtimes.environments.guest.places import ANSWERED, CONFINED, OUT_OF_MEMORY
 from edgora.compute.runtimes.environments.memory import MemoryMeter
 from edgora.compute.runtimes.environments.messages import (
@@ -45,8 +47,6 @@ _RECOUNT_US: Final = 500_000
 _LEAST_MEMORY_BYTES: Final = 2**24
 """With less, a child could fail before it is confined, which would not be paid."""
 _BLOCK_BYTES: Final = 512
-_TIMEOUT_S: Final = 30
-"""How long a process may take to confine itself, to stop, or to die."""
 _TIME_IS_UP: Final = "it used all of its time"
 
 
@@ -93,10 +93,10 @@ class Child:
         memory_bytes = max(start.memory_bytes, _LEAST_MEMORY_BYTES)
         self._pid = self._warm.fork(given, memory_bytes, max(memory_bytes, start.output_bytes) + 1)
         theirs.close()
-        self._handle = os.pidfd_open(self._pid)
+        self._handle = open_process(self._pid)
         stack.callback(os.close, self._handle)
         stack.callback(self._reap)
-        self._control.settimeout(_TIMEOUT_S)
+        self._control.settimeout(TIMEOUT_S)
         if self._word() != CONFINED:
             raise Unavailable(f"a task cannot be confined: {tail_of(self._stderr).decode(errors='replace').strip()}")
         self._control.setblocking(False)
@@ -154,16 +154,15 @@ class Child:
         return self._cpu_us + self._slept_us + time.thread_time_ns() // 1000 - self._before_us
 
     def _signal(self, number: int) -> None:
-        with suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self._handle, number)
+        signal_process(self._handle, number)
 
     def _reap(self) -> None:
         if self._pid and self._status is None:
             self._signal(signal.SIGKILL)
             ended = select.poll()
             ended.register(self._handle, select.POLLIN)
-            if not ended.poll(1000 * _TIMEOUT_S):  # here, so that the warm process never waits
-                raise Unavailable(f"a task's process has not ended {_TIMEOUT_S} s after it was killed")
+            if not ended.poll(1000 * TIMEOUT_S):  # here, so that the warm process never waits
+                raise Unavailable(f"a task's process has not ended {TIMEOUT_S} s after it was killed")
             self._status, self._cpu_us = self._warm.reap(self._pid)
 
     def _excess(self, call: Call, *, is_stopped: bool = False) -> End | None:
@@ -191,12 +190,12 @@ class Child:
 
     def _stop(self, call: Call) -> End | None:
         """Stop the process, or return why it must end instead. It stops only after the system call that it is in."""
-        end_s = time.monotonic() + _TIMEOUT_S
+        end_s = time.monotonic() + TIMEOUT_S
         while self._status is None and state_of(self._pid) not in "TZ":
             if self._used_us() >= call.time_us:
                 return End(ResultCode.OUT_OF_FUEL, _TIME_IS_UP)
             if time.monotonic() > end_s:
-                return End(ResultCode.TRAP, f"it did not stop within {_TIMEOUT_S} s")
+                return End(ResultCode.TRAP, f"it did not stop within {TIMEOUT_S} s")
             self._signal(signal.SIGSTOP)
             time.sleep(0.0002)
         return None

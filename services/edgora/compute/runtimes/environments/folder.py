@@ -27,6 +27,8 @@ _PIP_OPTIONS: Final = (
     "--no-compile --no-warn-conflicts"
 )
 """Wheels only, so that installing runs nobody's code. pip refuses a lock that lacks what one of them requires."""
+_STEP_TIMEOUT_S: Final = 4 * 3600
+"""Enough for gigabytes of wheels on a slow line."""
 
 
 class EnvironmentFolder:
@@ -86,6 +88,15 @@ def _fill(folder: Path, pins: Path, lock: Lock, report: Callable[[str], None]) -
 
 def _python(*arguments: str) -> "subprocess.CompletedProcess[str]":
     command = [sys.executable, "-P", "-m", *arguments]
-    return subprocess.run(
-        command, capture_output=True, text=True, errors="replace", check=False, env=child_environment()
-    )
+    try:
+        return subprocess.run(
+            command,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+            env=child_environment(),
+            timeout=_STEP_TIMEOUT_S,
+        )
+    except subprocess.TimeoutExpired:
+        raise Unavailable(f"{arguments[0]} has not ended after {_STEP_TIMEOUT_S // 3600} hours") from None

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from edgora.compute.runtimes.children import system
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import Environment
 
@@ -97,7 +98,7 @@ def receive(channel: socket.socket, kind: Any) -> Any:
 
 
 def memory_file() -> io.FileIO:
-    return io.FileIO(os.memfd_create("edgora-task"), "r+")
+    return system.memory_file("edgora-task")
 
 
 def size_of(file: io.FileIO) -> int:

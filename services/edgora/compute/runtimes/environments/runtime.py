@@ -25,7 +25,7 @@ from typing import Final
 import msgspec
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
-from edgora.compute.resident import Resident
+from edgora.compute.resident import Answerer, Resident
 from edgora.compute.runtimes.environments.messages import (
     Call,
     End,
@@ -82,11 +82,11 @@ def greet(path: Path, timeout_s: float) -> tuple[Hello, int]:
         return hello, struct.unpack("iII", service.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[1]
 
 
-def try_out(runtime: str, path: Path) -> None:
-    """Raise Unavailable unless a service can run and watch a task."""
+def try_out(runtime: str, path: Path, stop: Stop) -> None:
+    """Raise Unavailable unless this process can have a task run and watched by a service. Also raises Stopped."""
     task = ProgramInput(("trial", "-c", "import time; time.sleep(0.05)")).pack()
     limits = Limits(Fuel(60_000 * FUEL_PER_MS), 1024, Octets(1024), Millis(600_000))
-    result = EnvironmentRuntime(runtime, {runtime: path}).run(_NO_MODULE, None, task, (), limits, Stop(), Progress())
+    result = EnvironmentRuntime(runtime, {runtime: path}).run(_NO_MODULE, None, task, (), limits, stop, Progress())
     if result.code is not ResultCode.OK:
         raise Unavailable(f"an empty task fails: {result.reason} {result.log.stderr.decode(errors='replace')}")
 
@@ -123,10 +123,12 @@ class EnvironmentRuntime:
         with closing(_NativeProcess(self._name, self.prepare(digest, wasm, stop), files)) as run:
             return run.answer(plaintext, limits, stop, progress)
 
-    def keep_resident(self, handle: Resident, digest: ModuleDigest, files: Sequence[Readable]) -> None:
-        """The handle's first call then starts the program."""
-        run = _NativeProcess(self._name, self.prepare(digest, None, Stop()), files, handle.on_piece)
+    def open_resident(
+        self, handle: Resident, digest: ModuleDigest, wasm: bytes | None, files: Sequence[Readable], stop: Stop
+    ) -> Answerer:
+        run = _NativeProcess(self._name, self.prepare(digest, wasm, stop), files, handle.on_piece)
         handle.go_on, handle.close = run.answer, run.close
+        return run.answer
 
 
 class _NativeProcess:

@@ -23,6 +23,7 @@ from edgora.compute.runtimes.environments.messages import (
 from edgora.compute.runtimes.environments.runtime import try_out
 from edgora.compute.runtimes.environments.scratch import ScratchSpace
 from edgora.compute.runtimes.environments.warm import Warm, require_confinement
+from edgora.compute.stop import Stop
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 
@@ -47,7 +48,7 @@ class Service:
             self._thread.start()
             stack.callback(self._thread.join)
             stack.callback(self._listener.shutdown, socket.SHUT_RDWR)
-            try_out(self.runtime, path)
+            try_out(self.runtime, path, Stop())
             self.close = stack.pop_all().close
 
     def wait(self) -> None:

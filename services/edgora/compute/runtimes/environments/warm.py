@@ -3,8 +3,6 @@
 import hashlib
 import json
 import platform
-import socket
-import subprocess
 import sys
 import threading
 from collections.abc import Sequence
@@ -12,6 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from edgora.compute.processor import vector_features
+from edgora.compute.runtimes.children.process import ChildProcess
 from edgora.compute.runtimes.environments.guest import confinement
 from edgora.compute.runtimes.environments.messages import memory_file, tail_of
 from edgora.wire.errors import Unavailable
@@ -22,8 +21,11 @@ _REVISION: Final = 2
 """Raise it with any change to the output of a run. Servers of two releases are then in two classes."""
 _START: Final = (
     "import site, sys; site.setquit(); guest = sys.modules['_edgora'] = type(sys)('_edgora'); "
-    "guest.__path__ = sys.argv[1:2]; from _edgora import forks; forks.main(*sys.argv[2:])"
+    "guest.__path__ = sys.argv[1:2]; from _edgora.environments.guest import forks; forks.main(sys.argv[2:])"
 )
+"""There, the folder of the runtimes is the package `_edgora`."""
+_IMPORT_TIMEOUT_S: Final = 900
+_MAX_ANSWER_BYTES: Final = 256
 _VARIABLES: Final = {
     **{f"{library}_NUM_THREADS": "1" for library in ("OMP", "OPENBLAS", "MKL", "NUMEXPR", "NUMBA", "RAYON")},
     "JOBLIB_MULTIPROCESSING": "0",  # any `n_jobs` then means one after the other
@@ -50,20 +52,19 @@ class Warm:
     """Thread-safe. Its methods raise Unavailable. It ends with this process, and its children end with it."""
 
     def __init__(self, packages: Path, imports: Sequence[str]) -> None:
-        self._socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         self._lock = threading.Lock()
-        guest = Path(confinement.__file__).parent
-        command = [sys.executable, "-SPB", "-c", _START, str(guest), str(packages.absolute()), *imports]
+        arguments = ["-SB", "-c", _START, str(Path(__file__).parents[1]), str(packages.absolute()), *imports]
         with memory_file() as log:
-            with theirs:
-                self._process = subprocess.Popen(
-                    command, stdin=theirs.fileno(), stdout=log, stderr=log, env=_VARIABLES, cwd="/", process_group=0
-                )
-            if not (self_test := self._socket.recv(256)):
-                self.close()
-                cause = tail_of(log).decode(errors="replace").strip().rpartition("\n")[2]
+            self._child = ChildProcess(
+                "the environment's warm process", arguments, variables=_VARIABLES, output=log.fileno(), is_detached=True
+            )
+            try:
+                with self._child.attended():
+                    self_test = self._child.receive_within(_IMPORT_TIMEOUT_S, _MAX_ANSWER_BYTES)
+            except Unavailable as error:
+                cause = tail_of(log).decode(errors="replace").strip().rpartition("\n")[2] or error.detail
                 fix = "check the lines `# import:` of its lock file"
-                raise Unavailable(f"the environment cannot import its packages: {cause}", fix=fix)
+                raise Unavailable(f"the environment cannot import its packages: {cause}", fix=fix) from None
         features = vector_features()
         widest = next((name for name in _INSTRUCTION_SETS if name in features), "plain")
         digest = hashlib.sha256(repr((_REVISION, features, self_test)).encode()).hexdigest()
@@ -71,29 +72,26 @@ class Warm:
 
     @property
     def is_alive(self) -> bool:
-        return self._process.poll() is None
+        return self._child.is_alive
 
     def fork(self, files: Sequence[int], memory_bytes: int, file_bytes: int) -> int:
         """Return the id of a child with these descriptors. No other process gets that id before `reap`."""
-        child: int = self._ask([memory_bytes, file_bytes], files)[0]
+        child: int = self._ask("fork", [memory_bytes, file_bytes], files)[0]
         if not child:
             raise Unavailable("the system cannot start another process")
         return child
 
     def reap(self, child: int) -> tuple[int, int]:
         """Return an ended child's exit status, which is negative for a signal, and its processor time in µs."""
-        status, cpu_us = self._ask([child], [])
+        status, cpu_us = self._ask("reap", [child])
         return status, cpu_us
 
-    def _ask(self, numbers: list[int], files: Sequence[int]) -> Any:
-        try:
-            with self._lock:
-                socket.send_fds(self._socket, [json.dumps(numbers).encode()], files)
-                return json.loads(self._socket.recv(256))
-        except (OSError, ValueError):
-            raise Unavailable("the environment's warm process has ended") from None
+    def _ask(self, verb: str, numbers: list[int], files: Sequence[int] = ()) -> Any:
+        with self._lock, self._child.attended(ValueError) as channel:
+            channel.send(json.dumps([verb, *numbers]).encode())
+            if files:
+                channel.send_files(files)
+            return json.loads(channel.receive(_MAX_ANSWER_BYTES))
 
     def close(self) -> None:
-        self._process.kill()
-        self._process.wait()
-        self._socket.close()
+        self._child.end()

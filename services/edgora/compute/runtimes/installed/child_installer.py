@@ -3,47 +3,60 @@
 import json
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
+from edgora.compute.runtimes.children.channel import Channel
+from edgora.compute.runtimes.children.process import ChildProcess
 from edgora.wire.errors import EdgoraError, Unavailable
 
 __all__ = ["ChildInstaller"]
 
+_STEP_TIMEOUT_S: Final = 2 * 3600
+_MAX_MESSAGE_BYTES: Final = 2**20
+
 
 class ChildInstaller:
     def __init__(self, name: str, folder: Path) -> None:
+        """Raises Unavailable."""
         self._name = name
-        command = [sys.executable, "-P", "-m", __name__, name, str(folder)]
-        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+        self._child = ChildProcess("the installer", ["-m", __name__, name, str(folder)])
 
     def wait(self, report: Callable[[str], None]) -> None:
         """`report` is told each step. Raises Unavailable."""
-        with self._process as process:
-            for said in map(json.loads, process.stdout or ()):
-                if "step" not in said:
-                    raise Unavailable(said["detail"], fix=said["fix"])
-                report(said["step"])
-        if process.returncode:
-            fix = f"see what `edgora runtime install {self._name}` says"
-            raise Unavailable(f"the installer ended with status {process.returncode}", fix=fix)
+        try:
+            with self._child.attended():
+                while "step" in (said := json.loads(self._child.receive_within(_STEP_TIMEOUT_S, _MAX_MESSAGE_BYTES))):
+                    report(said["step"])
+        except Unavailable as error:
+            raise Unavailable(error.detail, fix=f"see what `edgora runtime install {self._name}` says") from None
+        self._child.end()
+        if said:
+            raise Unavailable(said["detail"], fix=said["fix"])
 
     def end(self) -> None:
-        self._process.terminate()
+        self._child.signal(signal.SIGTERM)
 
 
-def _say(**fields: str | None) -> None:
-    os.write(sys.stdout.fileno(), f"{json.dumps(fields)}\n".encode())
+def _install(name: str, folder: Path, channel: Channel) -> None:
+    from edgora.compute.runtimes.installed.installer import install
+
+    def say(**fields: str | None) -> None:
+        channel.send(json.dumps(fields).encode())
+
+    try:
+        install(name, folder, lambda step: say(step=step))
+    except EdgoraError as error:
+        say(detail=error.detail, fix=error.fix)
+    else:
+        say()
 
 
 if __name__ == "__main__":
-    from edgora.compute.runtimes.installed.installer import install
-
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C reaches the whole group, and the compiler would not hear it
     os.nice(2)
-    try:
-        install(sys.argv[1], Path(sys.argv[2]), lambda step: _say(step=step))
-    except EdgoraError as error:
-        _say(detail=error.detail, fix=error.fix)
+    with suppress(ConnectionError):  # the node is gone
+        _install(sys.argv[1], Path(sys.argv[2]), Channel(int(sys.argv[3])))

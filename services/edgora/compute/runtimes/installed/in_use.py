@@ -1,10 +1,10 @@
 """The builds with which one server runs the tasks of installed runtimes."""
 
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Final
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.resident import Answerer, Resident
 from edgora.compute.runtimes.installed.builds import Build
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.stop import Stop
@@ -63,9 +63,11 @@ class InstalledRuntime:
         folder.compile(self._name, build, stop)  # somebody may have cleared the machine code
         return in_use
 
-    def machine_code(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> tuple[Path, ModuleDigest]:
+    def open_resident(
+        self, handle: Resident, digest: ModuleDigest, wasm: bytes | None, files: Sequence[Readable], stop: Stop
+    ) -> Answerer:
         folder, build = self.prepare(digest, wasm, stop)
-        return folder.wasi.machine_code(build.digest, None, stop)
+        return folder.wasi.open_resident(handle, build.digest, None, files, stop)
 
     def run(
         self,

@@ -27,6 +27,7 @@ _PIP_OPTIONS: Final = (
     "--quiet --no-input --no-deps --disable-pip-version-check --only-binary :all: --retries 1 --timeout 10"
 )
 """Without a network, pip gives up within seconds."""
+_DOWNLOAD_TIMEOUT_S: Final = 3600
 
 
 def install(
@@ -90,9 +91,18 @@ def _download_wheel(name: str, parent: Path, wheel: Wheel) -> Path:
     folder, wanted = parent / wheel.sha256, f"{wheel.package}=={wheel.version}"
     command = [sys.executable, "-P", "-m", "pip", "download", *_PIP_OPTIONS.split()]
     command += ["--platform", wheel.platform, "--dest", str(folder), wanted]
-    ended = subprocess.run(
-        command, capture_output=True, text=True, errors="replace", check=False, env=child_environment()
-    )
+    try:
+        ended = subprocess.run(
+            command,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+            env=child_environment(),
+            timeout=_DOWNLOAD_TIMEOUT_S,
+        )
+    except subprocess.TimeoutExpired:
+        raise Unavailable(f"pip has not downloaded {wanted} after {_DOWNLOAD_TIMEOUT_S // 60} minutes") from None
     if ended.returncode:
         cause = ended.stderr.strip().rpartition("\n")[2].removeprefix("ERROR: ")
         fix = f"run `edgora runtime install {name}` once the package index can be reached; PIP_FIND_LINKS may name a folder with the wheel"

@@ -9,9 +9,10 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
 from edgora.compute.limits import Known, Limits, Progress, Readable, RunResult
+from edgora.compute.resident import not_resident
 from edgora.compute.runtimes.installed.in_use import BuildsInUse, InstalledRuntime
 from edgora.compute.runtimes.wasi.snapshots import Snapshot, Snapshots, snapshot_key, sources_of, until
 from edgora.compute.runtimes.wasi.worker import Entry, run_in_worker
@@ -69,6 +70,9 @@ class OnnxRuntime(InstalledRuntime):
             progress.stage = "running"
             entry = Entry(f"{_SESSION}:infer", snapshot.file.fileno())
             return run_in_worker(code, b"", plaintext, files, until(end_s, limits), stop, progress, entry)
+
+    def open_resident(self, *_: object, **__: object) -> NoReturn:
+        raise not_resident(ONNX)
 
 
 def _load(

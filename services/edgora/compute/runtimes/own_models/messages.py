@@ -1,9 +1,10 @@
 """What a node and a worker say to each other. Each message is MessagePack, followed by one block of bytes."""
 
-from multiprocessing.connection import Connection
 from typing import Final, Literal, TypeVar
 
 import msgspec
+
+from edgora.compute.runtimes.children.channel import Channel
 
 __all__ = ["Answer", "GenerationRequest", "Ready", "Request", "receive", "send"]
 
@@ -45,11 +46,11 @@ class Answer(msgspec.Struct):
     fuel: int = 0
 
 
-def send(channel: Connection, head: msgspec.Struct, block: bytes = b"") -> None:
-    channel.send_bytes(msgspec.msgpack.encode(head))
-    channel.send_bytes(block)
+def send(channel: Channel, head: msgspec.Struct, block: bytes = b"") -> None:
+    channel.send(msgspec.msgpack.encode(head))
+    channel.send(block)
 
 
-def receive(channel: Connection, kind: type[T], most_bytes: int | None = None) -> tuple[T, bytes]:
-    """Raises EOFError, OSError or msgspec.DecodeError."""
-    return msgspec.msgpack.decode(channel.recv_bytes(_MAX_HEAD_BYTES), type=kind), channel.recv_bytes(most_bytes)
+def receive(channel: Channel, kind: type[T], most_bytes: int | None = None) -> tuple[T, bytes]:
+    """Raises OSError or msgspec.DecodeError."""
+    return msgspec.msgpack.decode(channel.receive(_MAX_HEAD_BYTES), type=kind), channel.receive(most_bytes)

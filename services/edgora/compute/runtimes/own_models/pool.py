@@ -3,21 +3,18 @@
 import importlib.util
 import os
 import signal
-import socket
-import struct
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Final
 
-import msgspec
 import psutil
 
+from edgora.compute.runtimes.children.process import ChildProcess
 from edgora.compute.runtimes.own_models import confinement
 from edgora.compute.runtimes.own_models.messages import Answer, GenerationRequest, Ready, Request, receive, send
 from edgora.compute.stop import Stop, Stopped
@@ -29,10 +26,10 @@ __all__ = ["Pool", "Worker", "require_native"]
 
 _LOOK_S: Final = 0.02
 """How often a waiting thread looks at its clocks and its Stop. An answer wakes it at once."""
-_SILENCE_S: Final = 20
-"""The longest pause within a message."""
 _START_CPU_MS: Final = 600_000
 """For loading and the self-test."""
+_START_TIMEOUT_S: Final = 3600
+"""For a process that does not even compute, as when its disk hangs."""
 _KEPT_BYTES: Final = 2**28
 """The freed memory that a worker keeps. Fresh pages for every run would take a fifth of its time."""
 _IDLE_S: Final = 300
@@ -49,7 +46,6 @@ _ENVIRONMENT: Final = {
     "MALLOC_MMAP_MAX_": "0",
     "MALLOC_TRIM_THRESHOLD_": str(_KEPT_BYTES),
 }
-_CHANNEL_ERRORS: Final = (OSError, EOFError, msgspec.DecodeError, psutil.Error)
 
 
 def require_native() -> None:
@@ -59,61 +55,40 @@ def require_native() -> None:
         raise Unavailable("native runs need onnxruntime and onnx", fix=f"run `{install_command('native')}`")
 
 
-class Worker:
+class Worker(ChildProcess):
     """One confined process. One thread uses it at a time."""
 
     def __init__(self, home: Path, stop: Stop) -> None:
         """Start it, and wait for its self-test. Raises Unavailable or Stopped."""
-        ours, theirs = socket.socketpair()
-        for end in (ours, theirs):
-            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**20)
-        for timeout in (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO):
-            ours.setsockopt(socket.SOL_SOCKET, timeout, struct.pack("ll", _SILENCE_S, 0))
-        self._channel = Connection(ours.detach())
-        with theirs:
-            try:
-                self._child = subprocess.Popen(
-                    [sys.executable, "-P", "-m", f"{__package__}.worker", str(home), str(theirs.fileno())],
-                    stdin=subprocess.DEVNULL,
-                    stdout=subprocess.DEVNULL,
-                    stderr=subprocess.DEVNULL,
-                    pass_fds=[theirs.fileno()],
-                    env={name: os.environ[name] for name in _INHERITED if name in os.environ} | _ENVIRONMENT,
-                )
-            except OSError as error:
-                raise Unavailable(f"no worker process can be started: {error.strerror}") from None
+        super().__init__(
+            "the model's process",
+            ["-m", f"{__package__}.worker", str(home)],
+            variables={name: os.environ[name] for name in _INHERITED if name in os.environ} | _ENVIRONMENT,
+            output=subprocess.DEVNULL,
+        )
         self.since_s = time.monotonic()
         """When it last became busy or idle."""
-        with self._ended_on_failure():
-            self._process = psutil.Process(self._child.pid)
-            while not self._channel.poll(_LOOK_S):
+        with self.attended(psutil.Error):
+            self._usage = psutil.Process(self.pid)
+            while not self.channel.has_message(_LOOK_S):
                 if stop.asked:
                     raise Stopped
+                if time.monotonic() > self.since_s + _START_TIMEOUT_S:
+                    raise TimeoutError
                 if self._cpu_ms() > _START_CPU_MS:
                     raise Unavailable(f"its self-test takes more than {_START_CPU_MS // 1000} s")
-            ready, _ = receive(self._channel, Ready, 0)
+            ready, _ = receive(self.channel, Ready, 0)
             if ready.failure:
                 raise Unavailable(ready.failure, fix=ready.fix)
             self.mark = ready.mark
-            memory = self._process.memory_info()
+            memory = self._usage.memory_info()
             self.loaded_bytes: int = memory.rss
             self.resident_bytes = self.loaded_bytes
             """What it held when it last became idle."""
             self._most_address_bytes: int = memory.vms + 2 * _KEPT_BYTES
 
-    @contextmanager
-    def _ended_on_failure(self) -> Iterator[None]:
-        try:
-            yield
-        except _CHANNEL_ERRORS:
-            self.end()
-            raise Unavailable(f"the model's process ended with status {self._child.returncode}") from None
-        except BaseException:
-            self.end()
-            raise
-
     def _cpu_ms(self) -> int:
-        times = self._process.cpu_times()
+        times = self._usage.cpu_times()
         seconds: float = times.user + times.system
         return round(1000 * seconds)
 
@@ -130,14 +105,14 @@ class Worker:
 
         `goes_on` gets the processor time so far. If it says no, the process is killed, and there is no answer.
         """
-        with self._ended_on_failure():
+        with self.attended(psutil.Error):
             began_ms = self._cpu_ms()
-            self._limit(psutil.RLIMIT_AS, self._process.memory_info().vms + memory_bytes)
+            self._limit(psutil.RLIMIT_AS, self._usage.memory_info().vms + memory_bytes)
             self._limit(psutil.RLIMIT_CPU, (began_ms + cpu_ms) // 1000 + 2)  # ends it even if the node has been killed
-            send(self._channel, request, tensors)
+            send(self.channel, request, tensors)
             while True:
-                if self._channel.poll(_LOOK_S):
-                    answer, output = receive(self._channel, Answer, request.most_bytes)
+                if self.channel.has_message(_LOOK_S):
+                    answer, output = receive(self.channel, Answer, request.most_bytes)
                     if on_step is None or answer.end != "step":
                         break
                     on_step(answer, output)
@@ -145,7 +120,7 @@ class Worker:
                     self.end()
                     return None, b"", used_ms
             used_ms = self._cpu_ms() - began_ms
-            memory = self._process.memory_info()
+            memory = self._usage.memory_info()
             self.resident_bytes = memory.rss
             if answer.end == "no memory" or memory.vms > self._most_address_bytes:
                 self.end()
@@ -153,21 +128,12 @@ class Worker:
 
     def halt(self) -> None:
         """Have a generating model end its run after the step that it is in. The process stays."""
-        self._child.send_signal(signal.SIGUSR1)
+        self.signal(signal.SIGUSR1)
 
     def _limit(self, resource: int, most: int) -> None:
         """Set the soft limit. The process cannot raise it, because it may not make that system call."""
-        _, hard = self._process.rlimit(resource)
-        self._process.rlimit(resource, (most if hard == psutil.RLIM_INFINITY else min(most, hard), hard))
-
-    @property
-    def is_alive(self) -> bool:
-        return self._child.poll() is None
-
-    def end(self) -> None:
-        self._child.kill()
-        self._child.wait()
-        self._channel.close()
+        _, hard = self._usage.rlimit(resource)
+        self._usage.rlimit(resource, (most if hard == psutil.RLIM_INFINITY else min(most, hard), hard))
 
 
 class Pool:

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.resident import Answerer, Resident, not_resident
 from edgora.compute.runtimes.own_models.messages import Answer, Request
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Refused, Unavailable, WireError
@@ -157,6 +158,9 @@ class ClassRuntime:
             answer, output, cpu_ms = worker.run(request, tensors, memory_bytes, most_cpu_ms, goes_on)
         result = _stopped(limits, stop, fuel, cpu_ms) if answer is None else _answered(limits, answer, output, fuel)
         return replace(result, cpu_ms=Millis(cpu_ms), tariff_fuel=Fuel(fuel))
+
+    def open_resident(self, handle: Resident, digest: ModuleDigest, *_: object, **__: object) -> Answerer:  # noqa: ARG002 - for models that generate
+        raise not_resident(self._name)
 
 
 def _answered(limits: Limits, answer: Answer, output: bytes, fuel: int) -> RunResult:

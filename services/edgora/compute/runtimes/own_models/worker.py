@@ -1,6 +1,6 @@
 """The process that runs one model natively: it loads the model, confines itself, tests itself, and serves its node.
 
-Its arguments are the model's folder and the descriptor of a socket. The node sets its limits from outside.
+Its arguments are the model's folder and the descriptor of its channel. The node sets its limits from outside.
 """
 
 import ctypes
@@ -10,20 +10,20 @@ import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha256
-from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from edgora.compute.processor import vector_features
+from edgora.compute.runtimes.children.channel import Channel
+from edgora.compute.runtimes.children.system import yield_to_node
 from edgora.compute.runtimes.own_models import confinement
 from edgora.compute.runtimes.own_models.folder import GRAPH_FILE, Card, read_card
 from edgora.compute.runtimes.own_models.generating.serving import GeneratingModel
 from edgora.compute.runtimes.own_models.long_attention import long_attention_digest
 from edgora.compute.runtimes.own_models.messages import Answer, Ready, Request, receive, send
 from edgora.compute.runtimes.own_models.session import Array, RunFailed, Session, aligned, trial_inputs, version
-from edgora.compute.runtimes.wasi.compiler import yield_to_node
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.classes import MARK_BYTES
 from edgora.wire.tasks.inputs import ProgramOutput
@@ -74,7 +74,7 @@ class _Model:
         nameless = msgspec.structs.replace(card, name="")
         return sha256(msgspec.msgpack.encode((machine, nameless, runs))).digest()[:MARK_BYTES]
 
-    def serve_next(self, channel: Connection) -> None:
+    def serve_next(self, channel: Channel) -> None:
         send(channel, *self._answer(*receive(channel, Request)))
 
     def _answer(self, request: Request, packed: bytes) -> tuple[Answer, bytes]:
@@ -90,7 +90,7 @@ class _Model:
         return Answer("done", trace, len(output)), output
 
 
-def _serve(home: Path, channel: Connection) -> None:
+def _serve(home: Path, channel: Channel) -> None:
     try:
         yield_to_node()
         confinement.forbid_network()  # before onnxruntime is imported
@@ -112,5 +112,5 @@ def _serve(home: Path, channel: Connection) -> None:
 
 
 if __name__ == "__main__":
-    with suppress(EOFError, ConnectionError):  # the node is gone
-        _serve(Path(sys.argv[1]), Connection(int(sys.argv[2])))
+    with suppress(ConnectionError):  # the node is gone
+        _serve(Path(sys.argv[1]), Channel(int(sys.argv[2])))

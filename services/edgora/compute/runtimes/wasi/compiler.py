@@ -20,6 +20,7 @@ import wasmtime
 
 from edgora.compute.limits import COMPILE_MEMORY, COMPILE_MS
 from edgora.compute.priority import lower_thread_priority
+from edgora.compute.runtimes.children.system import yield_to_node
 from edgora.compute.runtimes.classic.engine import first_line
 from edgora.compute.runtimes.wasi.engine import new_engine, validate
 from edgora.compute.runtimes.wasi.instrument import instrument
@@ -28,7 +29,7 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, inspect
 from edgora.wire.tasks.runtimes import WASI
 
-__all__ = ["LARGE_MODULE_BYTES", "OverLimits", "compile_here", "compile_in_child", "is_intact", "yield_to_node"]
+__all__ = ["LARGE_MODULE_BYTES", "OverLimits", "compile_here", "compile_in_child", "is_intact"]
 
 LARGE_MODULE_BYTES: Final = 2**19
 """A module of this size compiles for a second or more."""
@@ -112,16 +113,6 @@ def _wait(child: "subprocess.Popen[bytes]", deadline_s: float, stop: Stop) -> st
         if time.monotonic() > deadline_s:
             raise Unavailable("the module could not be compiled: this machine is too busy")
     raise Stopped
-
-
-def yield_to_node() -> None:
-    """Make this child process the first to be killed when memory is short, and keep its memory off the disk."""
-    import resource
-
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the parent ends its children
-    with contextlib.suppress(OSError):
-        Path("/proc/self/oom_score_adj").write_text("1000")
 
 
 def _exit_with_parent(parent: int) -> None:

@@ -12,11 +12,12 @@ from pathlib import Path
 from typing import Final
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.resident import Answerer, Resident
 from edgora.compute.runtimes.wasi.code_cache import CodeCache
 from edgora.compute.runtimes.wasi.compiler import compile_here, compile_in_child
 from edgora.compute.runtimes.wasi.engine import validate
 from edgora.compute.runtimes.wasi.execution import Code, execute
-from edgora.compute.runtimes.wasi.worker import run_in_worker
+from edgora.compute.runtimes.wasi.worker import open_in_worker, run_in_worker
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, ModuleInfo, inspect, module_digest
@@ -57,9 +58,11 @@ class WasiRuntime:
         """Return the file of a prepared module's machine code."""
         return self._cache.path(digest)
 
-    def machine_code(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> tuple[Path, ModuleDigest]:
+    def open_resident(
+        self, handle: Resident, digest: ModuleDigest, wasm: bytes | None, files: Sequence[Readable], stop: Stop
+    ) -> Answerer:
         self.prepare(digest, wasm, stop)
-        return self.code_path(digest), digest
+        return open_in_worker(self.code_path(digest), digest, files, resident=handle)
 
     def prepare(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> Code:
         def make(target: Path) -> None:

@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import platform
 import tempfile
 import threading
 import time
@@ -13,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import IO, Final
 
 from edgora.compute.limits import Known, Limits, Readable
+from edgora.compute.runtimes.children.system import memory_file
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Unavailable
@@ -60,8 +62,8 @@ class Snapshot:
     @staticmethod
     def new_file(*, is_sealed: bool) -> IO[bytes]:
         """Raises Unavailable or OSError."""
-        if hasattr(os, "memfd_create"):
-            return os.fdopen(os.memfd_create("edgora-model"), "r+b", buffering=0)
+        if platform.system() == "Linux":
+            return memory_file("edgora-model")
         if is_sealed:
             raise Unavailable("only on Linux can a server keep a sealed model off its disk")
         return tempfile.TemporaryFile()

@@ -1,6 +1,7 @@
 """The warm process: it imports the packages, and then forks and reaps children as the service asks.
 
-It never reads a task, so no child finds anything of another in its memory. Its standard input is the service's socket.
+It never reads a task, so no child finds anything of another in its memory. Its arguments are the folder of the
+packages, the modules to import, and the descriptor of its channel to the service.
 """
 
 import ctypes
@@ -12,13 +13,14 @@ import math
 import os
 import pkgutil
 import resource
-import socket
 import sys
 import sysconfig
 import warnings
 from contextlib import suppress
 from importlib import import_module
 
+from ...children.channel import Channel  # noqa: TID252 - see this package
+from ...children.system import be_killed_first, forbid_core_dumps  # noqa: TID252
 from . import confinement, surroundings, task
 from .places import CONFINED, CONTROL, PACKAGES, PACKAGES_FD, ROOT
 
@@ -29,31 +31,33 @@ _ABOUT_ITSELF = ("/proc/self/maps", "/proc/cpuinfo", "/sys/devices/system/cpu", 
 _MAX_OPEN_FILES = 256
 
 
-def main(packages: str, *imports: str) -> None:
+def main(arguments: list[str]) -> None:
+    packages, *imports, descriptor = arguments
+    os.dup2(int(descriptor), 0)  # where each child replaces it
+    os.close(int(descriptor))
     os.dup2(os.open(packages, os.O_PATH), PACKAGES_FD)
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    forbid_core_dumps()
     readable = [*sys.path, sysconfig.get_path("stdlib"), PACKAGES, os.path.realpath(packages), *_ABOUT_ITSELF]
     sys.path.append(PACKAGES)
     surroundings.prepare()
     _import(imports)
-    service = socket.socket(fileno=0)
+    service = Channel(0)
     service.send(json.dumps(_self_test()).encode())
     gc.collect()
     gc.freeze()  # a collection in a child would copy every page
-    while True:
-        message, files, _, _ = socket.recv_fds(service, 256, PACKAGES_FD)
-        if not message:
-            os._exit(0)
-        numbers = json.loads(message)
-        if not files:
-            _, status, usage = os.wait4(numbers[0], 0)
-            answer = [os.waitstatus_to_exitcode(status), round(10**6 * (usage.ru_utime + usage.ru_stime))]
-        else:
-            answer = [_fork(files, readable, *numbers)]
-        service.send(json.dumps(answer).encode())
+    with suppress(ConnectionError):  # the service is gone
+        while True:
+            verb, *numbers = json.loads(service.receive())
+            if verb == "fork":
+                answer = [_fork(service.receive_files(PACKAGES_FD), readable, *numbers)]
+            else:
+                _, status, usage = os.wait4(numbers[0], 0)
+                answer = [os.waitstatus_to_exitcode(status), round(10**6 * (usage.ru_utime + usage.ru_stime))]
+            service.send(json.dumps(answer).encode())
+    os._exit(0)
 
 
-def _import(named: tuple[str, ...]) -> None:
+def _import(named: list[str]) -> None:
     for library in _SYSTEM_LIBRARIES.split():
         with suppress(OSError):
             ctypes.CDLL(library)
@@ -95,8 +99,7 @@ def _fork(files: list[int], readable: list[str], memory_bytes: int, file_bytes: 
             os.dup2(file, number)
         os.closerange(PACKAGES_FD + 1, 2**16)
         os.chdir(ROOT)
-        with suppress(OSError), open("/proc/self/oom_score_adj", "w") as score:
-            score.write("1000")
+        be_killed_first()
         with open("/proc/self/statm") as sizes:
             address_bytes = int(sizes.read().split()[0]) * resource.getpagesize() + memory_bytes
         resource.setrlimit(resource.RLIMIT_FSIZE, (file_bytes, file_bytes))

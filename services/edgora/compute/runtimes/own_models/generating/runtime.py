@@ -11,9 +11,11 @@ UNAVAILABLE  the process ran out of memory or died
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.resident import Answerer, Resident
 from edgora.compute.runtimes.own_models.messages import Answer, GenerationRequest
 from edgora.compute.runtimes.own_models.runtime import ClassRuntime
 from edgora.compute.stop import Stop, Stopped
@@ -39,17 +41,21 @@ class GeneratingRuntime(ClassRuntime):
         stop: Stop,
         progress: Progress,
     ) -> RunResult:
-        result = self.stream(digest, plaintext, limits, stop, progress, lambda _: None)
+        result = self._stream(digest, lambda _: None, plaintext, limits, stop, progress)
         return replace(result, output=b"") if result.code in STOPPED_CODES else result
 
-    def stream(
+    def open_resident(self, handle: Resident, digest: ModuleDigest, *_: object, **__: object) -> Answerer:
+        """A model keeps nothing between calls, so each is a first one."""
+        return partial(self._stream, digest, handle.on_piece)
+
+    def _stream(
         self,
         digest: ModuleDigest,
+        on_piece: Callable[[bytes], object],
         plaintext: bytes,
         limits: Limits,
         stop: Stop,
         progress: Progress,
-        on_piece: Callable[[bytes], object],
     ) -> RunResult:
         """Run a call of a channel. Its output begins with what `on_piece` has got."""
         end_s, most_cpu_ms = time.monotonic() + limits.wall_ms / 1000, limits.cpu_ms or MAX_RUN_MS

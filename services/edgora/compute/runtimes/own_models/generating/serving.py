@@ -6,12 +6,12 @@ from contextlib import closing
 from functools import partial
 from hashlib import sha256
 from itertools import islice
-from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from edgora.compute.runtimes.children.channel import Channel
 from edgora.compute.runtimes.own_models.folder import FILES, GeneratingCard
 from edgora.compute.runtimes.own_models.generating.chat import ChatModel
 from edgora.compute.runtimes.own_models.generating.library import LoadedModel
@@ -52,7 +52,7 @@ class GeneratingModel:
                     mark.update(step.logits.tobytes() + step.text.encode())
         return mark.digest()[:MARK_BYTES]
 
-    def serve_next(self, channel: Connection) -> None:
+    def serve_next(self, channel: Channel) -> None:
         request, plaintext = receive(channel, GenerationRequest)
         self._is_halted = False  # the node halts a run only after its first step, so that was for the last run
         try:
