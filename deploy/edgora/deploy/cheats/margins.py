@@ -38,7 +38,7 @@ def rests_on_its_word(scene: Scene, outcome: Outcome) -> bool:
 
 def _after_cancel(_: Scene, outcome: Outcome) -> Fraction:
     pay = sum(outcome.run_pay[server] for server in outcome.deviants)
-    return Fraction(min(_HALF_A_SECOND * outcome.worth, pay) * outcome.was_cancelled)
+    return min(_HALF_A_SECOND * outcome.worth, Fraction(pay)) * outcome.was_cancelled
 
 
 def _declined(_: Scene, outcome: Outcome) -> int:

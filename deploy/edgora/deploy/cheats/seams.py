@@ -218,7 +218,8 @@ class _TaskRunner(TaskRunner):
         async def answer_calls(run: PackRun) -> RunResult | None:
             unanswered = await honest(run)
             if unanswered is None and inside["_signed"] and not pack.stop.asked:
-                await self._server.script.take(steps.CALLS, self._server.index, partial(forge, run), do_nothing)
+                forging: Callable[[], Awaitable[object]] = partial(forge, run)
+                await self._server.script.take(steps.CALLS, self._server.index, forging, do_nothing)
             return unanswered
 
         inside["answer_calls"] = answer_calls

@@ -46,7 +46,7 @@ def book_debt(execution: Execution, task: Task, auditors: Sequence[int]) -> None
         return
     assert task.audit is not None
     drawn = max(len(auditors), sum(auditor.number == 1 for auditor in task.audit.auditors))
-    price = price_of(task.offer, task.audited_fuel)
+    price: int = price_of(task.offer, task.audited_fuel)
     if sample.payer != task.executor:
         ask = execution.terms_of(execution.state.servers[sample.payer]).fine_ask
         price = min(price, _MOST_ASKS * ask * task.audited_fuel)
