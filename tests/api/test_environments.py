@@ -3,6 +3,7 @@
 import datetime as dt
 import time
 from contextlib import ExitStack
+from dataclasses import replace
 from importlib import metadata
 from unittest import mock
 
@@ -11,12 +12,14 @@ import pandas as pd
 import pytest
 from sklearn import datasets, model_selection, pipeline, preprocessing, svm
 
-from edgora import ProgramFailed, Refused
+from edgora import Client, ProgramFailed, Refused
 from edgora.client.functions.calls import single_call
 from edgora.client.proofs import check_document
 from edgora.client.tools import document_of, script_program
 from edgora.wire.errors import NoLiveRuntime
 from edgora.wire.market import events
+from edgora.wire.market.transactions import OfferFlag
+from edgora.wire.tasks.environments import FUEL_PER_MS
 from python_runtime import python_offered
 from science import MARKS, science_served
 from virtual import Virtual
@@ -129,6 +132,83 @@ def test_a_function_that_does_not_repeat_or_end_is_paid_and_gets_nobody_fined(pl
     with pytest.raises(ProgramFailed, match=r"used all of its .*seconds="):
         edge.limited(runtime="native").call(time.sleep, 999, seconds=0.2)
     assert not any(server.disputed or server.late for server in platform.simulated.ledger.market.servers())
+
+
+def make_up_results(platform, server):
+    runner = platform.simulated.runners[server]
+    honest = runner.run
+
+    async def run(job):
+        result = await honest(job)
+        return replace(result, output=result.output.replace(b"4242", b"4343"))
+
+    runner.run = run
+
+
+def plain_tasks(platform):
+    """The executor of each task that was not verified."""
+    plain = {e.offer_id for e in told(platform, events.TaskOpened) if not e.offer.flags & OfferFlag.VERIFY}
+    return [e.executor for e in told(platform, events.TaskAssigned) if e.offer_id in plain]
+
+
+def test_a_spot_check_corrects_a_made_up_result_and_its_server_is_avoided(platform, caplog):
+    make_up_results(platform, 0)
+    with platform.client() as trusting:
+        assert trusting.limited(runtime="native").call(abs, -4242) == 4343
+    with platform.client(spot_checks=1) as edge:
+        native = edge.limited(runtime="native")
+        assert [native.call(abs, -4242), *native.map(abs, [-4242] * 3)] == [4242] * 4
+    liar, caught, *later = plain_tasks(platform)
+    assert (liar, caught, 0 in later, bool(later)) == (0, 0, False, True)
+    assert caplog.text.count("server 0 was outvoted") == 1
+
+
+def test_a_share_is_checked_and_nothing_in_a_task_tells_which(platform, tmp_path, caplog):
+    (tmp_path / "draw.py").write_text(
+        "import numpy, os, random\nprint(random.random(), os.environ['EDGORA_REPEATABLE'])"
+    )
+    program = script_program(tmp_path / "draw.py", b"", (), {"seconds": 1})
+    with platform.client(spot_checks=0.5) as edge:
+        results = [edge.run(program.given(args=[number])).check() for number in range(10)]
+        spent = sum(int(edge.finish(task).cost) for result in results for task in result.tasks)
+    checked = [len(result.tasks) == 2 for result in results]
+    assert 0 < sum(checked) < 10
+    assert [not result.caveat for result in results] == checked
+    assert {result.stdout.split()[1] for result in results} == {b"1"}
+    assert spent == sum(result.cost for result in results)
+    assert len({e.offer.flags for e in told(platform, events.TaskOpened)}) == 2, "plain tasks, and verified ones"
+    assert "outvoted" not in caplog.text
+
+
+def test_a_result_that_does_not_repeat_is_kept_and_nobody_is_avoided(platform, caplog):
+    with platform.client(spot_checks=1) as edge:
+        native = edge.limited(runtime="native")
+        assert [native.call(lambda: dt.datetime.now(dt.UTC)).year > 2000 for _ in range(2)] == [True, True]
+    assert plain_tasks(platform) == [0, 0]
+    assert caplog.text.count("no result that servers agree on") == 1
+
+
+def test_spot_checks_keep_to_max_cost_and_are_refused_where_they_cannot_be_made(platform, caplog):
+    with platform.client(spot_checks=1) as edge:
+        native = edge.limited(runtime="native", seconds=1, price="0.02")
+        most = 2 * 1000 * FUEL_PER_MS * 20  # two runs of a second at the default ask, and a check takes two more
+        assert [native.call(abs, -1, max_cost=most), *native.map(abs, [-2], max_cost=most)] == [1, 2]
+        assert len(told(platform, events.TaskOpened)) == 2
+        assert "max_cost does not cover them" in caplog.text
+        assert edge.call(abs, -3) == 3
+        assert len(told(platform, events.TaskOpened)) == 3, "the sandbox has the ledger's audits"
+    for wrong in (2, -0.1, "10%", True, float("nan")):
+        with pytest.raises(Refused, match="spot_checks cannot be"):
+            Client("http://127.0.0.1:1", spot_checks=wrong)
+
+
+def test_a_native_channel_cannot_have_spot_checks(platform):
+    async def use():
+        async with platform.async_client(spot_checks=0.1) as edge, edge.channel(np.sqrt) as near:
+            await near(4)
+
+    with pytest.raises(Refused, match="cannot have spot checks"):
+        platform.run(use())
 
 
 def test_validators_approve_without_running_and_no_real_node_takes_its_own_users_service(science):

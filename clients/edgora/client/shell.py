@@ -25,6 +25,7 @@ from edgora.client.keys.home import Pins, journal_path, open_key
 from edgora.client.keys.trust import Trust, hex0x, unhex
 from edgora.client.keys.wallet import Wallet
 from edgora.client.limits import Limits
+from edgora.client.maps.spot_checks import checked_share
 from edgora.client.network.exchange import Logins
 from edgora.client.network.steps import (
     Done,
@@ -80,6 +81,8 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     inside: Set this if the client runs inside the deployment's network, to use the servers' internal addresses.
     on_done: A callback that receives a `Done`, with the start and end time, after each submission and delivery.
     budget: The most to pay for all operations together.
+    spot_checks: The share of native calls that are verified afterwards, at your cost, such as 0.1. A server that is
+    outvoted gets no further native work from this client.
     """
 
     _new_http: Callable[..., HttpClient]
@@ -98,6 +101,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         inside: bool = False,
         on_done: Callable[[Done], None] | None = None,
         budget: Budget | None = None,
+        spot_checks: float = 0,
     ) -> None:
         if not isinstance(budget, Budget | None):
             raise Refused(f"budget is {budget!r:.60}", field="budget", fix='give one such as Budget("0.01 ether")')
@@ -121,6 +125,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
             pinned=pinned,
             inside=inside,
             budget=budget,
+            spot_checks=checked_share(spot_checks),
             opens_locks=open_lock is not None,
             reports_progress=on_progress is not None,
             files=FileMemory(Path(f"{journal.path}.files") if isinstance(journal, Journal) else None),

@@ -18,8 +18,7 @@ from typing import Final
 from edgora.compute import native
 from edgora.compute.limits import RunResult
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.classes import is_native
-from edgora.wire.tasks.runtimes import ONNX
+from edgora.wire.tasks.runtimes import ONNX, kind_of
 
 __all__ = ["FIRST", "NEWEST", "EnginesOf", "as_ended_in", "generation_of", "id_in"]
 
@@ -64,7 +63,7 @@ class EnginesOf(Mapping[str, str]):
 
     def __getitem__(self, runtime: str) -> str:
         first_id = self._first_ids[runtime]
-        return first_id if is_native(runtime) else id_in(self._generation, first_id)  # a class has no wasmtime
+        return id_in(self._generation, first_id) if kind_of(runtime).is_sandboxed else first_id
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._first_ids)

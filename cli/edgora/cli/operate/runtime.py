@@ -104,9 +104,9 @@ def runtime_serve(
 
     Strangers' code then reaches the kernel. Run it as a user who can read no key, and whose group the node is in.
     """
+    from edgora.compute.runtimes.children.system import forbid_core_dumps
     from edgora.compute.runtimes.environments.folder import EnvironmentFolder
     from edgora.compute.runtimes.environments.warm import require_confinement
-    from edgora.node.host.core_dumps import forbid_core_dumps
 
     require_confinement()
     from edgora.compute.runtimes.environments.service import Service  # only Linux can import it

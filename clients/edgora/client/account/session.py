@@ -112,6 +112,10 @@ class Session(Nodes):
     """The runs that this client or another of its journal is busy with, so that an equal one does not take them for interrupted."""
     told: set[str] = field(default_factory=set)
     """The notices that the user gets only once."""
+    spot_checks: float = 0
+    """The share of native tasks that are verified afterwards."""
+    outvoted: set[int] = field(default_factory=set)
+    """The servers whose native results have failed such a check."""
 
     def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale."""

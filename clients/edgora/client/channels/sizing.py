@@ -228,6 +228,9 @@ def sizing_for(work: Computation, unit: Unit, packs: Packs, *, audits_all: bool)
     sizer = (unit.new_sizer or work.new_sizer)()
     if isinstance(sizer, Timed) and audits_all:
         raise not_repeatable()
+    if isinstance(sizer, Timed) and packs.client.session.spot_checks:
+        detail = "a channel in an environment cannot have spot checks, because its calls are never repeated"
+        raise Refused(detail, field="spot_checks", fix="use `call` or `map`, or a client without spot_checks")
     kind = _TimedSizing if isinstance(sizer, Timed) else _StatedSizing if isinstance(sizer, StatedLimits) else Sizing
     return kind(work, packs, sizer, work.top_for(unit), audits_all=audits_all)
 

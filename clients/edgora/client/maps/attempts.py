@@ -1,6 +1,6 @@
 """The flows of one attempt: submit its task or take up an earlier one, wait for it, look at it, and cancel it."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -13,8 +13,10 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_li
 from edgora.client.account.session import task as task_state
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x, newest_epoch
+from edgora.client.maps import spot_checks
 from edgora.client.maps.memory import ResultFolder, units_field
 from edgora.client.maps.schedule import Attempt, Ending, Seen
+from edgora.client.maps.spot_checks import SpotCheck
 from edgora.client.maps.work import Computation, Draft, TaskFailed
 from edgora.client.network.nodes import demote_node, get, learn_epochs
 from edgora.client.network.steps import Flow, Http, Now, ReadJournal, Reply, Tell, UnixTime, WriteJournal
@@ -51,6 +53,7 @@ from edgora.wire.errors import (
     Unavailable,
 )
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.runtimes import kind_of
 
 __all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdrawn"]
 
@@ -82,6 +85,8 @@ class Ended(NamedTuple):
     ending: Ending
     ticket: Ticket | None = None
     delivery: Delivery | None = None
+    spare: bytes | None = None
+    """Of a task and its spot check, the one whose result is not used. The ending has the cost of both."""
 
 
 class Checked(NamedTuple):
@@ -103,6 +108,8 @@ class Attempts:
     remark: Mapping[str, str]
     patience_ms: int | None
     budget: int | None
+    max_cost: int | None = None
+    """What the attempts may cost together with their spot checks."""
     results: ResultFolder | None
     earlier: Mapping[bytes, Mapping[str, Any]]
     """The journal's entries of the map's interrupted runs."""
@@ -113,6 +120,8 @@ class Attempts:
     """See `Settings`."""
     signed: dict[Attempt, bytes] = field(default_factory=dict)
     """The task that each attempt has signed last, while it may be running."""
+    checks: dict[Attempt, SpotCheck] = field(default_factory=dict)
+    """The spot checks that were drawn for attempts which are being submitted."""
     source: int | None = None
     """The server that has the files."""
     is_source_fixed: bool = False
@@ -193,12 +202,12 @@ class Attempts:
             if attempt.span.is_raised and not isinstance(error, BadSignature | TooMany):  # a smaller one was taken
                 return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
-        self.signed[attempt] = ticket.task
-        self.report(
-            Accepted(attempt, (yield Now()), ticket.offer.max_cost + quote.settling, AttemptLimits.of(ticket.offer))
-        )
+        self.signed[attempt], check = ticket.task, self.checks.pop(attempt, None)
+        reserve = ticket.offer.max_cost + quote.settling + (0 if check is None else check.quote.maximum)
+        self.report(Accepted(attempt, (yield Now()), reserve, AttemptLimits.of(ticket.offer)))
         yield Tell("task", hex0x(ticket.task))
-        return (yield from self._await(attempt, ticket, quote.settling))
+        ended = yield from self._await(attempt, ticket, quote.settling)
+        return ended if check is None else (yield from self._spot_check(ended, check))
 
     def _submit(self, attempt: Attempt) -> Flow[tuple[Ticket, Quote]]:
         try:
@@ -216,15 +225,19 @@ class Attempts:
                 raise error from None
 
     def _submit_elsewhere(self, attempt: Attempt, allowance: int | None) -> Flow[tuple[Ticket, Quote]]:
-        if attempt.avoid is not None:
-            with suppress(_NowhereElse):
-                return (yield from self._submit_within(attempt, allowance, attempt.avoid))
-        return (yield from self._submit_within(attempt, allowance, None))
+        with suppress(_NowhereElse):
+            return (yield from self._submit_within(attempt, allowance, is_choosy=True))
+        return (yield from self._submit_within(attempt, allowance, is_choosy=False))
 
-    def _submit_within(self, attempt: Attempt, allowance: int | None, avoid: int | None) -> Flow[tuple[Ticket, Quote]]:
+    def _avoided(self, attempt: Attempt, order: Order) -> set[int]:
+        """The server that has failed this attempt's units, and for native work those that were outvoted."""
+        outvoted = set() if order.verify or kind_of(order.runtime).is_repeatable else self.session.outvoted
+        return outvoted | ({attempt.avoid} if attempt.avoid is not None else set())
+
+    def _submit_within(self, attempt: Attempt, allowance: int | None, *, is_choosy: bool) -> Flow[tuple[Ticket, Quote]]:
         session, rung = self.session, attempt.rung
         patience_ms = self._submit_ms
-        changes: dict[str, Any] = {"spread": attempt.is_crowded or avoid is not None}
+        changes: dict[str, Any] = {"spread": attempt.is_crowded}
 
         def drafted() -> tuple[Draft, Order]:
             draft = self.work.draft(attempt.units, rung, self.map_id)
@@ -232,13 +245,15 @@ class Attempts:
 
         draft, order = yield from in_thread(drafted)
         self.is_source_fixed = order.source is not None
+        if avoid := self._avoided(attempt, order) if is_choosy else set():
+            order, changes["spread"] = replace(order, spread=True), True
         if self.is_single and allowance is not None and order.runtime and not order.lock:
             yield from self._fund_ahead(attempt, allowance, has_files=bool(draft.files))
-        if allowance is not None or avoid is not None:
+        if allowance is not None or avoid:
             quote = yield from retry_unavailable(
                 session, lambda: compute_quote(session, order, CACHE_TTL_MS), patience_ms
             )
-            if avoid is not None:
+            if avoid:
                 changes |= {"source": (yield from self._other_server(order, quote, avoid)), "at_source": True}
             if allowance is not None and quote.maximum > allowance:
                 rung = rung._replace(fuel=affordable_fuel(quote, allowance))
@@ -247,7 +262,7 @@ class Attempts:
                 if attempt.least_fuel is None or rung.fuel < (1 if takes_rest else attempt.least_fuel):
                     self._require(allowance, quote)
                 changes["price"] = quote.price
-            if avoid is not None or rung != attempt.rung:
+            if avoid or rung != attempt.rung:
                 draft, order = yield from in_thread(drafted)
         try:
             quote, uploaded = yield from bring_files(session, self.source, draft.files, order, patience_ms)
@@ -260,14 +275,23 @@ class Attempts:
                 "units": units_field(attempt.start, attempt.units),
                 "reserve": str(quote.maximum),
             }
+            check = yield from spot_checks.draw_check(session, order, draft.files, quote, remark)
             ticket = yield from submit_with_files(session, order, draft.files, quote, remark, patience_ms)
         except EdgoraError as error:
-            if avoid is not None and attempt not in self.signed:
+            if avoid and attempt not in self.signed:
                 raise _NowhereElse from error
             raise
-        if (draft.files or self.is_single) and (avoid is None or self.source is None):
+        if (draft.files or self.is_single) and (not avoid or self.source is None):
             self.source = ticket.offer.source
+        if check is not None and self._may_spend(attempt, quote.maximum + check.quote.maximum):
+            self.checks[attempt] = check
+        elif check is not None:
+            yield from spot_checks.warn(session, "spot checks are left out where max_cost does not cover them")
         return ticket, quote
+
+    def _may_spend(self, attempt: Attempt, wei: int) -> bool:
+        committed = 0 if self.budget is None or attempt.allowance is None else self.budget - attempt.allowance
+        return self.max_cost is None or committed + wei <= self.max_cost
 
     def _fund_ahead(self, attempt: Attempt, wei: int, *, has_files: bool) -> Flow[None]:
         """Ask a faucet for all attempts at once, because each deposit takes seconds to count. Raises DepositShort."""
@@ -285,8 +309,8 @@ class Attempts:
     def _submit_ms(self) -> int:
         return _SUBMIT_PATIENCE_MS if self.patience_ms is None else self.patience_ms
 
-    def _other_server(self, order: Order, quote: Quote, avoid: int) -> Flow[int]:
-        """Return the least busy server, other than `avoid`, that takes the order at the quote's price."""
+    def _other_server(self, order: Order, quote: Quote, avoid: Collection[int]) -> Flow[int]:
+        """Return the least busy server, other than those to `avoid`, that takes the order at the quote's price."""
         session, price = self.session, exact_price(quote.price, "price")
         platform = yield from get_listing(session)
         offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))
@@ -294,7 +318,7 @@ class Attempts:
         others = [
             (url in session.demoted, seller.server.tasks, seller.terms.fine_ask, seller.id)
             for seller in (auditors_among(sellers, session.known()[0].validators) if order.needs_trust else sellers)
-            if (url := server_url(session, seller.server)) is not None and seller.id != avoid and seller.server.live
+            if (url := server_url(session, seller.server)) is not None and seller.id not in avoid and seller.server.live
             if seller.terms.fine_ask <= price and seller.objection(offer) is None
         ]
         # Only a long offer can name its server, and the owner may have chosen who gets the input.
@@ -356,6 +380,34 @@ class Attempts:
         if self.results is not None and not self.is_stopped:
             yield from in_thread(partial(self.results.keep, delivery))
         return (yield from self._ended(attempt, ticket, delivery, settling))
+
+    def _spot_check(self, first: Ended, check: SpotCheck) -> Flow[Ended]:
+        """Repeat a task as a verified one. Its result takes the place of the first, if its servers agree."""
+        attempt, session = first.attempt, self.session
+        if first.delivery is None or not (attempt.is_wanted and spot_checks.is_checkable(first.delivery)):
+            return first
+        try:
+            ticket = yield from submit_with_files(session, *check, self._submit_ms)
+        except EdgoraError as error:
+            yield from spot_checks.warn(session, f"a spot check is left out: {error.detail}")
+            return first
+        second = yield from self._await(attempt, ticket, check.quote.settling)
+        used, spare = first, second
+        if second.delivery is not None and second.delivery.confirmed_by:
+            yield from spot_checks.judge(session, first.delivery, second.delivery)
+            used, spare = second, first
+        else:
+            yield from spot_checks.warn(
+                session, f"a spot check of {self.work.name} has found no result that servers agree on"
+            )
+        assert spare.ticket is not None
+        # An interrupted run must not go on from the result that is not used.
+        unused = {"units": units_field(attempt.start, ()), "cost": "0", "most": "0"}
+        yield WriteJournal(spare.ticket.task, "accepted" if spare.delivery is None else "delivered", unused)
+        ending = used.ending._replace(
+            cost=first.ending.cost + second.ending.cost, most=first.ending.most + second.ending.most
+        )
+        return used._replace(now_ms=second.now_ms, ending=ending, spare=spare.ticket.task)
 
     def _without_result(self, attempt: Attempt, ticket: Ticket, error: NoResult) -> Flow[Ending]:
         session, source = self.session, ticket.offer.source

@@ -52,9 +52,12 @@ class ModuleWork(ProgramWork):
             if len(programs) == 1:
                 return first
             keys = None if uploaded is None else [file.key for file in uploaded]
-            inputs = tuple(program.plaintext(keys) for program in programs)
+            may_be_verified = first.verify or self.plan.may_be_verified
+            inputs = tuple(program.plaintext(keys, may_be_verified=may_be_verified) for program in programs)
             # Servers that verify a native pack would not stop at the same run.
-            enough_fuel = rung.fuel // 2 if not self.plan.environment else 2**63 if first.verify else rung.fuel * 3 // 4
+            enough_fuel = (
+                rung.fuel // 2 if not self.plan.environment else 2**63 if may_be_verified else rung.fuel * 3 // 4
+            )
             return replace(first, plaintext=PackInput(inputs, enough_fuel, rung.output_bytes // 2).pack())
 
         remark = {"run": run, "name": self.name} | ({"packed": "yes"} if len(programs) > 1 else {})

@@ -62,7 +62,13 @@ class RunDriver(Driver):
         on_result: Callable[[Result], None] | None = None,
     ) -> None:
         settings = Settings(
-            total=1, patience_ms=patience_ms, detach=detach, remark=remark or {}, tells_all=True, is_single=True
+            total=1,
+            patience_ms=patience_ms,
+            detach=detach,
+            remark=remark or {},
+            tells_all=True,
+            is_single=True,
+            max_cost=program.max_cost,
         )
         super().__init__(session, PlannedWork(program, agreed), settings, None)
         self._on_result = on_result
@@ -108,12 +114,11 @@ class RunDriver(Driver):
 
     def _record(self, ended: Ended, count: int) -> Flow[None]:
         yield from super()._record(ended, count)
-        attempt, _, ending, ticket, delivery = ended
+        attempt, _, ending, ticket, delivery, spare = ended
         if ticket is None:
             self._refusal = ending.failure if isinstance(ending.failure, Refused) else None
             return
-        if ticket.task not in self._tasks:
-            self._tasks.append(ticket.task)
+        self._tasks += [task for task in (spare, ticket.task) if task and task not in self._tasks]
         if attempt.is_outgrown and isinstance(ending.failure, ProgramFailed):
             self._outgrown = ending.failure.result
         if delivery is not None and ending.needs is not None and delivery.code in _MEASURED_CODES:

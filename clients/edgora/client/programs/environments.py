@@ -49,7 +49,7 @@ def choose_class(session: Session, platform: Listing, wanted: Wanted, *, verify:
     engines = {runtime.name: runtime.engine for runtime in platform.info.runtimes if runtime.engine}
     fitting = _fitting(approved_environments(engines), wanted)
     sellers = [s for s in auditors_among(advertisers(platform.servers), validators) if s.server.live and s.terms.cores]
-    needed = 2 * max_faulty(len(validators)) + 1 if verify else 1
+    needed = 2 * max_faulty(len(validators)) + 1 if verify or session.spot_checks else 1
     classes = [(each, name, count) for each in fitting for name, count in _classes(each, sellers) if name in engines]
     environment, runtime, count = min(
         classes,

@@ -63,6 +63,8 @@ class Plan:
     """That of the same job's last `Needs`."""
     environment: str = ""
     """For a native program, the class of the environment in which it runs."""
+    may_be_verified: bool = field(default=False, repr=False)
+    """Whether the client makes spot checks. All its native runs must then be repeatable, or those would stand out."""
 
     @property
     def late_cost(self) -> Wei:
@@ -72,7 +74,7 @@ class Plan:
     def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None = None) -> Order:
         """Return the order of an attempt. Without `uploaded` it is only good for a quote."""
         run_ms = None if self.seconds is None else round(1000 * self.seconds)
-        order = _order(program, self.ladder, rung, run_ms, uploaded)
+        order = _order(program, self.ladder, rung, run_ms, uploaded, may_be_verified=self.may_be_verified)
         return replace(order, price=self.price, runtime=self.environment or order.runtime)
 
     def reserve(self, fuel: int) -> Wei:
@@ -163,6 +165,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         ladder=ladder,
         too_little_bytes=known.needs.too_little_bytes if known is not None and known.same_input else 0,
         environment=runtime if wanted else "",
+        may_be_verified=bool(wanted and session.spot_checks),
     )
 
 
@@ -200,12 +203,15 @@ def _order(
     rung: AttemptLimits,
     run_ms: int | None,
     uploaded: Sequence[Uploaded] | None = None,
+    *,
+    may_be_verified: bool = False,
 ) -> Order:
     """`run_ms` is the top of the ladder, and None for the classic runtime."""
     if run_ms is None:
         plaintext = TaskInput(b"\0".join(map(str.encode, program.args)), program.stdin_bytes()).pack()
     else:
-        plaintext = program.plaintext(None if uploaded is None else [file.key for file in uploaded])
+        keys = None if uploaded is None else [file.key for file in uploaded]
+        plaintext = program.plaintext(keys, may_be_verified=may_be_verified)
     ids = [bytes(32)] * len(program.files) if uploaded is None else [file.id for file in uploaded]
     return Order(
         module=program.module,

@@ -208,11 +208,11 @@ class Program:
             return self.stdin
         return b"".join(map(self.stdin.read_chunk, range(chunk_count(self.stdin.size))))
 
-    def plaintext(self, keys: Sequence[bytes] | None = None) -> bytes:
+    def plaintext(self, keys: Sequence[bytes] | None = None, *, may_be_verified: bool = False) -> bytes:
         """Return the input to seal, given the key of each of `files`. Without keys it only has the right size."""
         env = self.env
         if self.wanted is not None:
-            env += (f"{REPEATABLE}={bool(self.verify):d}",)
+            env += (f"{REPEATABLE}={bool(self.verify or may_be_verified):d}",)
         if self.salt is not None:
             env += (f"EDGORA_SALT={0 if keys is None else self.salt:016x}",)
         if self.time_ms is not None:

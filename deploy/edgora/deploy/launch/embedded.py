@@ -34,6 +34,7 @@ from edgora.board.faults import fault_routes
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER, BoardSettings, Rival, board_origins, ready_models
 from edgora.client import Done
+from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.compute.runtimes.installed.in_use import BuildsInUse
 from edgora.compute.runtimes.own_models.folder import AnyCard
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
@@ -55,7 +56,6 @@ from edgora.node.api_node import (
 )
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.node.data.records import NodeKeys
-from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.runs.pacing import Pace
 from edgora.node.runs.task_run import TaskRunner

@@ -26,6 +26,7 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
 from edgora.board.settings import CLIENT_HEADER, board_origins, ready_models
+from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.deploy.launch.folder_lock import FolderLock
 from edgora.deploy.launch.log_files import LogFiles
 from edgora.deploy.launch.phones import (
@@ -52,7 +53,6 @@ from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.own_models import await_generating, install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
 from edgora.deploy.setup.runtimes import runtimes_offered
-from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.outbound.clients import async_http_client
 from edgora.ports.chain import DEVELOPMENT_CHAIN_ID
 from edgora.wire.errors import Unavailable

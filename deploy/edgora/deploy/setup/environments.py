@@ -14,11 +14,11 @@ from pathlib import Path
 from rich.console import Console
 
 from edgora.client import AsyncClient
+from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import Lock, read_lock
 from edgora.compute.runtimes.environments.warm import require_confinement
 from edgora.deploy.setup.runtimes import shown_steps, tell_missing
-from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import quorum

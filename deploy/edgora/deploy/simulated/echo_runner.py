@@ -5,10 +5,9 @@ import asyncio
 from edgora.compute.limits import RunResult
 from edgora.ports.runner import Job
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.inputs import RunLog, TaskInput
 from edgora.wire.tasks.module import ModuleInfo, inspect
-from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.runtimes import CLASSIC, ENVIRONMENT, kind_of
 from edgora.wire.units import Fuel, Millis
 
 __all__ = ["SPIN_SPEED", "WASM", "EchoRunner"]
@@ -77,7 +76,7 @@ class EchoRunner:
         return inspect(wasm, runtime)
 
     def knows(self, digest: bytes, runtime: str = CLASSIC) -> bool:
-        return is_environment(runtime)  # which has no module
+        return kind_of(runtime) is ENVIRONMENT  # which has no module
 
     async def close(self) -> None:
         self.closed = True

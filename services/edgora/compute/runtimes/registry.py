@@ -1,7 +1,7 @@
 """What the sandbox needs of a runtime, and the runtimes of this server.
 
-A runtime that is one WASI command is added in `installed`. Any other needs its name and limits in `wire.tasks.runtimes`,
-a class with the methods of Runtime, and a line in each function here.
+A runtime that is one WASI command is added in `installed`. Any other needs its record in `wire.tasks.runtimes`, a class
+with the methods of Runtime, and a line in each function here.
 """
 
 from collections.abc import Callable, Sequence
@@ -15,10 +15,17 @@ from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.compute.runtimes.wasi.snapshots import Snapshots
 from edgora.compute.stop import Stop
 from edgora.wire.errors import Unavailable
-from edgora.wire.tasks.classes import is_class, is_generating
-from edgora.wire.tasks.environments import is_environment
 from edgora.wire.tasks.module import ModuleInfo
-from edgora.wire.tasks.runtimes import CLASSIC, INSTALLED, ONNX, PYTHON, WASI
+from edgora.wire.tasks.runtimes import (
+    CLASSIC,
+    ENVIRONMENT,
+    GENERATING_MODEL,
+    INSTALLED_MODEL,
+    ONNX,
+    PYTHON,
+    WASI,
+    kind_of,
+)
 from edgora.wire.units import ModuleDigest
 
 if TYPE_CHECKING:
@@ -84,6 +91,7 @@ def open_runtime(
     generation: int = FIRST,
 ) -> Runtime:
     """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
+    kind = kind_of(name)
     if name == ONNX:
         from edgora.compute.runtimes.onnx.runtime import OnnxRuntime  # as below
 
@@ -92,19 +100,19 @@ def open_runtime(
         from edgora.compute.runtimes.python.runtime import PythonRuntime  # as below
 
         return PythonRuntime(builds, snapshots or Snapshots())
-    if name in INSTALLED:
+    if kind.is_installed:
         from edgora.compute.runtimes.installed.in_use import InstalledRuntime  # as below
 
         return InstalledRuntime(name, builds)
-    if is_environment(name):
+    if kind is ENVIRONMENT:
         from edgora.compute.runtimes.environments.runtime import EnvironmentRuntime  # as below
 
         return EnvironmentRuntime(name, {} if classes is None else classes.sockets)
-    if is_generating(name):
+    if kind is GENERATING_MODEL:
         from edgora.compute.runtimes.own_models.generating.runtime import GeneratingRuntime
 
         return GeneratingRuntime(name, classes)
-    if is_class(name):
+    if kind is INSTALLED_MODEL:
         from edgora.compute.runtimes.own_models.runtime import ClassRuntime  # as below
 
         return ClassRuntime(name, classes)

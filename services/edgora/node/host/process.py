@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from edgora import user_files
+from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.node.host.core_dumps import forbid_core_dumps
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import EdgoraError, Refused

@@ -18,7 +18,6 @@ from typing import Final, NamedTuple, Self
 
 from edgora.wire.tasks.runtimes import (
     ENVIRONMENT,
-    GENERATING_MODEL,
     GENERATING_RUNTIME,
     MARK_BYTES,
     MODEL_PREFIX,
@@ -38,8 +37,6 @@ __all__ = [
     "Term",
     "classes_of",
     "is_class",
-    "is_generating",
-    "is_native",
     "mark_of",
     "model_digest",
     "short_name",
@@ -57,20 +54,10 @@ def is_class(runtime: str) -> bool:
     return runtime.startswith(MODEL_PREFIX)
 
 
-def is_generating(runtime: str) -> bool:
-    """Whether it is the class of a model for chat or speech (`generation`)."""
-    return kind_of(runtime) is GENERATING_MODEL
-
-
 def mark_of(model: bytes, runtime: str) -> bytes | None:
     """Return the mark, if the runtime is a class of this model."""
     name = MODEL_RUNTIME.match(runtime)
     return bytes.fromhex(name[2]) if name and name[1] == model.hex() else None
-
-
-def is_native(runtime: str) -> bool:
-    """Whether it is the class of a model or of an environment. Neither has a module, and neither runs in wasmtime."""
-    return not kind_of(runtime).is_sandboxed
 
 
 def short_name(runtime: str) -> str:
