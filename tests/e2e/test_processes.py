@@ -3,10 +3,11 @@
 import json
 import os
 import re
-import shutil
 import signal
+import socket
 import ssl
 import subprocess
+import time
 import urllib.request
 from pathlib import Path
 
@@ -133,8 +134,23 @@ def follow(urls: list[str], log: Path, *arguments: str) -> None:
         assert "share this server" in says
 
 
-@pytest.mark.skipif(shutil.which("redis-server") is None, reason="shares travel over Redis, which is not installed")
-def test_a_fleet_follows_the_plans_of_the_allocator_service(tmp_path: Path) -> None:
+def listens(path: str) -> bool:
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(path) == 0
+
+
+@pytest.fixture
+def _without_redis(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leave every program on the PATH but redis-server."""
+    tools = tmp_path_factory.mktemp("bin")
+    found = {tool.name: tool for folder in reversed(os.get_exec_path()) for tool in Path(folder).absolute().glob("*")}
+    for name in found.keys() - {"redis-server"}:
+        (tools / name).symlink_to(found[name])
+    monkeypatch.setenv("PATH", str(tools))
+
+
+@pytest.mark.usefixtures("_without_redis")
+def test_a_fleet_follows_the_plans_of_the_allocator_service_without_redis(tmp_path: Path) -> None:
     log, scenario = tmp_path / "up.log", ("--scenario", str(SCENARIOS / "papers.toml"))
     small = ("fleet.tasks=6", "fleet.ues=3", "fleet.planning.tasks=3", "plan.cancelled=0", "plan.expired=0")
     settings = [word for setting in small for word in ("--set", setting)]
@@ -143,6 +159,10 @@ def test_a_fleet_follows_the_plans_of_the_allocator_service(tmp_path: Path) -> N
         by_url = ("--set", "chain.kind=rpc", "--set", f"chain.rpc_url={secret_url}")
         with platform(tmp_path / "run", log, *scenario, *settings, *by_url) as (process, urls):
             assert not any("anvil" in command for command in children(process).values())
+            [(bus, command)] = [child for child in children(process).items() if "socket_bus" in child[1]]
+            os.kill(bus, signal.SIGKILL)  # nodes and allocators must find the next one
+            while "starting the bus again" not in log.read_text() or not listens(command.split()[-1]):
+                time.sleep(0.1)
             follow(urls, log, *scenario, *settings)
         assert chain.exit_status() is None, "a chain that was running already is left running"
     assert not [path for path in tmp_path.rglob("*") if path.is_file() and b"hunter2" in path.read_bytes()]

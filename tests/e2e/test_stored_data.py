@@ -54,7 +54,7 @@ def edgora(*arguments: str, status: int = 0) -> dict[str, Any]:
 def test_a_released_consortium_goes_on_and_is_upgraded(
     stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # No allocators start without Redis. They store nothing.
+    # As on a machine without Redis.
     tools = tmp_path / "bin"
     tools.mkdir()
     keepers = "awk basenc bash cat cut grep gzip mv rm sed sleep sort tail tr wc xxd"  # of the chain's state

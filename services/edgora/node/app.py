@@ -15,6 +15,7 @@ from pathlib import Path
 import uvicorn
 
 from edgora.adapters.bus.memory_bus import MemoryBus
+from edgora.adapters.bus.selection import open_bus
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
@@ -77,11 +78,7 @@ async def _open_store(settings: NodeSettings, genesis: Genesis, stop: asyncio.Ev
 
 
 def _open_bus(settings: NodeSettings) -> Bus:
-    if not settings.redis_url:
-        return MemoryBus()
-    from edgora.adapters.bus.redis_bus import RedisBus  # slow to load
-
-    return RedisBus(settings.redis_url)
+    return open_bus(settings.redis_url) if settings.redis_url else MemoryBus()
 
 
 async def run_api(settings: NodeSettings) -> None:

@@ -3,8 +3,8 @@
     python -m edgora.allocator.allocd --redis URL --node I --policy NAME [--solve-ms N] [--jobs DIR]
     python -m edgora.allocator.allocd --jobs DIR
 
-The first form talks to the node over a bus of Redis streams. The exit code is 0 after SIGINT or SIGTERM, 1 after a
-failure, and 2 for bad usage or a policy that cannot be served.
+The first form talks to the node over a bus: Redis streams, or the embedded one of `edgora up`. The exit code is 0 after
+SIGINT or SIGTERM, 1 after a failure, and 2 for bad usage or a policy that cannot be served.
 """
 
 import argparse
@@ -19,6 +19,7 @@ from typing import Any
 import uvicorn
 from fastapi import FastAPI
 
+from edgora.adapters.bus.selection import open_bus
 from edgora.adapters.net.http_connections import HttpConnection
 from edgora.allocator.allocd.app import Metrics, create_app
 from edgora.allocator.allocd.engine import ProcessEngine
@@ -96,9 +97,7 @@ async def serve(settings: argparse.Namespace) -> None:
         if settings.redis is None:
             await _serve_until_signal(settings, create_jobs_app(jobs), jobs)
             return
-    from edgora.adapters.bus.redis_bus import RedisBus  # slow to import, and not needed for jobs alone
-
-    bus = RedisBus(settings.redis, prefix=settings.prefix)
+    bus = open_bus(settings.redis, settings.prefix)
     tracing = open_tracing("allocator", str(settings.node), from_environment(os.environ))
     roles: list[tuple[Role, str]] = [("grants" if settings.sole else "compete", settings.policy)]
     if settings.sole and settings.node == SOLE_NODE:

@@ -218,8 +218,8 @@ def up(
 ) -> None:
     """Run a platform on this machine until Ctrl-C.
 
-    Starts a chain, the nodes (four by default), the web page and, if Redis is installed, the allocators. All state is
-    kept in --folder for the next run.
+    Starts a chain, the nodes (four by default), the allocators and the web page. The allocators use Redis if it is
+    installed, and else an embedded bus. All state is kept in --folder for the next run.
     """
     from edgora.deploy.launch.processes import run_platform
 

@@ -215,8 +215,6 @@ async def node_processes(
             reroute=relays.reroute if relays else None,
             with_allocators=allocators,
         )
-        if allocators and services.allocator_url is None:
-            progress.print("redis-server is not installed: there are no allocators", style="yellow")
         nodes = NodeProcesses(setup, folder, services, {"EDGORA_LOG_LEVEL": "WARNING", **(settings or {})}, logs=logs)
         chain = services.backing.get("the chain")
         restarts = BackgroundTasks()

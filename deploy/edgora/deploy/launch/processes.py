@@ -1,8 +1,7 @@
 """`edgora up`: runs the platform as processes on this machine, with its state in one folder that survives restarts.
 
-anvil keeps the chain's state in the folder, and each node keeps its log there. Redis is started if it is installed,
-without persistence. Without Redis there are no allocators: every round then takes the plan of the nodes' built-in
-greedy algorithm.
+anvil keeps the chain's state in the folder, and each node keeps its log there. The bus between nodes and allocators
+keeps nothing on disk. It is Redis if that is installed, and else the embedded bus.
 """
 
 import asyncio
@@ -10,6 +9,8 @@ import os
 import shutil
 import socket
 import subprocess
+import sys
+import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack
@@ -21,6 +22,7 @@ import httpx2
 import msgspec
 from rich.console import Console
 
+from edgora.adapters.bus import socket_bus
 from edgora.adapters.chain.anvil_chain import find_anvil, install_anvil, start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
@@ -70,13 +72,13 @@ __all__ = [
 ]
 
 _POLL_S = 0.25
-"""The interval for polling whether the chain or Redis has exited, and whether the nodes are ready."""
+"""The interval for polling whether the chain or the bus has exited, and whether the nodes are ready."""
 _ANVIL_PORT = 8545
 """The usual port of a local chain. It is tried first if the scenario names none."""
 _ANVIL_START_S = 180.0
 """How long anvil may take to come up. The state of an earlier release may have a gigabyte of empty blocks to drop."""
-_REDIS_START_S = 60.0
-"""How long Redis may take to come up on a busy machine."""
+_BUS_START_S = 60.0
+"""How long the bus may take to come up on a busy machine."""
 
 
 def start_redis(stack: ExitStack) -> str | None:
@@ -99,16 +101,33 @@ def _launch_redis(port: int, group: ChildGroup) -> ServiceProcess:
         **group.popen_options,
     )
     redis = ServiceProcess(process, f"redis://127.0.0.1:{port}/0")
-    deadline = time.monotonic() + _REDIS_START_S
-    while redis.exit_status() is None and time.monotonic() < deadline:
-        try:
-            socket.create_connection(("127.0.0.1", port), timeout=0.2).close()
-        except OSError:
-            time.sleep(0.02)
-        else:
-            return redis
-    redis.stop()
-    raise Unavailable(f"redis-server did not come up on 127.0.0.1:{port}")
+    if not _comes_up(redis, socket.AF_INET, ("127.0.0.1", port)):
+        raise Unavailable(f"redis-server did not come up on 127.0.0.1:{port}")
+    return redis
+
+
+def _launch_embedded_bus(path: str, group: ChildGroup) -> ServiceProcess:
+    """Start the embedded bus on a Unix socket, and wait until it accepts connections."""
+    command = [sys.executable, "-P", "-m", socket_bus.__name__, path]
+    process = subprocess.Popen(command, stdout=subprocess.DEVNULL, **group.popen_options)
+    bus = ServiceProcess(process, socket_bus.SCHEME + path)
+    if not _comes_up(bus, socket.AF_UNIX, path):
+        fix = "install redis-server, or set TMPDIR to a folder with a short path"
+        raise Unavailable(f"the embedded bus did not come up on {path}", fix=fix)
+    return bus
+
+
+def _comes_up(service: ServiceProcess, family: socket.AddressFamily, address: tuple[str, int] | str) -> bool:
+    """Wait until the service accepts connections. Stop it if it does not in time."""
+    deadline = time.monotonic() + _BUS_START_S
+    while service.exit_status() is None and time.monotonic() < deadline:
+        with socket.socket(family) as probe:
+            probe.settimeout(0.2)
+            if probe.connect_ex(address) == 0:
+                return True
+        time.sleep(0.02)
+    service.stop()
+    return False
 
 
 _ChildFactory = Callable[[], Sequence[Child]]
@@ -120,7 +139,7 @@ def _single_process(child: Child) -> _ChildFactory:
 
 
 class _BackingService:
-    """An external service (anvil or Redis). The constructor starts it, and `run` restarts it if it has exited."""
+    """An external service (anvil or the bus). The constructor starts it, and `run` restarts it if it has exited."""
 
     def __init__(self, name: str, start: Callable[[], ServiceProcess], stack: ExitStack) -> None:
         self._name, self._start = name, start
@@ -141,6 +160,15 @@ class _BackingService:
 
     def _stop(self) -> None:
         self.running.stop()
+
+
+def _start_bus(group: ChildGroup, stack: ExitStack) -> tuple[str, _BackingService]:
+    """Start Redis if it is installed, and else the embedded bus. Return it with its name."""
+    if shutil.which("redis-server") is not None:
+        return "Redis", _BackingService("redis-server", partial(_launch_redis, free_port(), group), stack)
+    # Only this user may enter the folder. The run folder's path may be too long for a socket.
+    private = stack.enter_context(tempfile.TemporaryDirectory(prefix="edgora-bus-"))
+    return "the bus", _BackingService("bus", partial(_launch_embedded_bus, f"{private}/socket", group), stack)
 
 
 async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
@@ -207,11 +235,11 @@ class Services(NamedTuple):
 
     chain_url: str
     allocator_url: str | None
-    """The URL of the first allocator. None without Redis, because there are no allocators then."""
+    """The URL of the first allocator. None if none was asked for."""
     child_factories: Mapping[str, _ChildFactory]
     """The nodes and allocators, not started yet, by names such as "node 0" and "allocator 1"."""
     backing: Mapping[str, _BackingService]
-    """The running chain and Redis."""
+    """The running chain and bus."""
 
 
 def start_services(
@@ -226,13 +254,12 @@ def start_services(
     reroute: Callable[[LaunchConfig], LaunchConfig] | None = None,
     with_allocators: bool = True,
 ) -> Services:
-    """Start anvil and Redis until `stack` closes, and deploy the contract. The caller starts nodes and allocators.
+    """Start anvil and the bus until `stack` closes, and deploy the contract. The caller starts nodes and allocators.
 
-    anvil is skipped if the scenario names a chain by URL. Redis is skipped if it is not installed or
-    `with_allocators` is False.
+    anvil is skipped if the scenario names a chain by URL. The bus is skipped if `with_allocators` is False.
 
-    With `accept_jobs`, the first allocator serves the command `edgora jobs`. anvil and Redis run in `group`, by default
-    the group that ends with this process. `reroute` may change each node's launch configuration.
+    With `accept_jobs`, the first allocator serves the command `edgora jobs`. anvil and the bus run in `group`, by
+    default the group that ends with this process. `reroute` may change each node's launch configuration.
     """
     group = group or default_group()
     launch_anvil = partial(
@@ -248,10 +275,11 @@ def start_services(
     )
     chain_url = _external_chain_url(setup.scenario)
     backing = {} if chain_url else {"the chain": _BackingService("anvil", launch_anvil, stack)}
-    if with_allocators and shutil.which("redis-server") is not None:
-        backing["Redis"] = _BackingService("redis-server", partial(_launch_redis, free_port(), group), stack)
+    redis_url = ""
+    if with_allocators:
+        name, bus = _start_bus(group, stack)
+        backing[name], redis_url = bus, bus.running.url
     chain_url = chain_url or backing["the chain"].running.url
-    redis_url = backing["Redis"].running.url if "Redis" in backing else ""
     asyncio.run(prepare_chain(chain_url, setup, folder))
     first_port = setup.scenario.ports.links
     link_ports = [first_port + i if first_port else free_port() for i in range(len(setup.nodes))]
@@ -349,7 +377,7 @@ def run_platform(
                 return
             for i, url in enumerate(node_urls):
                 print_line(f"node {i}: {url}  (API: {url}/docs)")
-            print_line(f"allocator: {locations['allocator'] or 'none, because redis-server is not installed'}")
+            print_line(f"allocator: {locations['allocator']}")
             print_line(f"board: {locations['board']}")
             for line in describe_gateway(gateway_url):
                 print_line(line)

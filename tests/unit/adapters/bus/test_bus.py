@@ -1,9 +1,10 @@
-"""One conformance suite for the bus port, run against memory and a real redis-server."""
+"""One conformance suite for the bus port, run against memory, the embedded bus and a real redis-server."""
 
 import asyncio
 import shutil
 import socket
 import subprocess
+import tempfile
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
 
@@ -11,11 +12,22 @@ import pytest
 
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.bus.redis_bus import RedisBus
+from edgora.adapters.bus.selection import open_bus
+from edgora.adapters.bus.socket_bus import SocketBus, serve_bus
 from edgora.adapters.net.loopback import free_port
 from edgora.ports.bus import Bus, Delivery
 from edgora.wire.errors import Refused, Unavailable
 
 Make = Callable[..., Bus]
+
+
+class Forward:
+    """Stands for a bus that a test makes after the server has started."""
+
+    bus: Bus
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self.bus, name)
 
 
 @pytest.fixture(scope="module")
@@ -45,10 +57,18 @@ def redis_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         server.stdout.close()
 
 
-@pytest.fixture(params=["memory", "redis"])
-async def make(request: pytest.FixtureRequest) -> AsyncIterator[Make]:
+@pytest.fixture
+def socket_path() -> Iterator[str]:
+    """`tmp_path` may be too long for a socket."""
+    with tempfile.TemporaryDirectory() as folder:
+        yield f"{folder}/bus"
+
+
+@pytest.fixture(params=["memory", "embedded", "redis"])
+async def make(request: pytest.FixtureRequest, socket_path: str) -> AsyncIterator[Make]:
     """Makes buses that share their topics only through the thing under test."""
     made: list[Bus] = []
+    servers: list[asyncio.Server] = []
     prefix = uuid.uuid4().hex
     if request.param == "memory":
 
@@ -56,6 +76,14 @@ async def make(request: pytest.FixtureRequest) -> AsyncIterator[Make]:
             bus = MemoryBus(**options)
             made.append(bus)
             return bus
+    elif request.param == "embedded":
+        served = Forward()
+        servers.append(await serve_bus(socket_path, served))
+
+        def build(**options: int) -> Bus:
+            served.bus = MemoryBus(**options)
+            made.append(SocketBus(socket_path))
+            return made[-1]
     else:
         url = request.getfixturevalue("redis_url")
 
@@ -67,6 +95,8 @@ async def make(request: pytest.FixtureRequest) -> AsyncIterator[Make]:
     yield build
     for bus in made:
         await bus.close()
+    for server in servers:
+        server.close()
 
 
 async def take(bus: Bus, group: str = "g", consumer: str = "c", limit: int = 100, wait_ms: int = 0) -> list[Delivery]:
@@ -208,6 +238,50 @@ async def test_memory_closing_wakes_a_waiting_consumer() -> None:
     await bus.close()
     with pytest.raises(Unavailable):
         await waiting
+
+
+async def test_the_embedded_bus_is_unavailable_while_it_is_down_and_then_found_again(socket_path: str) -> None:
+    node, allocator = open_bus(f"embedded://{socket_path}"), open_bus(f"embedded://{socket_path}")
+    for entry in (b"first", bytes(3_000_000)):
+        with pytest.raises(Unavailable, match="embedded bus"):
+            await node.publish("t", b"lost")
+        served = MemoryBus()
+        server = await serve_bus(socket_path, served)
+        await node.publish("t", entry)
+        assert await data(allocator) == [entry]
+        server.close()
+        await served.close()
+        with pytest.raises(Unavailable):
+            await data(allocator)
+    await node.close()
+    await allocator.close()
+
+
+async def test_the_embedded_bus_stops_taking_for_a_client_that_has_left(socket_path: str) -> None:
+    began, ended = asyncio.Event(), asyncio.Event()
+
+    class Watched(MemoryBus):
+        async def take(self, *arguments, **options):
+            began.set()
+            try:
+                return await super().take(*arguments, **options)
+            finally:
+                ended.set()
+
+    server, bus = await serve_bus(socket_path, Watched()), SocketBus(socket_path)
+    waiting = asyncio.create_task(take(bus, wait_ms=3_600_000))
+    await began.wait()
+    waiting.cancel()
+    await ended.wait()
+    await bus.publish("t", b"for the next")
+    assert await data(bus) == [b"for the next"]
+    await bus.close()
+    server.close()
+
+
+def test_the_embedded_bus_refuses_a_prefix() -> None:
+    with pytest.raises(Refused, match="prefix 'other'"):
+        open_bus("embedded:///nowhere", "other")
 
 
 async def test_redis_processes_share_topics_and_survive_a_flush(redis_url: str) -> None:
