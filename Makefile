@@ -23,14 +23,34 @@ HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart left-out check layers house \
+# What is lacking is said in one line, before anything is installed.
+goal = $(filter $(1),$(MAKECMDGOALS))
+need = $(if $(shell command -v $(1)),,$(error `make $(MAKECMDGOALS)` needs $(1), which is not installed: $(2)))
+ifneq ($(call goal,test test-% check left-out pictures artifacts quick bench benchmarks mutants mutants-contracts invariants slither gas),)
+  ifneq ($(MAKECMDGOALS),test-python)
+    $(foreach tool,node npm,$(call need,$(tool),apt install npm; or see https://nodejs.org))
+  endif
+endif
+ifneq ($(call goal,up),)
+  $(if $(EDGORA_ANVIL)$(shell command -v anvil)$(wildcard $(VENV)/.vision),,$(call need,npm,apt install npm; it fetches the chain))
+endif
+$(if $(call goal,images release),$(call need,docker,see https://docs.docker.com/engine/install))
+$(if $(call goal,test-full),$(call need,micromamba,see https://mamba.readthedocs.io))
+ifeq ($(wildcard $(BIN)/uv),)
+  ifneq ($(filter-out help clean images invariants,$(MAKECMDGOALS)),)
+    PYTHON := $(shell sh deploy/find_python.sh '$(PY)')
+    $(if $(filter /%,$(firstword $(PYTHON))),,$(error $(PYTHON)))
+  endif
+endif
+
+.PHONY: help test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart left-out check layers house \
 	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 14
 
 $(BIN)/uv:
-	$(PY) -m venv $(VENV)
+	'$(or $(PYTHON),$(shell sh deploy/find_python.sh '$(PY)'))' -m venv --clear $(VENV)
 	$(PIP) uv
 
 $(VENV)/.lab: pyproject.toml constraints.txt | $(BIN)/uv
@@ -75,6 +95,9 @@ test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virt
 	  && { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq redis-server >/dev/null; }; } \
 	  || echo "redis-server is not installed: the Redis tests will be skipped" >&2
 	@$(PYTEST) $(WORKERS) 4 -m 'not realtime and not slow $(IN_CI)'
+
+test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions and signatures
+	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions --ignore tests/unit/client/functions/test_science.py
 
 $(VENV)/.tools: $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(HARDHAT)
 	$(BIN)/edgora runtime install onnx

@@ -8,12 +8,13 @@ wants to know that a test fails, not the smallest way to make it fail, and looks
 
 import os
 import re
+import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+import pytest
 from hypothesis import Phase
-from pyrevm import EVM, AccountInfo, BlockEnv, CfgEnv, Env
 
 from chain.certify import Certified, Quorum, certify, quorum_of
 from edgora.adapters.chain.contract_abi import Interface, Log
@@ -34,6 +35,10 @@ from edgora.wire.chain.settlement import (
 )
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.encoding.hashing import keccak
+
+if sys.version_info >= (3, 13):
+    pytest.importorskip("pyrevm", reason="pyrevm has no wheels beyond Python 3.12")
+from pyrevm import EVM, AccountInfo, BlockEnv, CfgEnv, Env
 
 START_S = 2_000_000_000
 CHAIN_ID = 31337

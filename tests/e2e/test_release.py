@@ -83,9 +83,9 @@ def test_the_bill_lists_what_is_installed_and_what_was_copied(released: Path) ->
     parts = {part["purl"] for part in bill["components"]}
     pins = {line for line in (released / "constraints.txt").read_text().splitlines() if line[:1] not in "# "}
     ours = {
-        f"pkg:pypi/{pin.replace('==', '@')}" for pin in pins if pin.startswith(("coincurve=", "wasmtime=", "pytest="))
+        f"pkg:pypi/{pin.replace('==', '@')}" for pin in pins if pin.startswith(("wallycore=", "wasmtime=", "pytest="))
     }
-    assert {part.split("@")[0] for part in ours & parts} == {"pkg:pypi/coincurve", "pkg:pypi/wasmtime"}
+    assert {part.split("@")[0] for part in ours & parts} == {"pkg:pypi/wallycore", "pkg:pypi/wasmtime"}
     npm = msgspec.json.decode((ROOT / "package.json").read_bytes())["dependencies"]
     assert {part for part in parts if "/npm/" in part or part.startswith("pkg:npm")} == {
         f"pkg:npm/{name.replace('@', '%40')}@{version}" for name, version in npm.items()

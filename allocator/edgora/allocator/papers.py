@@ -108,7 +108,7 @@ class Paper:
 @cache
 def _registered() -> Mapping[str, str]:
     """Map each paper's name to the import path of its `Paper`. Among duplicates, the first on `sys.path` wins."""
-    entries = reversed(importlib.metadata.entry_points(group=ENTRY_POINT_GROUP))
+    entries = reversed(list(importlib.metadata.entry_points(group=ENTRY_POINT_GROUP)))  # its own indexes are names
     return {entry.name: entry.value.partition("[")[0].strip() for entry in entries}  # without "[extras]"
 
 

@@ -4,19 +4,42 @@ A signature is the 65 bytes r || s || v, where v is 27 or 28 and s is in the low
 address can be recovered from it.
 """
 
+import warnings
 from functools import lru_cache
-
-import coincurve
 
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import ZERO_ADDRESS, Address
 
-__all__ = ["HALF_ORDER", "SigningKey", "address_of", "recover"]
+# Its types warn as they are made, and under `python -W error` the process would crash.
+with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+    import wallycore
+
+__all__ = ["HALF_ORDER", "SigningKey", "address_of", "public_key_of", "recover", "recover_public_key", "sign_digest"]
 
 HALF_ORDER = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0
 """Half the order of the curve: the highest s that a signature may have."""
 _V_OFFSET = 27
-"""v is this offset plus the recovery id, 0 or 1, which coincurve keeps in the signature's last byte."""
+"""v is this offset plus the recovery id, 0 or 1."""
+_HEADER_OFFSET = 31
+"""wallycore writes this offset plus the recovery id before r and s."""
+_RECOVERABLE = wallycore.EC_FLAG_ECDSA | wallycore.EC_FLAG_RECOVERABLE
+
+
+def public_key_of(secret: bytes) -> bytes:
+    """Return the uncompressed public key. Raises ValueError unless the 32 bytes are above 0 and below the curve's order."""
+    return bytes(wallycore.ec_public_key_decompress(wallycore.ec_public_key_from_private_key(secret)))
+
+
+def sign_digest(secret: bytes, digest: bytes) -> tuple[bytes, int]:
+    """Return r || s and the recovery id. The nonce is that of RFC 6979, and s is low."""
+    signature = wallycore.ec_sig_from_bytes(secret, digest, _RECOVERABLE)
+    return bytes(signature[1:]), signature[0] - _HEADER_OFFSET
+
+
+def recover_public_key(digest: bytes, r_and_s: bytes, recovery_id: int) -> bytes:
+    """Return the signer's uncompressed public key, also for a high s. Raises ValueError if there is none."""
+    compressed = wallycore.ec_sig_to_public_key(digest, bytes((_HEADER_OFFSET + recovery_id,)) + r_and_s)
+    return bytes(wallycore.ec_public_key_decompress(compressed))
 
 
 def address_of(public_key: bytes) -> Address:
@@ -27,11 +50,15 @@ def address_of(public_key: bytes) -> Address:
 class SigningKey:
     """A secp256k1 private key, and its Ethereum address."""
 
-    __slots__ = ("_key", "address")
+    __slots__ = ("_secret", "address")
 
     def __init__(self, secret: bytes) -> None:
-        self._key = coincurve.PrivateKey(secret)
-        self.address = address_of(self._key.public_key.format(compressed=False))
+        if len(secret) > 32 or not 0 < int.from_bytes(secret) <= 2 * HALF_ORDER:
+            raise ValueError("a secret key is a number of at most 32 bytes, above 0 and below the order of the curve")
+        self._secret = bytes(secret).rjust(32, b"\0")
+        # libsecp256k1 blinds its arithmetic against side channels, with a seed that an observer must not know.
+        wallycore.secp_randomize(keccak(b"edgora blinding" + self._secret))
+        self.address = address_of(public_key_of(self._secret))
 
     @classmethod
     def derived(cls, label: str) -> "SigningKey":
@@ -40,11 +67,10 @@ class SigningKey:
 
     @property
     def secret(self) -> bytes:
-        return self._key.secret
+        return self._secret
 
     def sign(self, digest: bytes) -> bytes:
-        signature = self._key.sign_recoverable(digest, hasher=None)
-        r_and_s, recovery_id = signature[:64], signature[64]
+        r_and_s, recovery_id = sign_digest(self._secret, digest)
         return r_and_s + bytes((_V_OFFSET + recovery_id,))
 
 
@@ -57,9 +83,7 @@ def recover(digest: bytes, signature: bytes) -> Address:
     recovery_id = signature[64] - _V_OFFSET
     if recovery_id not in (0, 1) or s > HALF_ORDER:
         return ZERO_ADDRESS
-    compact = signature[:64] + bytes((recovery_id,))
     try:
-        public_key = coincurve.PublicKey.from_signature_and_message(compact, digest, hasher=None)
-    except Exception:  # coincurve raises bare Exception and ValueError alike
+        return address_of(recover_public_key(digest, signature[:64], recovery_id))
+    except ValueError:
         return ZERO_ADDRESS
-    return address_of(public_key.format(compressed=False))

@@ -428,7 +428,7 @@ def _check_arguments(
 ) -> None:
     """Raise what Python would for arguments that do not fit, before the call is paid for."""
     try:
-        signature = inspect.signature(function, follow_wrapped=False)
+        signature = inspect.signature(function, follow_wrapped=False, **{"annotation_format": 4} if sys.version_info >= (3, 14) else {})  # type: ignore[arg-type]  # as text  # fmt: skip
     except ValueError:  # a partial of a built-in
         return
     fixed = function.keywords if isinstance(function, functools.partial) else ()

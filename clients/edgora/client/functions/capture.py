@@ -9,7 +9,6 @@ Equal values give equal bytes in every process, which is how a restarted program
 import abc
 import copyreg
 import functools
-import inspect
 import io
 import pickle
 import random
@@ -30,6 +29,7 @@ from typing import Any
 
 from edgora.client.functions.array_uses import array_among, overlaps_earlier
 from edgora.client.functions.classes import (
+    annotations_of,
     is_data_class,
     optional_methods,
     portable_annotations,
@@ -255,7 +255,7 @@ class Capture(pickle.Pickler):
 
     def _annotations(self, target: Any, home: _Home) -> Iterator[tuple[object, Call]]:
         hints = {name: each.type for name, each in vars(target).get("__dataclass_fields__", {}).items()}
-        hints |= inspect.get_annotations(target)
+        hints |= annotations_of(target)
         for name, portable in portable_annotations(hints).items():
             if portable is not hints[name]:
                 yield (id(target), name), Call(classes.annotate, (target, {name: hints[name]}))
@@ -326,6 +326,8 @@ class Capture(pickle.Pickler):
             self.texts.add(value.as_posix())
         if (reduced := reduce_known(value, has_numpy=self.packages.is_native)) is not None:
             self.has_arrays |= reduced[0] is arrays.Array
+            if kind.__module__ == "itertools":
+                self.used_up.append((self._user, value))
             return reduced
         if self.packages.is_native:
             if is_of_sklearn(value):
@@ -526,7 +528,7 @@ class Capture(pickle.Pickler):
                 self.handed.note_variable(name, cell.cell_contents)
         names = ("__name__", "__qualname__", "__module__", "__doc__", "__defaults__", "__kwdefaults__")
         attributes = {name: getattr(function, name) for name in names} | vars(function)
-        attributes["__annotations__"] = portable_annotations(function.__annotations__)
+        attributes["__annotations__"] = portable_annotations(annotations_of(function))
         arguments = key, home, tuple(source), cells
         return calls.function, arguments, (variables, contents, attributes), None, None, calls.fill
 

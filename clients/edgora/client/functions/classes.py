@@ -11,6 +11,7 @@ import inspect
 import sys
 import typing
 from collections.abc import Collection
+from contextlib import suppress
 from enum import Enum, Flag
 from types import FunctionType, GetSetDescriptorType, MemberDescriptorType
 from typing import Any
@@ -18,13 +19,21 @@ from typing import Any
 from edgora.client.functions.guest import classes as guest
 from edgora.client.functions.guest.instances import content_of
 
-__all__ = ["is_data_class", "optional_methods", "portable_annotations", "reduce_class", "registrations"]
+__all__ = [
+    "annotations_of",
+    "is_data_class",
+    "optional_methods",
+    "portable_annotations",
+    "reduce_class",
+    "registrations",
+]
 
 _BOOKKEEPING = frozenset(
     (
         *("__module__", "__slots__", "__slotnames__", "__firstlineno__", "__static_attributes__", "_abc_impl"),
         *("__orig_bases__", "__parameters__", "__type_params__", "__protocol_attrs__", "__annotations__"),
         *("__dataclass_fields__", "__dataclass_params__", "__non_callable_proto_members__"),
+        *("__annotate__", "__annotate_func__", "__annotations_cache__", "__classdictcell__"),
     )
 )
 _OF_NAMED_TUPLES = frozenset(("__new__", "_make", "_replace", "_asdict", "_fields", "_field_defaults"))
@@ -41,6 +50,22 @@ def _is_named_tuple(kind: type) -> bool:
     return tuple in kind.__bases__ and "_field_defaults" in vars(kind)
 
 
+def annotations_of(target: Any) -> dict[str, Any]:
+    """Return the annotations of a function or class. Python 3.14 evaluates them only now, and they may name what is not there."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format, get_annotations
+
+        try:
+            return get_annotations(target)
+        except Exception:  # whatever an expression raises that has never run
+            texts = get_annotations(target, format=Format.STRING)
+        with suppress(Exception):
+            hints = get_annotations(target, format=Format.FORWARDREF)
+            return {name: texts[name] if "ForwardRef(" in repr(hint) else hint for name, hint in hints.items()}
+        return texts
+    return inspect.get_annotations(target)
+
+
 def portable_annotations(annotations: dict[str, Any]) -> dict[str, Any]:
     """Keep built-in types, and turn others into text: to mention numpy in an annotation is not to need it."""
     return {
@@ -50,6 +75,8 @@ def portable_annotations(annotations: dict[str, Any]) -> dict[str, Any]:
 
 
 def _hint_text(hint: object) -> str:
+    if isinstance(hint, typing.ForwardRef):
+        return hint.__forward_arg__
     return hint.__qualname__ if isinstance(hint, type) else str(hint)
 
 
@@ -79,7 +106,7 @@ def _registrations(_token: object) -> list[tuple[type, type]]:
 
 def reduce_class(kind: Any, key: int, home: object, left_out: Collection[str]) -> tuple[Any, ...]:
     """Return the class in the form of `__reduce__`. The methods in `left_out` raise an error there."""
-    named, annotations = (key, home, kind.__qualname__), portable_annotations(inspect.get_annotations(kind))
+    named, annotations = (key, home, kind.__qualname__), portable_annotations(annotations_of(kind))
     if typing.is_typeddict(kind):
         return guest.typed_dict, (*named, annotations, kind.__total__, sorted(kind.__optional_keys__))
     attributes = {name: value for name, value in vars(kind).items() if not _is_generated(name, value)}

@@ -4,6 +4,8 @@ import builtins
 import copyreg
 import functools
 import gc
+import itertools
+import operator
 import os
 import random
 import struct
@@ -49,8 +51,21 @@ def _type_variable(value: Any) -> Any:
     return by_name(value, "typing") or (make, (value.__name__,))
 
 
+def _count(count: Any) -> Any:
+    """Python 3.14 pickles no iterator of itertools. A count holds its number as an object only if it is no small integer."""
+    *number, step = (each for each in gc.get_referents(count) if each is not itertools.count)
+    return itertools.count, (*number, step) if number else (int(repr(count).removeprefix("count(")[:-1]),)
+
+
+def _repeat(repeat: Any) -> Any:
+    element, times = gc.get_referents(repeat)[-1], operator.length_hint(repeat, -1)
+    return itertools.repeat, (element,) if times < 0 else (element, times)
+
+
 _BY_TYPE: Mapping[Any, Callable[[Any], Any]] = {
     Call: tuple,
+    itertools.count: _count,
+    itertools.repeat: _repeat,
     classmethod: lambda value: (classmethod, (value.__func__,)),
     staticmethod: lambda value: (staticmethod, (value.__func__,)),
     property: lambda value: (property, (value.fget, value.fset, value.fdel, value.__doc__)),

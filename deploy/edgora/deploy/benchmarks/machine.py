@@ -5,8 +5,9 @@ import platform
 import time
 from collections.abc import Mapping
 
-import coincurve
 import msgspec
+
+from edgora.crypto.sign import recover_public_key, sign_digest
 
 __all__ = ["Machine", "measure_check_us"]
 
@@ -43,8 +44,8 @@ def measure_check_us(count: int = _CHECKS) -> float:
     The result is higher under load, when other processes share the CPU caches.
     """
     digest = bytes(range(32))
-    signature = coincurve.PrivateKey(digest).sign_recoverable(digest, hasher=None)
+    signature = sign_digest(digest, digest)
     start = time.thread_time()
     for _ in range(count):
-        coincurve.PublicKey.from_signature_and_message(signature, digest, hasher=None)
+        recover_public_key(digest, *signature)
     return 1e6 * (time.thread_time() - start) / count

@@ -28,7 +28,7 @@ __all__ = ["CpuProfile", "find_py_spy", "profile_processes"]
 
 _SAMPLES_PER_S = 100
 _CAUSES = {
-    "signatures": r"coincurve|crypto/sign|crypto/keys|cryptography/",
+    "signatures": r"wallycore|crypto/sign|crypto/keys|cryptography/",
     "hashing": r"encoding/hashing|encoding/eip712|execution/state_tree",
     "encoding": r"encoding/codec|wire/rest/|view/resources|json/|pydantic",
     "TLS and links": r"ssl\.py|sslproto|tls_links|links/transport",

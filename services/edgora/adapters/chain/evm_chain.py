@@ -19,6 +19,7 @@ from eth_utils.exceptions import ValidationError as EvmRefused
 
 from edgora.adapters.chain.contract_abi import Log, interface
 from edgora.adapters.chain.contract_chain import ContractChain
+from edgora.adapters.chain.eth_keys_backend import use_libsecp256k1
 from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.adapters.chain.transactions import signed_transaction
 from edgora.crypto.sign import SigningKey
@@ -28,6 +29,8 @@ from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.units import ZERO_ADDRESS
 
 __all__ = ["EvmChain"]
+
+use_libsecp256k1()
 
 P = ParamSpec("P")
 T = TypeVar("T")

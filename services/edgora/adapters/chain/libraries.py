@@ -2,6 +2,9 @@
 
 import sys
 
+from edgora.adapters.chain.eth_keys_backend import use_libsecp256k1
+
+use_libsecp256k1()
 _recursion_limit = sys.getrecursionlimit()
 try:
     from eth_abi.exceptions import DecodingError

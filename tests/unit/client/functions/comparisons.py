@@ -222,6 +222,10 @@ class Unit:
     def __init__(self): self.names = ["foot", 0.3]
 FOOT, NOTHING = Unit(), object()
 def f(given=NOTHING): return FOOT, NOTHING, given is NOTHING
+# counts and repeats that have begun
+def f(*them): return [list(itertools.islice(each, 3)) for each in them]
+ARGS = itertools.count(5), itertools.count(0.5, 2), itertools.count(2**70), itertools.count(3, -1), itertools.repeat(int), itertools.repeat("a", 3)
+list(map(next, ARGS))
 # a library's marker
 from dataclasses import MISSING
 @dataclasses.dataclass
@@ -409,6 +413,49 @@ def f(): return Colour.RED.upper()
 """
 
 
+_LAZY_ANNOTATIONS = """
+# annotations that name what is not there
+if typing.TYPE_CHECKING: from nowhere import Frame
+def f(x: Frame, y: list[Frame] = (), z: typing.Nothing = 0) -> Frame.Row: return x + 1
+ARGS = 1,
+# a class that names itself and a later one
+@dataclasses.dataclass
+class Node:
+    next: Node | None
+    leaf: Leaf
+    other: Missing = 0
+    count: typing.ClassVar[int] = 2
+class Leaf(typing.NamedTuple): of: Missing; size: int = 1
+class Row(typing.TypedDict): node: Node; other: Missing
+def f(node): return Node(node, Leaf(Row(node=1))), [field.name for field in dataclasses.fields(Node)], Node.count
+ARGS = Node(None, Leaf(0)),
+# annotations that are read late
+class Plain:
+    size: Later
+    if True: more: int
+class Later: pass
+def g(x: Later) -> int | None: pass
+def f(): return typing.get_type_hints(Plain), str(typing.get_type_hints(g))
+# annotations inside a function
+def decorated(function):
+    @functools.wraps(function)
+    def wrapper(x: Missing): return function(x)
+    return wrapper
+@decorated
+def f(x: Missing):
+    def inner(y: Missing) -> Missing: return y
+    class Local: size: int
+    return inner(x), Local.__annotations__
+ARGS = 2,
+# type parameters and template strings
+class Box[T]:
+    item: T
+    def get[U](self, other: U) -> T | U: return other
+def f[T](x: T) -> T: return Box[int]().get(x), t"a{x}".values
+ARGS = 3,
+"""
+
+
 def _with_imports(text):
     used = sys.stdlib_module_names.intersection(re.findall(r"(?<![.\w])(\w+)\.", text))
     return "".join(f"import {name}\n" for name in sorted(used)) + text + "\n"
@@ -418,10 +465,16 @@ def _by_heading(text):
     return {name: _with_imports(body) for name, body in (part.split("\n", 1) for part in text.split("\n# ")[1:])}
 
 
-SCRIPTS = _by_heading(_SCRIPTS) | {
-    f"{value} {way}": _with_imports(_CLASSES + text.replace("VALUE", value))
-    for value in _VALUES
-    for way, text in _WAYS.items()
-}
+SCRIPTS = (
+    _by_heading(_SCRIPTS)
+    | (_by_heading(_LAZY_ANNOTATIONS) if sys.version_info >= (3, 14) else {})
+    | {
+        f"{value} {way}": _with_imports(_CLASSES + text.replace("VALUE", value))
+        for value in _VALUES
+        for way, text in _WAYS.items()
+    }
+)
 REFUSED = _by_heading(_REFUSED)
 """By the words of the refusal. The working folder has data/a.txt."""
+if sys.version_info >= (3, 13):  # nor has the caller's Python
+    REFUSED["imghdr, which is not installed"] = REFUSED.pop("no longer has it")

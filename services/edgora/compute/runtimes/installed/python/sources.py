@@ -5,6 +5,7 @@ That data is only read, never loaded, so the same two wheels serve on every syst
 """
 
 import io
+import sys
 import tarfile
 import zipfile
 from collections.abc import Sequence
@@ -58,6 +59,9 @@ def _native_library(wheel: Path) -> bytes:
 
 
 def _frame(library: bytes, start: int) -> bytes:
-    from backports import zstd  # only a build needs it
+    if sys.version_info >= (3, 14):  # only a build needs it
+        from compression import zstd
+    else:
+        from backports import zstd
 
     return zstd.ZstdDecompressor().decompress(memoryview(library)[start:])

@@ -1,0 +1,80 @@
+"""`make` takes a Python that fits, and says in one line what is lacking before it installs anything."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="no make")
+
+
+class Machine:
+    """A checkout, and a PATH with nothing but a shell and the programs that a test puts there."""
+
+    def __init__(self, folder: Path) -> None:
+        self.bin, self.checkout = folder / "bin", folder / "checkout"
+        self.bin.mkdir()
+        (self.checkout / "deploy").mkdir(parents=True)
+        for name in ("Makefile", "pyproject.toml", "constraints.txt", "deploy/find_python.sh"):
+            shutil.copy(ROOT / name, self.checkout / name)
+        (self.bin / "sh").symlink_to(shutil.which("sh"))
+
+    def program(self, name: str, script: str) -> Path:
+        (self.bin / name).write_text(f"#!/bin/sh\n{script}\n")
+        (self.bin / name).chmod(0o755)
+        return self.bin / name
+
+    def python(self, name: str, minor: int, *, has_venv: bool = True) -> None:
+        """This Python, which claims another version."""
+        claims = f"import sys, sysconfig, importlib.util as u; sys.version_info = (3, {minor}, 0); "
+        claims += f"sys.executable = '{self.bin / name}'; u.find_spec = lambda _: {has_venv}; exec(sys.argv[1])"
+        self.program(name, f'exec {sys.executable} -S -c "{claims}" "$2"')
+
+    def make(self, *words: str) -> subprocess.CompletedProcess[str]:
+        command = [shutil.which("make"), *words]
+        return subprocess.run(
+            command, cwd=self.checkout, env={"PATH": str(self.bin)}, capture_output=True, text=True, check=False
+        )
+
+    def refusal(self, goal: str) -> str:
+        done = self.make(goal)
+        (line,) = (done.stdout + done.stderr).splitlines()
+        assert done.returncode
+        assert not (self.checkout / ".venv").exists()
+        return line
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Machine:
+    return Machine(tmp_path)
+
+
+@pytest.mark.parametrize(("minor", "taken"), [(10, "python3.12"), (11, "python3"), (14, "python3"), (15, "python3.12")])
+def test_a_python_that_does_not_fit_gives_way_to_one_that_does(machine: Machine, minor: int, taken: str) -> None:
+    machine.python("python3", minor)
+    machine.python("python3.12", 12)
+    assert machine.make("-n", "demo").stdout.startswith(f"'{machine.bin / taken}' -m venv")
+
+
+def test_uv_fetches_a_python(machine: Machine) -> None:
+    machine.python("python3", 9)
+    machine.python("fetched", 14)
+    mark = machine.bin / "mark"
+    machine.program(
+        "uv", f'if [ "$2" = install ]; then : >{mark}; else [ -e {mark} ] && echo {machine.bin}/fetched; fi'
+    )
+    assert machine.make("-n", "demo").stdout.startswith(f"'{machine.bin}/fetched' -m venv")
+
+
+def test_what_is_lacking_is_said_in_one_line(machine: Machine) -> None:
+    machine.python("python3", 15)
+    machine.program("uv", "echo no network >&2; exit 2")
+    assert "needs Python 3.11 to 3.14" in machine.refusal("demo")
+    machine.python("python3", 13, has_venv=False)
+    assert "apt install python3.13-venv" in machine.refusal("demo")
+    machine.python("python3", 13)
+    assert "needs node" in machine.refusal("test")
+    assert "needs npm" in machine.refusal("up")
