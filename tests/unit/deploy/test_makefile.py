@@ -29,7 +29,7 @@ class Machine:
 
     def python(self, name: str, minor: int, *, has_venv: bool = True) -> None:
         """This Python, which claims another version."""
-        claims = f"import sys, sysconfig, importlib.util as u; sys.version_info = (3, {minor}, 0); "
+        claims = f"import sys, sysconfig, importlib.util as u; sys.version_info = (3, {minor}, 1); "
         claims += f"sys.executable = '{self.bin / name}'; u.find_spec = lambda _: {has_venv}; exec(sys.argv[1])"
         self.program(name, f'exec {sys.executable} -S -c "{claims}" "$2"')
 
