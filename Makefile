@@ -96,8 +96,8 @@ test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virt
 	  || echo "redis-server is not installed: the Redis tests will be skipped" >&2
 	@$(PYTEST) $(WORKERS) 4 -m 'not realtime and not slow $(IN_CI)'
 
-test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions and signatures
-	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions --ignore tests/unit/client/functions/test_science.py
+test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions, signatures and host calls
+	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py --ignore tests/unit/client/functions/test_science.py
 
 $(VENV)/.tools: $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(HARDHAT)
 	$(BIN)/edgora runtime install onnx

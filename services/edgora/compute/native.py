@@ -9,7 +9,9 @@ there is the fuel count exact: machine code keeps it in a register, where an epo
 # ruff: noqa: SLF001  the package keeps its handles private
 
 import ctypes
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from ctypes import POINTER, byref, c_bool, c_char_p, c_size_t, c_uint64, c_void_p
 from pathlib import Path
 from typing import Any, Final
@@ -90,6 +92,26 @@ class FuelGauge:
         _set_fuel(self._context, fuel)
 
 
+@contextmanager
+def _on_any_stack() -> Iterator[None]:
+    """Tell Python 3.14 that all of memory is this thread's stack.
+
+    It takes a host call on the module's stack for one that is about to overflow its own, and then frees no container:
+    a run's garbage would grow without end, and its views would keep files from growing.
+    """
+    if sys.version_info >= (3, 14):
+        api = ctypes.pythonapi
+        state = _P(ctypes.PYFUNCTYPE(_P)(("PyThreadState_Get", api))())
+        api.PyUnstable_ThreadState_SetStackProtection(state, _P(1), c_size_t(sys.maxsize))
+        try:
+            yield
+        finally:
+            ctypes.PYFUNCTYPE(None, _P)(("PyUnstable_ThreadState_ResetStackProtection", api))(state)
+    else:
+        yield
+
+
+@_on_any_stack()
 def call_in_slices(
     store: wasmtime.Store,
     function: wasmtime.Func,

@@ -4,7 +4,7 @@ import io
 import os
 from collections.abc import Generator, Iterator
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import av
 import numpy as np
@@ -18,6 +18,8 @@ _OPTIONS: Final = {
     "format_whitelist": "wav,w64,mp3,mov,ogg,matroska,flac,aac,aiff,caf,amr,mpeg",
     "protocol_whitelist": "none",
 }
+_ANY_TAGS: Final[dict[str, Any]] = {"metadata_errors": "ignore"} if int(av.__version__.partition(".")[0]) < 19 else {}
+"""A title need not be UTF-8. Since version 19, PyAV takes any, and has no such option."""
 """A playlist would have FFmpeg open the files and addresses that it names."""
 _TAGS: Final = (b"ID3", b"TAG", b"APETAGEX", b"LYRICS")
 """Where MP3 files were joined, these stand between the sound."""
@@ -95,7 +97,7 @@ class Recording:
         try:
             with (
                 io.BytesIO(self._source) if isinstance(self._source, bytes) else self._source.open("rb") as file,
-                av.open(file, "r", container_options=_OPTIONS, metadata_errors="ignore") as container,
+                av.open(file, "r", container_options=_OPTIONS, **_ANY_TAGS) as container,
             ):
                 for frame in _resampled(_frames(container)) if container.streams.audio else ():
                     yield frame.to_ndarray().astype("<i2").tobytes()

@@ -238,7 +238,8 @@ class PoolRunner:
         future = asyncio.get_running_loop().run_in_executor(self._pool, call)
         future.add_done_callback(_retrieve_exception)
         try:
-            return await asyncio.shield(future)
+            await asyncio.wait((future,))  # since Python 3.14, `shield` would log the Stopped of a cancelled run
+            return future.result()
         except Stopped:
             raise Unavailable("the runner was closed while the job ran") from None
         except asyncio.CancelledError:
