@@ -4,6 +4,7 @@
 # and no way to gain one; each node sees its own secrets only, and no secret is in this file or in an image. Host ports
 # are settings: EDGORA_GATEWAY_PORT, EDGORA_BOARD_PORT, EDGORA_NODE0_PORT .. EDGORA_NODE3_PORT, EDGORA_CHAIN_PORT,
 # EDGORA_PROMETHEUS_PORT.
+# EDGORA_SCENARIO=paper-tcr runs one paper's own system; likewise for mta, baas, dpe and privacy (docs/papers.md).
 # EDGORA_NODE<i>_INDEX is the number of the server that runs as node<i>, if it replaced another one.
 # Health checks are seconds apart, because each takes the engine about 0.16 s of a processor.
 # docs/operating.md says how to run it.

@@ -110,7 +110,7 @@ COMPOSE_VARIABLES = {
     "EDGORA_NODE_ENVIRONMENTS": "sockets of the [environments](../functions.md) that the nodes offer",
     "EDGORA_NODE_APPROVALS": "environments that the nodes approve; `deploy/science.env` sets both",
     "EDGORA_SCIENCE_MEMORY": "memory limit of all native tasks together",
-    "EDGORA_SCENARIO": "scenario, a file of `deploy/scenarios` without its ending",
+    "EDGORA_SCENARIO": "scenario, a file of `deploy/scenarios` without its ending; `paper-tcr` is [that paper's system](../papers.md)",
     "EDGORA_NODE<i>_INDEX": "number of the server that runs as node i, if it replaced a lost one",
     "EDGORA_NODE<i>_PORT": "REST of node i on the host; certified, so fixed once the volumes are there",
     "EDGORA_BOARD_PORT": "the board on the host",

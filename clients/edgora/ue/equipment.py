@@ -294,7 +294,7 @@ class Equipment:
         else:
             left_ms = max(1, int(part.at_ms + part.deadline_ms - roaming.now_ms()))
             bid = replace(drawn.order, price=part.price, desired_ms=part.desired_ms, patience_ms=left_ms)
-            ticket = await self.client.submit(replace(bid, source=source, at_source=at_source))
+            ticket = await self.client.submit(replace(bid, source=source, at_source=at_source or self._binds(source)))
             self._record_ticket(record, ticket)
             active.record_stage("ordered", "OPEN")
             awaited_task.set(record)
@@ -383,9 +383,8 @@ class Equipment:
         if arrival.fate == "settle":
             dearest = max(asks.values())
             price = shown_price(dearest + arrival.margin * (1 if dearest < FINE_PER_WHOLE else FINE_PER_WHOLE))
-            return replace(
-                order, source=candidates[0], price=price, desired_ms=fleet.desired_ms, patience_ms=fleet.patience_ms
-            )
+            order = replace(order, source=candidates[0], at_source=self._binds(candidates[0]))
+            return replace(order, price=price, desired_ms=fleet.desired_ms, patience_ms=fleet.patience_ms)
         # Only the cheapest server would accept this price, but the source is a dearer server. Forwarding the input
         # costs more than the task earns, so no server computes the task.
         cheapest = min(asks.values())
@@ -395,6 +394,11 @@ class Equipment:
         patience_ms = _EXPIRES_AFTER_MS if arrival.fate == "expire" else fleet.patience_ms
         price = shown_price(cheapest)
         return replace(order, source=sources[0], price=price, desired_ms=fleet.desired_ms, patience_ms=patience_ms)
+
+    def _binds(self, source: int) -> bool:
+        """Return whether a plan binds the current task to this server."""
+        followed = _active_task.get().record.followed
+        return self._fleet.planning.binds and followed is not None and followed.server == source
 
     async def _retry(self, call: Callable[[], Awaitable[T]]) -> T:
         """Retry a client call on Unavailable until the deadline. This is safe: the client resends the same bytes."""

@@ -259,7 +259,7 @@ class Waves:
             budget_s=planning.budget_s,
             valid_s=planning.every_s + fleet.patience_ms / 1000,
             settings=planning.settings,
-            enforce=self.roaming is not None and self.roaming.enforce,
+            enforce=planning.binds or (self.roaming is not None and self.roaming.enforce),
         )
 
     def _upcoming(self, number: int) -> dict[int, list[int]]:

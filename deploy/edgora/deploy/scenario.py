@@ -294,6 +294,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     platform: Literal["market", "ideal"] = "market"
     """`ideal` has only servers and a queue: no rounds, slack, credit, sealing or ledger. It turns `enforce` on."""
     device: DeviceSettings = DeviceSettings()  # each phone's processor and policy
+    policy_grants: bool = False
+    """Lets `policy`, one of baas, also grant the hash power of work rounds. It sets `work.prefer` and server 0's policy."""
 
     def __post_init__(self) -> None:
         planning, replace = self.fleet.planning, msgspec.structs.replace
@@ -495,8 +497,19 @@ def parse(tables: Mapping[str, Any]) -> Scenario:
             detail = f"device.{key} is {value}, and fleet.planning.{older}, which means the same, is {other}"
             raise Refused(detail, field=f"device.{key}", fix="leave one of them out")
     scenario = _with_servers(scenario, sellers, tables.get("servers", ()))
+    if scenario.policy_grants:
+        scenario = _with_granting_policy(scenario)
     _check_rules(scenario)
     return scenario
+
+
+def _with_granting_policy(scenario: Scenario) -> Scenario:
+    """Return the scenario in which the first server proposes the grants of `policy`, and the ledger prefers them."""
+    if not scenario.policy:
+        raise Refused("policy_grants is true, and there is no policy", field="policy_grants", fix="name a policy")
+    first, *others = map(scenario.server, range(scenario.sellers))
+    servers = (msgspec.structs.replace(first, policy=scenario.policy), *others)
+    return msgspec.structs.replace(scenario, servers=servers, work={**(scenario.work or {}), "prefer": scenario.policy})
 
 
 def _count_sellers(tables: Mapping[str, Any]) -> int | None:

@@ -209,6 +209,7 @@ class FlatPolicy:
         U, M = self._trained_for[:2]
         self.takes_one_ue = (U, self._trained_for[2]) == (1, "paper")
         """Whether it has the shape of a work round: one UE, and no radio links."""
+        self.servers = M
         if self.network.outputs != 1 + U * M + M * len(LEVELS):
             raise ValueError(f"{self.network.outputs} outputs do not fit U={U} M={M}")
         self._rng = np.random.default_rng(seed)

@@ -113,14 +113,19 @@ def _build_plan(live: object, policy: Policy, search: Search) -> Found:
 
 
 def _one_by_one(live: LiveRound, policy: FlatPolicy) -> Plan:
-    """Give each task, in order of arrival, to the server with room that the network values most for it."""
+    """Give each task, in order of arrival, to the server with room that the network values most for it.
+
+    While servers are down, the last one fills their places in the network's input. Those places are never chosen.
+    """
     table = live.table
     whole = slot_of(live, np.arange(table.m), table.feasible)
-    params = Params(profile="paper", U=1, M=table.n)
+    places = np.minimum(np.arange(max(table.n, policy.servers)), table.n - 1)
+    b, f, A, B = (values[:, places] for values in (whole.b, whole.f, whole.A, whole.B))
+    params = Params(profile="paper", U=1, M=len(places))
 
     def choose(task: int, servers: Ints) -> int:
         d, xi, tau = (values[:, task : task + 1] for values in (whole.d, whole.xi, whole.tau))
-        slot = Slots(params=params, d=d, xi=xi, tau=tau, b=whole.b, f=whole.f, A=whole.A, B=whole.B, rate=None)
+        slot = Slots(params=params, d=d, xi=xi, tau=tau, b=b, f=f, A=A, B=B, rate=None)
         return int(servers[policy.scores(slot)[0, 0, servers].argmax()])
 
     return assign_in_order(table, table.feasible, choose)

@@ -13,6 +13,9 @@ from edgora.wire.errors import Refused
 
 __all__ = ["app_commands"]
 
+_PLOTS = Path("run/papers")
+_REPEATS = 10
+
 
 @cli_command(needs_extra="lab")
 def demo(
@@ -26,13 +29,30 @@ def demo(
         bool, typer.Option("--serve", help="Keep running until Ctrl-C, with a web page at http://127.0.0.1:8080.")
     ] = False,
     rate: Annotated[
-        float | None, typer.Option("--rate", help="With --serve: tasks per minute, up to 600. Default: 30.")
+        float | None,
+        typer.Option("--rate", help="With --serve: tasks per minute, up to 600. Default: 30, or a paper's own."),
     ] = None,
     lan: Lan = False,
     address: LanAddress = None,
     verbose: Annotated[
         bool, typer.Option("--verbose", "-v", help="Show each task, and report every stage, round and balance.")
     ] = False,
+    paper: Annotated[
+        str | None,
+        typer.Option(
+            "--paper",
+            metavar="NAME",
+            help="Run one paper's system with its own algorithm, and compare that with its baseline and our best "
+            "solver: mta, baas, tcr, dpe or privacy.",
+        ),
+    ] = None,
+    out: Annotated[
+        Path | None, typer.Option("--out", help="With --paper: the folder for the plot. Default: run/papers.")
+    ] = None,
+    repeats: Annotated[
+        int | None,
+        typer.Option("--repeats", min=1, max=1_000, help="With --paper: seeds in virtual time. Default: 10."),
+    ] = None,
 ) -> CommandResult:
     """Run a complete platform in this process.
 
@@ -46,6 +66,19 @@ def demo(
     lan_host = lan_address(lan, address)
     if lan and not serve:
         raise Refused("--lan needs --serve", field="lan")
+    for option, value in (("out", out), ("repeats", repeats)):
+        if value is not None and (paper is None or serve):
+            raise Refused(f"--{option} needs --paper without --serve", field=option)
+    if paper is not None:
+        if scenario is not None:
+            raise Refused("--paper brings its own scenario", field="scenario", fix="change it with --set")
+        if not serve:
+            return _run_paper(paper, settings or [], keep, out or _PLOTS, repeats or _REPEATS, verbose=verbose)
+        from edgora.deploy.demo.one_paper import scenario_of
+        from edgora.deploy.scenario import load
+
+        scenario = scenario_of(paper)
+        rate = 60 * load(scenario, settings or []).fleet.rate_per_s if rate is None else rate
     if not serve:
         from edgora.cli.operate.report import format_report
         from edgora.cli.operate.summary import format_summary
@@ -64,6 +97,18 @@ def demo(
     if under_way:
         summary += f"; {under_way} still under way"
     return CommandResult(document, summary, success=ended + under_way == tasks)
+
+
+def _run_paper(
+    paper: str, settings: list[str], keep: Path | None, out: Path, repeats: int, *, verbose: bool
+) -> CommandResult:
+    from edgora.cli.operate.report import format_report
+    from edgora.cli.operate.summary import format_comparisons, format_paper
+    from edgora.deploy.demo.one_paper import run_paper
+
+    run = run_paper(paper, settings, keep, progress, out=out, repeats=repeats, verbose=verbose)
+    parts = [*format_report(run.report), *format_comparisons(run)] if verbose else format_paper(run)
+    return CommandResult({**msgspec.structs.asdict(run), "good": run.report.good}, *parts, success=run.report.good)
 
 
 def app_commands(app: typer.Typer) -> None:

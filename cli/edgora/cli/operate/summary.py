@@ -2,24 +2,26 @@
 
 import statistics
 import textwrap
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from edgora.cli.output import COLUMNS
 from edgora.client.tools import format_money, format_ms
+from edgora.deploy.demo.decisions import decisions
+from edgora.deploy.demo.one_paper import Comparison, PaperRun
 from edgora.deploy.reports.run import Report
 from edgora.ue.records import TaskRecord
 
-__all__ = ["format_summary"]
+__all__ = ["format_comparisons", "format_paper", "format_summary"]
 
 _MAX_LINES = 40
-_MAX_KERNELS = 8
-"""Leaves room on the screen for the first problems of any run."""
+_MAX_KERNELS = _MAX_DECISIONS = 8
+"""Leave room on the screen for the first problems of any run."""
 _INDENT = 11
 _NEXT = (
     ("edgora demo --serve", "keep it running, with a live page; then:"),
     ("edgora submit photo.png --kernel sobel --out edges.png", ""),
+    ("edgora demo --paper tcr", "one paper's system, beside its baseline"),
     ("edgora demo --verbose", "every stage, round and balance of a run"),
 )
 
@@ -28,12 +30,41 @@ def format_summary(report: Report) -> list[str]:
     """Return at most 40 lines of 80 columns: what was computed, how fast, at what cost, and whether all adds up."""
     head = [*_headline(report), "", *_kernel_rows(report.records), ""]
     head += [line for label, text in _findings(report) for line in _labelled(label, text)[:3]]
-    tail = ["", "Try next:", *(f"  {command:<24}{what}".rstrip() for command, what in _NEXT)]
+    tail = ["", "Try next:", *(f"  {command:<25}{what}".rstrip() for command, what in _NEXT)]
     problems = [line for problem in report.problems for line in _labelled("PROBLEM:", problem, indent=9)]
     room = _MAX_LINES - len(head) - len(tail)
     if len(problems) > room:
         problems[room - 1 :] = [f"... {len(report.problems)} problems in all; --verbose lists them"]
     return [*head, *problems, *tail]
+
+
+def format_paper(run: PaperRun) -> list[str]:
+    """Return the summary of a paper's real run, and then its comparisons."""
+    report = run.report
+    findings = [line for label, text in _findings(report) for line in _labelled(label, text)]
+    problems = [line for problem in report.problems for line in _labelled("PROBLEM:", problem, indent=9)]
+    return [*_headline(report), "", *findings, *format_comparisons(run), *problems]
+
+
+def format_comparisons(run: PaperRun) -> list[str]:
+    """Return a table for each of a paper's measures, and where its plot is."""
+    tables = [line for comparison in run.comparisons for line in ("", *_comparison_rows(comparison, run.seeds))]
+    note = (
+        "Real time ran on the ledger and the contract; virtual time models them. A difference is from the first "
+        "algorithm, paired by seed, with its 95 % interval."
+    )
+    return [*tables, "", *textwrap.wrap(note, COLUMNS), f"Plot: {run.plot}"]
+
+
+def _comparison_rows(comparison: Comparison, seeds: Sequence[int]) -> Iterator[str]:
+    row = "{:<41}{:>9}{:>10}{:>19}".format
+    yield row(comparison.label, f"seed {seeds[0]}", f"{len(seeds)} seeds" if seeds[1:] else "mean", "difference")
+    for line in comparison.rows:
+        value, mean = ("" if number is None else f"{number:.4g}" for number in (line.value, line.mean))
+        difference = "" if line.difference is None else f"{line.difference:+.3g}"
+        difference += "" if line.margin is None else f" ± {line.margin:.2g}"
+        name = f"  {line.time + ' time':<14}{line.algorithm.rpartition(':')[2]}, {line.role}"
+        yield row(name, value or "none", mean, difference).rstrip()
 
 
 def _labelled(label: str, text: str, indent: int = _INDENT) -> list[str]:
@@ -81,11 +112,7 @@ def _findings(report: Report) -> Iterator[tuple[str, str]]:
         share = 100 * report.utility / report.optimum
         best = "the proven optimum" if all(line.proven for line in report.rounds) else "a bound on the optimum"
         yield "Allocation", f"{len(report.rounds):,} rounds reached {share:.1f} % of {best}"
-    if report.waves:
-        policies = Counter(wave.policy for wave in report.waves)
-        yield "Radio", "plans by " + ", ".join(f"{policy} ({count:,})" for policy, count in policies.items())
-    if report.papers:
-        yield "Papers", f"methods at work: {', '.join(report.papers)}"
+    yield from decisions(report)[:_MAX_DECISIONS]
     money = report.money
     yield (
         "Cost",

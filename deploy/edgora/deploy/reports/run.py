@@ -35,6 +35,7 @@ from edgora.wire.market.events import (
     TaskRefunded,
     TaskSettled,
 )
+from edgora.wire.market.work import WorkRoundOpened
 
 __all__ = ["CallLine", "Latency", "Report", "find_problems", "latencies", "percentile", "read_events", "report_run"]
 
@@ -102,6 +103,8 @@ class Report(msgspec.Struct, kw_only=True):
     """The time slots of the mining UEs, which solve a puzzle in each slot or offload it (privacy.md)."""
     miners: list[MinerLine] = []
     """The results of each server in work rounds, the races by proof of work to publish a batch; may be empty."""
+    grants: dict[str, int] = {}
+    """The number of work rounds whose hash power each policy granted. "" stands for the built-in grants."""
     predictions: list[PredictionCheck] = []
     """Measurements of the work rounds, compared with the simulation's predictions."""
     papers: dict[str, str] = {}
@@ -247,6 +250,7 @@ async def report_run(
     return Report(
         papers=paper_summaries(run, mining.policy, rounds, miners),
         miners=miners,
+        grants=dict(Counter("" if e.proposer is None else e.policy for _, e in of_kind(events, WorkRoundOpened))),
         predictions=[] if work is None else compare_predictions(events, work),
         scenario=name,
         seed=seed,

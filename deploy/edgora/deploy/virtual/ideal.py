@@ -1,8 +1,8 @@
 """The ideal platform: servers with slots, and a queue. Deciding takes no time, and everybody is trusted.
 
 Without a `policy`, tasks are served in order of arrival, each by the cheapest free server that ends it in time. A policy
-is asked whenever a waiting task could start, and sees that as a round. A task that its phone sent to one server waits
-for that one. A task leaves the queue once no server could end it in time.
+is asked whenever a waiting task could start, and sees that as a round. A task that its phone or a binding plan sent to
+one server waits for that one. A task leaves the queue once no server could end it in time.
 """
 
 import math
@@ -49,7 +49,7 @@ class IdealPlatform(Platform):
         ]
         """The servers in the order in which a task from each source tries them."""
         self._queues: dict[int | None, OrderedDict[Trip, int]] = {key: OrderedDict() for key in (None, *servers)}
-        """The waiting tasks with their bids, by the server that their phone chose."""
+        """The waiting tasks with their bids, by the server that their phone or its plan chose."""
         self._asked: list[Trip] = []
         self._next_round_ms = math.inf
 
@@ -67,7 +67,7 @@ class IdealPlatform(Platform):
             self.on_failure(trip)
             return
         bid, is_asked = trip.errand.fine_price(self._asks), self._is_for_policy(trip)
-        servers = self._preferred[trip.source] if trip.choice.server is None else [trip.source]
+        servers = self._preferred[trip.source] if trip.only_server is None else [trip.source]
         if not is_asked:
             for server in servers:
                 if self._free[server] and self._can_start(trip, bid, server):
@@ -78,7 +78,7 @@ class IdealPlatform(Platform):
             trip.outcome.reason = "PRICE_TOO_LOW"
             self.on_failure(trip)
             return
-        self._queues[trip.choice.server][trip] = bid
+        self._queues[trip.only_server][trip] = bid
         if is_asked:
             self._plan_round(0)
         if (last_ms := max(starts_ms)) < math.inf:
@@ -101,7 +101,7 @@ class IdealPlatform(Platform):
         return self._asks[server] <= bid and self._timeline.now_ms <= self._last_start_ms(trip, server)
 
     def _expire(self, trip: Trip) -> None:
-        if self._queues[trip.choice.server].pop(trip, None) is not None:
+        if self._queues[trip.only_server].pop(trip, None) is not None:
             trip.outcome.queue_ms = trip.lap(self._timeline.now_ms)
             self.on_failure(trip)
 
@@ -126,7 +126,7 @@ class IdealPlatform(Platform):
             self._timeline.at(now_ms + self._city.wire_ms(server, cell, trip.part.output_bytes), self.on_result, trip)
         own, shared = self._queues[server], self._queues[None]
         for waiting in merge(own, shared, key=_QUEUED_AT) if own and shared else own or shared:
-            queue = self._queues[waiting.choice.server]
+            queue = self._queues[waiting.only_server]
             if not self._is_for_policy(waiting) and self._can_start(waiting, queue[waiting], server):
                 self._start(waiting, queue.pop(waiting), server)
                 return
@@ -157,7 +157,7 @@ class IdealPlatform(Platform):
 
     def _as_open(self, trip: Trip) -> LongOpenTask | None:
         """Return the task as a round shows it; None if no server could start it now."""
-        part, chosen = trip.part, trip.choice.server
+        part, chosen = trip.part, trip.only_server
         bid = self._queues[chosen][trip]
         excluded = tuple(
             server
@@ -196,6 +196,6 @@ class IdealPlatform(Platform):
         self.rounds_decided += 1
         for task, executor in proposal.pairs:
             trip = self._asked[task]
-            self._start(trip, self._queues[trip.choice.server].pop(trip), executor)
+            self._start(trip, self._queues[trip.only_server].pop(trip), executor)
         if proposal.pairs and len(self._asked) == MAX_ROUND_TASKS:
             self._plan_round(0)

@@ -70,7 +70,7 @@ class MarketPlatform(Platform):
             trip.source = asks.index(max(asks))  # from there, forwarding costs more than the task earns
         if trip.errand.fate == "expire":
             part = part._replace(deadline_ms=_EXPIRES_AFTER_MS)
-        bid, flags = trip.errand.fine_price(asks), 0 if trip.choice.server is None else OfferFlag.AT_SOURCE
+        bid, flags = trip.errand.fine_price(asks), 0 if trip.only_server is None else OfferFlag.AT_SOURCE
         if flags and bid < asks[trip.source]:
             trip.outcome.reason = "PRICE_TOO_LOW"
             self.on_failure(trip)

@@ -84,6 +84,9 @@ class Phones:
         job, outcome, devices, now_ms = trip.part, trip.outcome, self._devices, self._timeline.now_ms
         choice = trip.choice = devices.choose(job, now_ms, trip.share, answer)
         outcome.offloaded, outcome.chosen = choice.share, choice.server
+        trip.only_server = choice.server
+        if choice.server is None and trip.share is not None and self._plans.binds and job.number >= 0:
+            trip.only_server = trip.share.server
         if choice.share < 1:
             local_fuel = trip.fuel_used * (1 - choice.share)
             done_ms = devices.compute(job, local_fuel, now_ms, trip.share)

@@ -74,6 +74,7 @@ class Plans:
         self._errands, self._addresses = errands, addresses
         self._planning = scenario.fleet.planning
         self._policies = split_policies(scenario.fleet.allocation)
+        self.binds = self._planning.binds
         if self._policies and city.ues > MAX_USERS:
             detail = f"fleet.ues is {city.ues}, and a plan of fleet.allocation covers at most {MAX_USERS} phones"
             raise Refused(detail, field="fleet.ues", fix="leave fleet.allocation empty")
@@ -156,7 +157,7 @@ class Plans:
             budget_s=planning.budget_s,
             valid_s=planning.every_s + fleet.patience_ms / 1000,
             settings=planning.settings,
-            enforce=self._scenario.enforce,
+            enforce=self._scenario.enforce or planning.binds,
         )
 
     def _server(self, server: int, punctuality: float) -> PlanServer:

@@ -28,6 +28,8 @@ class Trip:
     wave: Wave | None = None
     share: UeShare | None = None
     """What the plan of that wave gives the phone."""
+    only_server: int | None = None
+    """The one server that may run it, if the phone or a binding plan has chosen one."""
     source: int = 0
     local_done_ms: float = 0.0
     upload_air_ms: float = 0.0

@@ -139,6 +139,14 @@ def test_ones_own_baas_policy_proposes_and_what_is_wrong_is_named(
     assert "dqn-no-alloc ships no weights" in untrained.subject
 
 
+def test_the_double_dqn_places_tasks_while_servers_are_down_and_refuses_more_than_it_knows() -> None:
+    answer = propose(a_round(servers=2), policy("mta", "baas:ddqn"), 20.0, floor_bps=0)
+    assert isinstance(answer, Allocation), answer
+    refusal = propose(a_round(servers=5), policy("mta", "baas:ddqn"), 20.0, floor_bps=0)
+    assert isinstance(refusal, Reason)
+    assert "trained for U=1 M=4" in refusal.subject
+
+
 async def test_it_serves_a_node_like_any_other() -> None:
     bus = MemoryBus()
     worker = AllocatorWorker(bus, 3, ThreadEngine(policy("mta", "baas:pair-q"), floor_bps=0), now_ms=lambda: 1_000)

@@ -20,7 +20,7 @@ Python reads a list element three times as fast as an array element.
 
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -31,7 +31,7 @@ from edgora.allocator.compiled import COMPILED, compiled
 from edgora.allocator.formats.arrays import Bools, Count, Floats, Share
 from edgora.allocator.mta.model import Model
 from edgora.allocator.solvers import Found, Search, SolverOptions
-from edgora.allocator.table import REJECTED, Plan, Table
+from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
 
 __all__ = ["Learner", "Learning", "Parameters", "QLearning", "QLearningPaper", "precompile", "train"]
 
@@ -302,7 +302,10 @@ class QLearning(Learning, frozen=True):
         return self._learn(model.table, model.reward, search)
 
     def on_table(self, table: Table, search: Search) -> Found:
-        return self._learn(table, table.value, search)
+        found = self._learn(table, table.value, search)
+        # A task that bids exactly the ask has no reward to learn from, and would wait until its deadline. No other fits.
+        filled = fill_greedily(found.plan, table.value, table.weights(), table.left(found.plan), table.feasible)
+        return replace(found, plan=filled)
 
     def _learn(self, table: Table, reward: Floats, search: Search) -> Found:
         learner = self.new_learner(reward, table.value, search)

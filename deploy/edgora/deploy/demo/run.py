@@ -21,6 +21,7 @@ from rich.console import Console
 from edgora.board.settings import Rival
 from edgora.client import AsyncClient
 from edgora.client.account.sellers import advertisers
+from edgora.deploy.demo.all_papers import grants_policy, paper_settings
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
 from edgora.deploy.launch.play_gateway import describe_gateway, play_gateway
@@ -39,7 +40,16 @@ from edgora.wire.errors import Broken, Unavailable
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.versions import rules_of
 
-__all__ = ["DEMO_SETTINGS", "load_demo_scenario", "run_demo", "run_scenario", "run_serving", "serve", "wait_live"]
+__all__ = [
+    "DEMO_SETTINGS",
+    "load_city_with_papers",
+    "load_demo_scenario",
+    "run_demo",
+    "run_scenario",
+    "run_serving",
+    "serve",
+    "wait_live",
+]
 
 DEMO_SETTINGS = (
     "name=demo",
@@ -177,11 +187,18 @@ async def _call_function(cluster: Cluster) -> CallLine | None:
 
 
 async def run_scenario(
-    scenario: Scenario, keep: Path | None, progress: Console, *, with_call: bool = False, verbose: bool = False
+    scenario: Scenario,
+    keep: Path | None,
+    progress: Console,
+    *,
+    with_call: bool = False,
+    verbose: bool = False,
+    is_study: bool | None = None,
 ) -> Report:
     """Run a scenario once, in this process, and report. `keep` is the folder for the ledgers; None is temporary.
 
     `with_call` adds the call of a Python function to the scenario's tasks. `verbose` prints a line for each task.
+    `is_study` says whether a missed deadline is a result and not a problem; by default the scenario does.
     """
     began = time.monotonic()
     tasks = Load(scenario)
@@ -210,7 +227,7 @@ async def run_scenario(
             paces=cluster.paces(),
             mining=scenario.fleet.mining,
             call=call,
-            is_study=scenario.is_study,
+            is_study=scenario.is_study if is_study is None else is_study,
         )
         report.outcome = outcome_of(tasks, report, read_events(cluster.nodes[0].consensus.store), cluster.paces())
         report.wall_s = round(time.monotonic() - began, 1)
@@ -225,15 +242,30 @@ def load_demo_scenario(path: Path | None, settings: Sequence[str]) -> Scenario:
     return load(None, [*DEMO_SETTINGS, *_MINING_SETTINGS, f"fleet.long_tasks={long_tasks}", *settings])
 
 
+def load_city_with_papers(settings: Sequence[str]) -> Scenario:
+    """Load the built-in city with all five papers at work. Raises Refused."""
+    plain = load_demo_scenario(None, settings)
+    city = load_demo_scenario(None, [*paper_settings(plain, settings), *settings])
+    if policy := grants_policy(plain, settings):  # the city has no tables of servers that a setting could change
+        first, second, *others = map(city.server, range(city.sellers))
+        city = replace(city, servers=(first, replace(second, policy=policy), *others))
+    return city
+
+
 def run_demo(
     scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console, *, verbose: bool = False
 ) -> Report:
     """Run `edgora demo`. `settings` are overrides of the scenario, each as a.b=value."""
     loaded = load_demo_scenario(scenario, settings)
+    is_study = loaded.is_study  # the papers' policies do not make the city one: each of its tasks must end as planned
+    if scenario is None:
+        loaded = load_city_with_papers(settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
     install_offered(progress)
-    return asyncio.run(run_scenario(loaded, keep, progress, with_call=scenario is None, verbose=verbose))
+    return asyncio.run(
+        run_scenario(loaded, keep, progress, with_call=scenario is None, verbose=verbose, is_study=is_study)
+    )
 
 
 async def serve(

@@ -1,0 +1,67 @@
+"""The settings with which the built-in city of `edgora demo` runs each paper's own algorithm."""
+
+from collections.abc import Sequence
+
+from edgora.allocator import papers
+from edgora.deploy.scenario import Scenario
+from edgora.wire.errors import EdgoraError
+
+__all__ = ["grants_policy", "paper_settings"]
+
+_PLANNERS = {"tcr": "tcr:dashf", "dpe": "dpe:daur"}
+_MAX_PLANNED_UES = 16
+"""The papers' planners take seconds for more devices."""
+_PLANNING = (
+    "fleet.planning.tasks=8",
+    "fleet.planning.offload=[0.5, 0.8]",
+    # The city's servers sell their processor, so a device must be nearly as fast for a split to make sense.
+    "fleet.planning.clock=100000000",
+    # To save energy, a plan would slow the servers down, and everybody would wait for the long task.
+    "fleet.planning.w_t=0.999",
+    "fleet.planning.w_e=0.001",
+)
+_BRISK = ("fleet.rate_per_s=2.5", "market.batch_ms=1500")
+"""Wins back the time that plans, proposals and races take."""
+_DDQN_SERVERS = 4
+"""The one size that the shipped double DQN of baas fits."""
+
+
+def paper_settings(plain: Scenario, settings: Sequence[str]) -> list[str]:
+    """Return the settings that add the papers to `plain`, the city with the user's `settings`.
+
+    A paper stays out if it is not installed, or if the user has said how its part is decided. A study gets none.
+    """
+    if plain.is_study:
+        return []
+    added = list(_BRISK)
+    if _is_usable("privacy"):
+        added.append("fleet.mining.policy=DRLO")
+    if _is_usable("mta") and not _names(settings, "servers", "market.prefer", "market.floor_bps"):
+        added.append("policy=qlearning")
+    planners = [policy for paper, policy in _PLANNERS.items() if _is_usable(paper)]
+    if planners and plain.fleet.ues <= _MAX_PLANNED_UES and not _names(settings, "fleet.allocation"):
+        added += [f"fleet.allocation={', '.join(planners)}", *_PLANNING]
+    if policy := grants_policy(plain, settings):
+        added += [f"work.prefer={policy}", "work.pace_ms=300"]
+    return added
+
+
+def grants_policy(plain: Scenario, settings: Sequence[str]) -> str:
+    """Return the policy of baas that one server must have, so that it proposes grants; "" if baas stays out."""
+    if plain.is_study or not _is_usable("baas") or _names(settings, "servers", "work", "market.prefer"):
+        return ""
+    return "baas:ddqn" if plain.consortium.nodes == _DDQN_SERVERS else "baas:qlearning"
+
+
+def _names(settings: Sequence[str], *keys: str) -> bool:
+    """Return whether a setting changes one of the keys, a part of one, or a table that holds one."""
+    paths = [setting.partition("=")[0] + "." for setting in settings]
+    return any(path.startswith(key + ".") or (key + ".").startswith(path) for path in paths for key in keys)
+
+
+def _is_usable(paper: str) -> bool:
+    try:
+        papers.load_part(paper, "problem", "paper")
+    except EdgoraError:
+        return False
+    return True

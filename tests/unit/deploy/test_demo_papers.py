@@ -1,0 +1,53 @@
+"""Which papers `edgora demo` puts to work, and what `--paper` refuses."""
+
+import msgspec
+import pytest
+from typer.testing import CliRunner
+
+from edgora.cli import app
+from edgora.deploy.demo.run import load_city_with_papers, load_demo_scenario
+from edgora.deploy.scenario import Scenario
+
+OWN = {"qlearning", "tcr:dashf", "dpe:daur", "baas:ddqn", "DRLO"}
+
+
+def algorithms(city: Scenario) -> set[str]:
+    grants = {str((city.work or {}).get("prefer"))} & {city.server(index).policy for index in range(city.sellers)}
+    return {city.policy, *city.fleet.allocation.split(", "), city.fleet.mining.policy, *grants} - {""}
+
+
+@pytest.mark.parametrize(
+    ("settings", "gone", "added"),
+    [
+        ([], set(), set()),
+        (["seed=3", "paced=true"], set(), set()),
+        (["fleet.allocation=tcr:gucaa"], {"tcr:dashf", "dpe:daur"}, {"tcr:gucaa"}),
+        (["fleet.ues=40"], {"tcr:dashf", "dpe:daur"}, set()),
+        (["market.prefer=exact"], {"qlearning", "baas:ddqn"}, set()),
+        (["consortium.nodes=7"], {"baas:ddqn"}, {"baas:qlearning"}),
+    ],
+)
+def test_the_city_runs_each_papers_own_algorithm_unless_a_setting_takes_its_place(settings, gone, added) -> None:
+    assert algorithms(load_city_with_papers(settings)) == OWN - gone | added
+
+
+def test_a_study_in_the_city_is_left_alone() -> None:
+    assert load_city_with_papers(["policy=random"]) == load_demo_scenario(None, ["policy=random"])
+
+
+@pytest.mark.parametrize(
+    ("words", "field"),
+    [
+        ("--paper xyz", "paper"),
+        ("--paper xyz --serve", "paper"),
+        ("--paper tcr --scenario dpe", "scenario"),
+        ("--paper tcr --set fleet.allocation=", "fleet.allocation"),
+        ("--paper tcr --set fleet.allocation=dpe:daur", "fleet.allocation"),
+        ("--paper tcr --set platform=ideal", "platform"),
+        ("--paper tcr --serve --repeats 3", "repeats"),
+        ("--out plots", "out"),
+    ],
+)
+def test_what_would_have_no_effect_is_refused_by_name(words: str, field: str) -> None:
+    refused = CliRunner().invoke(app, ["demo", "--json", *words.split()])
+    assert (refused.exit_code, msgspec.json.decode(refused.stdout)["error"]["field"]) == (2, field)
