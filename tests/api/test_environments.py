@@ -16,6 +16,7 @@ from edgora import Client, ProgramFailed, Refused
 from edgora.client.functions.calls import single_call
 from edgora.client.proofs import check_document
 from edgora.client.tools import document_of, script_program
+from edgora.node.data import uploads
 from edgora.wire.errors import NoLiveRuntime
 from edgora.wire.market import events
 from edgora.wire.market.transactions import OfferFlag
@@ -161,6 +162,21 @@ def test_a_spot_check_corrects_a_made_up_result_and_its_server_is_avoided(platfo
     liar, caught, *later = plain_tasks(platform)
     assert (liar, caught, 0 in later, bool(later)) == (0, 0, False, True)
     assert caplog.text.count("server 0 was outvoted") == 1
+
+
+def test_a_liar_cannot_escape_its_spot_check_by_refusing_it(platform, monkeypatch):
+    make_up_results(platform, 0)
+    check_offer = uploads._check_offer
+
+    def refuse_verified(member, digest, offer):
+        if member.index == 0 and offer.flags & OfferFlag.VERIFY:
+            raise Refused("busy")
+        return check_offer(member, digest, offer)
+
+    monkeypatch.setattr(uploads, "_check_offer", refuse_verified)
+    with platform.client(spot_checks=1) as edge:
+        assert edge.limited(runtime="native").call(abs, -4242) == 4242
+    assert plain_tasks(platform) == [0]
 
 
 def test_a_share_is_checked_and_nothing_in_a_task_tells_which(platform, tmp_path, caplog):

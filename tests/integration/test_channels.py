@@ -271,23 +271,27 @@ def hold_up(platform, server, marker):
         if not stopped.is_set():
             return await honest(job)
         cut = await honest(replace(job, stop=Stop(), limits=replace(job.limits, stop_fuel=500_000)))
+        assert cut.code is ResultCode.SLOW, "the program is too short to be stopped"
         return replace(cut, code=ResultCode.CANCELLED)
 
     platform.runners[server].run = run
+
+
+SLOW_ECHO = Program(b"sum(n for n in range(10_000))\nprint(input())", runtime="python")
 
 
 def letters(word):
     return sum(len(word) for _ in range(10_000))
 
 
-@pytest.mark.parametrize(("version", "is_resident"), [(4, False), (4, True), (5, True)])
+@pytest.mark.parametrize(("version", "is_resident"), [(4, False), (4, True), (5, False), (5, True)])
 def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_them(version, is_resident):
     @on_platform(version=version, adverts=[ADVERT.model_copy(update={"cores": 0.25})])
     async def use(platform, edge):
         hold_up(platform, 0, b"lengthy")
 
         async def two_calls():
-            async with edge.channel(letters if is_resident else ECHO) as near:
+            async with edge.channel(letters if is_resident else SLOW_ECHO) as near:
                 answers = [await near(b"first"), await near(b"lengthy")]
             return [answer if is_resident else answer.stdout for answer in answers], near
 

@@ -256,7 +256,8 @@ def test_a_false_result_is_caught_by_audit_and_costs_the_user_nothing(breakable:
     assert fined is not None
     adverts = [breakable.get(f"/v1/servers/{server}").json()["advert"] for server in range(4)]
     ten_seconds = sorted(10 * advert["speed"] * 1_000 * advert["ask"] for advert in adverts)[-2]
-    assert placed - fined.stake == 2 * echo.fuel_limit * ticket.offer.fine_price + ten_seconds  # all is audited
+    run = echo.fuel_limit * ticket.offer.fine_price
+    assert placed - fined.stake == 2 * run + max(ten_seconds, 2 * run)  # all is audited, and two auditors convict it
     money = breakable.run(money_of(breakable))
     assert {what: sums for what, sums in money.checks.items() if sums[0] != sums[1]} == {}
     assert {f"earnings of server {liar}", "all earnings, with fines that were not burnt"} <= money.checks.keys()

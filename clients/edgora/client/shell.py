@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from copy import copy
+from numbers import Real
 from pathlib import Path
 from typing import Any, Generic, Self, TypeVar, get_args
 
@@ -25,7 +26,6 @@ from edgora.client.keys.home import Pins, journal_path, open_key
 from edgora.client.keys.trust import Trust, hex0x, unhex
 from edgora.client.keys.wallet import Wallet
 from edgora.client.limits import Limits
-from edgora.client.maps.spot_checks import checked_share
 from edgora.client.network.exchange import Logins
 from edgora.client.network.steps import (
     Done,
@@ -82,7 +82,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     on_done: A callback that receives a `Done`, with the start and end time, after each submission and delivery.
     budget: The most to pay for all operations together.
     spot_checks: The share of native calls that are verified afterwards, at your cost, such as 0.1. A server that is
-    outvoted gets no further native work from this client.
+    outvoted is avoided from then on, and all that it still gets is verified.
     """
 
     _new_http: Callable[..., HttpClient]
@@ -125,7 +125,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
             pinned=pinned,
             inside=inside,
             budget=budget,
-            spot_checks=checked_share(spot_checks),
+            spot_checks=_checked_share(spot_checks),
             opens_locks=open_lock is not None,
             reports_progress=on_progress is not None,
             files=FileMemory(Path(f"{journal.path}.files") if isinstance(journal, Journal) else None),
@@ -270,3 +270,11 @@ def copy_signature(method: Method, flow: Callable[..., Any]) -> Method:
     method_signature = signature.replace(parameters=[self_parameter, *arguments], return_annotation=result)
     vars(method)["__signature__"] = method_signature
     return method
+
+
+def _checked_share(share: object) -> float:
+    """Raises Refused."""
+    if isinstance(share, bool) or not isinstance(share, Real) or not 0 <= float(share) <= 1:
+        fix = "give the share of native calls to verify, such as 0.1"
+        raise Refused(f"spot_checks cannot be {share!r:.60}", field="spot_checks", fix=fix)
+    return float(share)

@@ -18,9 +18,9 @@ _OPTIONS: Final = {
     "format_whitelist": "wav,w64,mp3,mov,ogg,matroska,flac,aac,aiff,caf,amr,mpeg",
     "protocol_whitelist": "none",
 }
+"""A playlist would have FFmpeg open the files and addresses that it names."""
 _ANY_TAGS: Final[dict[str, Any]] = {"metadata_errors": "ignore"} if int(av.__version__.partition(".")[0]) < 19 else {}
 """A title need not be UTF-8. Since version 19, PyAV takes any, and has no such option."""
-"""A playlist would have FFmpeg open the files and addresses that it names."""
 _TAGS: Final = (b"ID3", b"TAG", b"APETAGEX", b"LYRICS")
 """Where MP3 files were joined, these stand between the sound."""
 _FIX: Final = "give WAV, MP3, M4A, OGG, WebM or FLAC"

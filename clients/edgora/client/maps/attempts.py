@@ -120,7 +120,7 @@ class Attempts:
     """See `Settings`."""
     signed: dict[Attempt, bytes] = field(default_factory=dict)
     """The task that each attempt has signed last, while it may be running."""
-    checks: dict[Attempt, SpotCheck] = field(default_factory=dict)
+    checks: dict[Attempt, list[SpotCheck]] = field(default_factory=dict)
     """The spot checks that were drawn for attempts which are being submitted."""
     source: int | None = None
     """The server that has the files."""
@@ -202,12 +202,12 @@ class Attempts:
             if attempt.span.is_raised and not isinstance(error, BadSignature | TooMany):  # a smaller one was taken
                 return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
-        self.signed[attempt], check = ticket.task, self.checks.pop(attempt, None)
-        reserve = ticket.offer.max_cost + quote.settling + (0 if check is None else check.quote.maximum)
+        self.signed[attempt], checks = ticket.task, self.checks.pop(attempt, [])
+        reserve = ticket.offer.max_cost + quote.settling + spot_checks.reserve_of(checks)
         self.report(Accepted(attempt, (yield Now()), reserve, AttemptLimits.of(ticket.offer)))
         yield Tell("task", hex0x(ticket.task))
         ended = yield from self._await(attempt, ticket, quote.settling)
-        return ended if check is None else (yield from self._spot_check(ended, check))
+        return (yield from self._spot_check(ended, checks)) if checks else ended
 
     def _submit(self, attempt: Attempt) -> Flow[tuple[Ticket, Quote]]:
         try:
@@ -275,7 +275,10 @@ class Attempts:
                 "units": units_field(attempt.start, attempt.units),
                 "reserve": str(quote.maximum),
             }
-            check = yield from spot_checks.draw_check(session, order, draft.files, quote, remark)
+            checks = []
+            if (yield from spot_checks.draw_check(session, order, quote)):
+                sources = yield from self._check_sources(order, quote)
+                checks = yield from spot_checks.prepare_checks(session, order, draft.files, sources, remark)
             ticket = yield from submit_with_files(session, order, draft.files, quote, remark, patience_ms)
         except EdgoraError as error:
             if avoid and attempt not in self.signed:
@@ -283,11 +286,19 @@ class Attempts:
             raise
         if (draft.files or self.is_single) and (not avoid or self.source is None):
             self.source = ticket.offer.source
-        if check is not None and self._may_spend(attempt, quote.maximum + check.quote.maximum):
-            self.checks[attempt] = check
-        elif check is not None:
+        if checks and self._may_spend(attempt, quote.maximum + spot_checks.reserve_of(checks)):
+            self.checks[attempt] = checks
+        elif checks:
             yield from spot_checks.warn(session, "spot checks are left out where max_cost does not cover them")
         return ticket, quote
+
+    def _check_sources(self, order: Order, quote: Quote) -> Flow[list[int]]:
+        """The task's own source, which has its files, and another unless the owner has chosen who gets the input."""
+        if not self.is_source_fixed:
+            with suppress(_NowhereElse):
+                avoid = {quote.source, *self.session.outvoted}
+                return [quote.source, (yield from self._other_server(replace(order, source=None), quote, avoid))]
+        return [quote.source]
 
     def _may_spend(self, attempt: Attempt, wei: int) -> bool:
         committed = 0 if self.budget is None or attempt.allowance is None else self.budget - attempt.allowance
@@ -381,19 +392,23 @@ class Attempts:
             yield from in_thread(partial(self.results.keep, delivery))
         return (yield from self._ended(attempt, ticket, delivery, settling))
 
-    def _spot_check(self, first: Ended, check: SpotCheck) -> Flow[Ended]:
+    def _spot_check(self, first: Ended, checks: Sequence[SpotCheck]) -> Flow[Ended]:
         """Repeat a task as a verified one. Its result takes the place of the first, if its servers agree."""
         attempt, session = first.attempt, self.session
         if first.delivery is None or not (attempt.is_wanted and spot_checks.is_checkable(first.delivery)):
             return first
+        check = spot_checks.choose_check(checks, first.delivery)
         try:
             ticket = yield from submit_with_files(session, *check, self._submit_ms)
         except EdgoraError as error:
             yield from spot_checks.warn(session, f"a spot check is left out: {error.detail}")
             return first
-        second = yield from self._await(attempt, ticket, check.quote.settling)
+        try:
+            second = yield from self._await(attempt, ticket, check.quote.settling)
+        except EdgoraError:  # the first result is paid, and must not be lost with this one
+            second = Ended(attempt, (yield Now()), Ending(most=check.quote.maximum), ticket)
         used, spare = first, second
-        if second.delivery is not None and second.delivery.confirmed_by:
+        if second.delivery is not None and second.delivery.confirmed_by and spot_checks.is_checkable(second.delivery):
             yield from spot_checks.judge(session, first.delivery, second.delivery)
             used, spare = second, first
         else:

@@ -7,7 +7,6 @@ as a verified task. Its server cannot tell which calls will be repeated, because
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from numbers import Real
 from typing import NamedTuple
 
 from edgora.client.account.orders import Order, Quote, compute_quote
@@ -16,11 +15,11 @@ from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import Entropy, Flow, Tell
 from edgora.client.tasks.delivery import Delivery
-from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import kind_of
 
-__all__ = ["SpotCheck", "checked_share", "draw_check", "is_checkable", "judge", "warn"]
+__all__ = ["SpotCheck", "choose_check", "draw_check", "is_checkable", "judge", "prepare_checks", "reserve_of", "warn"]
 
 _log = logging.getLogger("edgora.runtime")
 _ENDED = frozenset((ResultCode.OK, ResultCode.TRAP))
@@ -37,31 +36,39 @@ class SpotCheck(NamedTuple):
     remark: Mapping[str, str]
 
 
-def checked_share(share: object) -> float:
-    """Raises Refused."""
-    if isinstance(share, bool) or not isinstance(share, Real) or not 0 <= float(share) <= 1:
-        fix = "give the share of native calls to verify, such as 0.1"
-        raise Refused(f"spot_checks cannot be {share!r:.60}", field="spot_checks", fix=fix)
-    return float(share)
-
-
-def draw_check(
-    session: Session, order: Order, files: Sequence[LocalFile], quote: Quote, remark: Mapping[str, str]
-) -> Flow[SpotCheck | None]:
-    """Decide whether a task that is about to be submitted will be repeated, and return that repeat."""
+def draw_check(session: Session, order: Order, quote: Quote) -> Flow[bool]:
+    """Decide whether a task that is about to be submitted will be repeated."""
     if not session.spot_checks or order.verify or kind_of(order.runtime).is_repeatable:
-        return None
+        return False
     may_go_to_liar = bool(session.outvoted) and (not order.at_source or quote.source in session.outvoted)
-    if not may_go_to_liar and int.from_bytes((yield Entropy(_DRAW_BYTES))) >= session.spot_checks * 256**_DRAW_BYTES:
-        return None
-    # Its source has the files, and is asked for nothing before the first result is filed.
-    repeat = replace(order, verify=True, at_source=False, source=quote.source)
-    try:
-        repeat_quote = yield from compute_quote(session, repeat, CACHE_TTL_MS)
-    except EdgoraError as error:
-        yield from warn(session, f"a spot check is left out: {error.detail}")
-        return None
-    return SpotCheck(repeat, files, repeat_quote, {**remark, "reserve": str(repeat_quote.maximum)})
+    return may_go_to_liar or int.from_bytes((yield Entropy(_DRAW_BYTES))) < session.spot_checks * 256**_DRAW_BYTES
+
+
+def prepare_checks(
+    session: Session, order: Order, files: Sequence[LocalFile], sources: Sequence[int], remark: Mapping[str, str]
+) -> Flow[list[SpotCheck]]:
+    """Return a task's repeat through each of these sources. Only one is submitted, after the first result is filed."""
+    checks, failure = [], ""
+    for source in sources:
+        repeat = replace(order, verify=True, at_source=False, source=source)
+        try:
+            quote = yield from compute_quote(session, repeat, CACHE_TTL_MS)
+        except EdgoraError as error:
+            failure = error.detail
+        else:
+            checks.append(SpotCheck(repeat, files, quote, {**remark, "reserve": str(quote.maximum)}))
+    if not checks:
+        yield from warn(session, f"a spot check is left out: {failure}")
+    return checks
+
+
+def reserve_of(checks: Sequence[SpotCheck]) -> int:
+    return max((check.quote.maximum for check in checks), default=0)
+
+
+def choose_check(checks: Sequence[SpotCheck], first: Delivery) -> SpotCheck:
+    """A source can refuse a task or withhold its input, so the server that is checked should not be it."""
+    return min(checks, key=lambda check: check.order.source == first.executor)
 
 
 def is_checkable(first: Delivery) -> bool:
@@ -70,7 +77,7 @@ def is_checkable(first: Delivery) -> bool:
 
 def judge(session: Session, first: Delivery, verified: Delivery) -> Flow[None]:
     """Avoid the first result's server from now on, if f + 1 servers have computed another."""
-    if verified.code in _ENDED and (verified.code, verified.output) != (first.code, first.output):
+    if (verified.code, verified.output) != (first.code, first.output):
         session.outvoted.add(first.executor)
         yield from warn(
             session,

@@ -51,8 +51,10 @@ def _moved_to_faulty(outcome: Outcome) -> int:
 
 
 def _told_by_friend(_: Scene, outcome: Outcome) -> int:
+    """What the user has paid for the runs that were left out. A sampled audit of such a run earns a little less."""
     idle = (server for server in outcome.deviants if not any(outcome.runs_s[server]))
-    return sum(outcome.audit_pay[server] for server in idle) * (outcome.executor in FAULTY)
+    paid = sum(outcome.sampled_price[server] or outcome.audit_pay[server] for server in idle)
+    return paid * (outcome.executor in FAULTY)
 
 
 def _stalled_audit(_: Scene, outcome: Outcome) -> int:

@@ -18,7 +18,7 @@ from edgora.deploy.cheats.neighbours import NEIGHBOUR
 from edgora.deploy.cheats.outcomes import Case, Outcome, Weighed
 from edgora.deploy.cheats.program import CALLS, FUEL_LIMIT, KINDS
 from edgora.deploy.cheats.scenes import FAULTY, Scene
-from edgora.deploy.cheats.script import Actor, Deviation
+from edgora.deploy.cheats.script import Actor
 from edgora.deploy.cheats.steps import ADVERT, CANCEL, DEADLINE, DOUBT, FUNCTION, PROGRAM, RUN, SIGNED, STEPS
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED
 from edgora.wire.tasks.packs import START_FUEL
@@ -82,7 +82,7 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
         yield "gain", f"a function has its runs for {format_money(outcome.bill)}"
     if dict(case).keys() == {NEIGHBOUR.name} and outcome.longest_wait_ms > _LONGEST_WAIT_MS:
         yield "turn", f"the user waits {outcome.longest_wait_ms // 1000} s for a server"
-    if case == _without(case, Actor.ACCIDENT) and (wrong := _wrong_to_server(case, outcome)):
+    if case == _without(case, Actor.ACCIDENT) and (wrong := _wrong_to_server(outcome)):
         yield "pay", wrong
     for server, price in sorted(outcome.sampled_price.items()):
         if outcome.audit_pay[server] < COST_OF_ORDINARY * price:
@@ -93,11 +93,9 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
         yield "user", wrong
 
 
-def _wrong_to_server(case: Case, outcome: Outcome) -> str | None:
-    is_crowded = Deviation(NEIGHBOUR.name, "busy") in case  # a first call that is handed back is free
+def _wrong_to_server(outcome: Outcome) -> str | None:
     for pack in outcome.unpaid_packs:
-        if pack.answers or not is_crowded:
-            return f"honest server {pack.server} is not paid for a pack with {pack.answers} answers"
+        return f"honest server {pack.server} is not paid for a pack with {pack.answers} answers"
     for server in sorted(outcome.late_servers - FAULTY):
         return f"honest server {server} counts as late"
     return None

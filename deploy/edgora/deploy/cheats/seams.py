@@ -267,7 +267,7 @@ class WatchedTaskRunner(TaskRunner):
                     record.offer.digest(self._genesis.market_domain()),
                     vars(pack)["_transcript"].answers,
                 )
-                if answers or pack.progress.cpu_ms >= _NOTABLE_MS:
+                if answers or pack.busy_share * pack.open_ms >= _NOTABLE_MS:
                     self._script.served[offer_id] = ServedPack(self._index, len(answers))
 
 

@@ -121,6 +121,8 @@ class State:
         """The (order, offer id) of each OPEN task, in arrival order."""
         self.open_of: dict[bytes, int] = {}
         """The number of OPEN tasks of each UE."""
+        self.open_packs = 0
+        """The number of OPEN tasks that are packs of channels."""
         self.tasks_by_state: dict[int, set[bytes]] = {state: set() for state in TaskState}
         """The offer ids of the tasks in each state."""
         self.assigned, self.done = self.tasks_by_state[TaskState.ASSIGNED], self.tasks_by_state[TaskState.DONE]
@@ -320,6 +322,7 @@ class State:
         if old_state != new_state:
             if old_state == TaskState.OPEN:
                 del self.open[bisect_left(self.open, (task.order, offer_id))]
+                self.open_packs -= task.offer.is_channel
                 self.open_of[ue] -= 1
                 if not self.open_of[ue]:
                     del self.open_of[ue]
@@ -329,6 +332,7 @@ class State:
                 self.tasks_by_state[new_state].add(offer_id)
             if new_state == TaskState.OPEN:
                 insort(self.open, (task.order, offer_id))
+                self.open_packs += task.offer.is_channel
                 self.open_of[ue] = self.open_of.get(ue, 0) + 1
                 self.placement_dirty = True
         if old is not None and old_state == TaskState.ASSIGNED and old.executor is not None:

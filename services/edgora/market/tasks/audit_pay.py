@@ -1,8 +1,8 @@
 """Pays the auditors of sampled results out of their executors' earnings (market.md 5).
 
 A proven audit becomes a debt of the result's executor. Its auditors get their lines out of the executor's part of that
-task and, if this is too little, of its next tasks. So users pay nothing for it, and no server pays for the audit of
-another's task: a server that orders work from itself, at whatever price, takes from nobody.
+task and, if this is too little, of its next tasks. So users pay nothing for it, and there is no common pool:
+a server that orders work from itself, at whatever price, takes from nobody.
 
 With k auditors for a share r of the results, a task is run 1 + r k times on average. Each of these runs is paid alike.
 """

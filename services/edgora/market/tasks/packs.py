@@ -53,7 +53,10 @@ class _Room:
 
 
 class _Queue:
-    """The offers that have been OPEN since `opened_by_ms` or longer, beside the room of each of the `sellers`."""
+    """The offers that have been OPEN since `opened_by_ms` or longer, beside the room of each of the `sellers`.
+
+    If there is such a pack, all tasks count, because even the youngest keeps it waiting.
+    """
 
     def __init__(
         self,
@@ -69,10 +72,10 @@ class _Queue:
         self._packs_of, state = Counter[bytes](), execution.state
         for offer_id in state.assigned:
             self._count_running(state.tasks[offer_id])
-        waiting = [task for _, offer_id in state.open if (task := state.tasks[offer_id]).opened_ms <= opened_by_ms]
-        self._packs = [task for task in waiting if task.offer.is_channel]
+        waiting = [state.tasks[offer_id] for _, offer_id in state.open]
+        self._packs = [task for task in waiting if task.offer.is_channel and task.opened_ms <= opened_by_ms]
         for task in waiting:
-            if not task.offer.is_channel:
+            if not task.offer.is_channel and (self._packs or task.opened_ms <= opened_by_ms):
                 self._count_waiting(task)
 
     def _count_running(self, task: Task) -> None:
@@ -119,8 +122,7 @@ def in_turns(
 
     That is its source if possible, because a channel is worth having for being near.
     """
-    tasks = execution.state.tasks
-    if not any(tasks[offer_id].offer.is_channel for _, offer_id in execution.state.open):
+    if not execution.state.open_packs:
         return {}
     queue, chosen = _Queue(execution, placements, sellers, opening_ms, opened_by_ms=execution.now_ms), {}
     by_id, lightest = {seller.id: seller for seller in sellers}, {s.id: rules.slot_weight(s) for s in sellers}

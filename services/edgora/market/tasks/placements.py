@@ -21,10 +21,11 @@ class PlacementCache:
         self._cache: dict[bytes, tuple[Task, OpenTask, tuple[tuple[int, int], ...]]] = {}
 
     def drop_if_stale(self, execution: Execution, sellers: Sequence[LiveServer]) -> None:
-        """Clear the cache if adverts, admissions or bans have changed, or if most of its entries are stale."""
+        """Clear the cache if rules, adverts, admissions or bans have changed, or if most of its entries are stale."""
         terms = tuple((s.id, s.speed, s.ask, s.uplink, s.forward, execution.counts(s.id)) for s in sellers)
         state = execution.state
         cache_key = (
+            execution.version,
             terms,
             tuple(state.terms.values()),
             tuple(state.terms.ordered()),

@@ -127,10 +127,20 @@ def open_round(execution: Execution, placements: PlacementCache) -> RoundCache |
     return None
 
 
+def _is_search_due(execution: Execution) -> bool:
+    """Whether a round could open. A replica that has just started always searches, so no other may skip a find.
+
+    A pack also waits behind tasks, which stop counting when they end or their deadlines near. Nothing marks that.
+    """
+    state = execution.state
+    has_packs_in_turns = execution.rules.packs_give_way and state.open_packs > 0
+    return state.round is None and bool(state.open) and (state.placement_dirty or has_packs_in_turns)
+
+
 def _next_instance(execution: Execution, placement_cache: PlacementCache) -> RoundInstance | None:
     """The instance of a round that opens now (its `now_ms` is the close); None if a round is open or no task fits."""
     state, params = execution.state, execution.params
-    if state.round is not None or not state.open or not state.placement_dirty:
+    if not _is_search_due(execution):
         return None
     tasks, sellers = placeable(execution, placement_cache, execution.now_ms)
     state.placement_dirty = bool(tasks)  # False skips this search until a change could allow a placement
@@ -152,11 +162,14 @@ def next_opening_ms(execution: Execution, placements: PlacementCache) -> int | N
     """The time when the next round opens if no transaction arrives; None if a round is open or no task can be placed.
 
     Waiting does not make a task placeable, because deadlines only come closer. The caller handles the two exceptions: a
-    ban expires, or a server's credit (the fuel that it may hold), lowered after a fault, is restored.
+    ban expires, or a server's credit (the fuel that it may hold), lowered after a fault, is restored. A pack that
+    waits behind a task is placed by the next block, at the latest by that in which the task expires.
     """
-    if execution.state.round is not None or not execution.state.open or not execution.state.placement_dirty:
+    if not _is_search_due(execution):
         return None
     opening_ms = execution.state.meta.last_close_ms + execution.params.round_ms
+    if execution.rules.packs_give_way:
+        opening_ms = max(opening_ms, execution.now_ms)  # what was in time then need not be so now
     tasks, _ = placeable(execution, placements, opening_ms, most=1)
     execution.state.placement_dirty = bool(tasks)
     return opening_ms if tasks else None

@@ -29,7 +29,8 @@ def test_no_builder_does_harm_with_any_hostile_field():
         ((tag, fields),) = node.items()
         for at in range(len(fields)):
             for field in hostile():
-                check({tag: [*fields[:at], field, *fields[at + 1 :]]})
+                if check(forgery := {tag: [*fields[:at], field, *fields[at + 1 :]]}):
+                    check([forgery] * 8)  # what one may take, many must not take again and again
 
 
 def array(code, shape, data=b""):
@@ -72,6 +73,7 @@ REFUSED = {
     },
     "records in records": lambda: gaps(4),
     "intervals between ranges": lambda: {"science": ["intervals", RANGE, RANGE, "left"]},
+    "many levels that are ranges": lambda: [{"science": ["levels", [None], RANGE, array("|i1", [1], b"\0")]}] * 24,
     "images without pixels": lambda: (
         [{"science": ["image", "L", 0, 2**16, {"bytes": b""}, None, None, mapping(), None]}] * 99
     ),

@@ -32,6 +32,7 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput, ProgramOutput
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.packs import PackInput
+from edgora.wire.tasks.runtimes import kind_of
 from small_models import FLOAT, INT64, weights
 
 ROOMY = Limits(fuel=10**12, memory_pages=2_048, output_octets=2**20, wall_ms=600_000)
@@ -216,7 +217,7 @@ def test_a_cancel_ends_a_run(server):
 
 def audited(server, stopped, fuel, result):
     """What an auditor with this result files about an executor that says it stopped with this fuel."""
-    offer = SimpleNamespace(runtime=server.model_class.runtime)
+    offer = SimpleNamespace(runtime=(runtime := server.model_class.runtime), runtime_kind=kind_of(runtime))
     duty = SimpleNamespace(offer=offer, stopped=stopped, fuel=fuel, budget_ms=60_000, stop_ms=60_000)
     filed = AuditControl(duty).conclude(result)
     return filed.code, filed.fuel_used, filed.output

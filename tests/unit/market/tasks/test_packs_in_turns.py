@@ -1,5 +1,7 @@
 """Packs of channels get room in turns and whatever they bid, and leave room for the tasks that wait."""
 
+import random
+
 import pytest
 
 from edgora.wire.ledger.blocks import Kind
@@ -92,6 +94,95 @@ def test_one_large_pack_displaces_only_packs_that_get_no_calls():
     w.pack(w.funded_ue(), pages=2048 * 2**20 // PAGE)
     of_idle, of_used = w.market.wanted_room(0, w.now_ms, 0)
     assert (of_idle > 0, of_used) == (True, 0)
+
+
+def test_a_task_that_is_ever_replaced_does_not_keep_a_pack_out_beside_idle_ones():
+    w = Crowded()
+    w.pack(w.ue, pages=2000 * 2**20 // PAGE)
+    large = w.submit(w.ue, memory_pages=2048 * 2**20 // PAGE, fuel_limit=M)
+    pack = w.pack(w.funded_ue(), pages=16)
+    for _ in range(5):
+        older, large = large, w.submit(w.ue, memory_pages=2048 * 2**20 // PAGE, fuel_limit=M)
+        w.accepted(w.ue.key, Kind.CANCEL, Cancel(older))
+    assert w.running(pack) == [False]
+    assert w.market.wanted_room(0, w.now_ms, waited_ms=300).of_idle > 0
+
+
+def beside_a_restarted_replica(w):
+    """From now on, a replica that has just restarted executes each block too, and must come to the same state."""
+    apply = w.market.apply
+
+    def apply_twice(context, txs):
+        restarted = w.consortium.market()
+        restarted.restore(w.market.snapshot())
+        restarted.apply(context, txs)
+        applied = apply(context, txs)
+        assert restarted.snapshot() == w.market.snapshot()
+        return applied
+
+    w.market.apply = apply_twice
+
+
+@pytest.mark.parametrize("is_cancelled", [True, False])
+def test_a_pack_is_placed_when_the_task_ends_behind_which_it_waited(is_cancelled):
+    w = Crowded()
+    for _ in range(3):
+        w.pack(w.ue)
+    other = w.funded_ue()
+    large = w.submit(w.ue, memory_pages=2048 * 2**20 // PAGE, deadline_ms=w.now_ms + 8_000)
+    pack = w.pack(other, pages=16)
+    beside_a_restarted_replica(w)
+    w.run(2_000)
+    assert w.running(large, pack) == [False, False]
+    if is_cancelled:
+        w.accepted(w.ue.key, Kind.CANCEL, Cancel(large))
+    w.run(1_000 if is_cancelled else 7_000)
+    assert w.running(pack) == [True]
+
+
+def test_a_pack_that_waits_through_the_upgrade_is_placed_alike_on_all_replicas():
+    w = Crowded(4)
+    w.sell(1, 2, 3, fine_ask=50)
+    for _ in range(3):
+        w.pack(w.ue, source=0)
+    users = [w.funded_ue() for _ in range(2)]
+    offers = [
+        w.offer(u, flags=PACK, memory_pages=QUARTER, output_octets=1024, fine_price=5_000, source=0) for u in users
+    ]
+    both = list(zip(users, offers, strict=True))
+    w.block(*(w.tx(u.key, Kind.TASK, u.task(offer, u.voucher_for(w.market, offer))) for u, offer in both))
+    w.run(3_000)
+    packs = [u.offer_id(offer) for u, offer in both]
+    assert sorted(w.running(*packs)) == [False, True]
+    beside_a_restarted_replica(w)
+    w.version = 5
+    w.run(2_000)
+    w.run(2_000)
+    assert w.running(*packs) == [True, True]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_restarts_change_nothing_while_packs_and_tasks_come_and_go(seed):
+    draw, w, made = random.Random(seed), Crowded(), []
+    users = [w.funded_ue() for _ in range(3)]
+    beside_a_restarted_replica(w)
+    for _ in range(60):
+        ue, pages = draw.choice(users), draw.choice([16, QUARTER, 2048 * 2**20 // PAGE])
+        waiting = [(ue, each) for ue, each in made if (task := w.task(each)) and task.state == TaskState.OPEN]
+        match draw.choice(["pack", "task", "cancel", "wait"]):
+            case "pack":
+                made.append((ue, w.pack(ue, pages)))
+            case "task":
+                made.append((ue, w.submit(ue, memory_pages=pages, fuel_limit=M, deadline_ms=w.now_ms + 6_000)))
+            case "cancel" if waiting:
+                ue, offer_id = draw.choice(waiting)
+                w.accepted(ue.key, Kind.CANCEL, Cancel(offer_id))
+            case _:
+                w.run(draw.randrange(1, 1_000))
+        for _, offer_id in made:  # or the server would be late
+            if (task := w.task(offer_id)) and task.state == TaskState.ASSIGNED and not task.offer.is_channel:
+                w.file(offer_id, fuel_used=M)
+    assert any(w.running(*(each for _, each in made if w.task(each))))
 
 
 def test_a_replica_that_has_restarted_places_waiting_packs_like_the_others():

@@ -291,9 +291,10 @@ def _index(name: Any, column: Any, frequency: str | None) -> Any:
     return type(index)(index, freq=frequency)
 
 
-def _levels(names: list[Any], *parts: Any) -> Any:
+def _levels(allowance: Allowance, names: list[Any], *parts: Any) -> Any:
     levels, codes = parts[: len(names)], parts[len(names) :]
     require(all(map(_is_level, levels)) and all(map(array_of("i", 1), codes)), "levels that are not of plain labels")
+    allowance.allocate(sum(map(len, levels)))  # pandas marks what each lacks, and a range has no bytes
     return _pandas().MultiIndex(list(levels), list(codes), names=names, verify_integrity=True)
 
 
@@ -394,7 +395,7 @@ _BUILDERS: Mapping[str, _Builder] = {
     "frame": _Builder(_frame, (_INDEX, _INDEX, _DICT), _is_column),
     "series": _Builder(_series, (_INDEX, _is_label, _DICT, _is_column)),
     "range": _Builder(_range, (_is_label, _INT, _INT, _INT)),
-    "levels": _Builder(_levels, (list_of(_is_label),), lambda part: _INDEX(part) or _ARRAY(part)),
+    "levels": _Builder(_levels, (list_of(_is_label),), lambda part: _INDEX(part) or _ARRAY(part), allocates=True),
     "index": _Builder(_index, (_is_label, _is_column, _OPTIONAL_TEXT)),
     "categories": _Builder(_categories, (array_of("i", 1), _of_pandas("CategoricalDtype"))),
     "category type": _Builder(_category_type, (_is_level, exactly(bool, NoneType))),

@@ -82,6 +82,7 @@ class OpenPack(RunControl):
         if self._is_connected or not self._takes_calls() or signer != self._given.signer:
             return Greeting("ended")
         self._is_connected = True
+        self._opened_ms = self._idle_since_ms = self._member.clock.now_ms()  # no call could come before
         open_ms = max(0, self._last_call_ms - self._member.ledger_ms())
         return Greeting("ready", self._member.index, self._duty.engine, open_ms)
 
@@ -277,10 +278,12 @@ class OpenPack(RunControl):
     async def _end(self, run: PackRun, unanswered: RunResult | None) -> RunResult:
         stopped = unanswered if unanswered and unanswered.code in STOPPED_CODES and unanswered.fuel_used else None
         if stopped is not None and stopped.code is ResultCode.CANCELLED and self._is_handed_back and not self.cancelled:
-            if not self._piece_bytes and len(self._transcript.answers) <= self._given.is_resident:
+            if may_hand_back(self._member.market.execution, self._duty.offer):
+                self.cancelled = True  # and paid, or ever new calls that never end would compute for nothing
+            elif not self._piece_bytes and len(self._transcript.answers) <= self._given.is_resident:
                 self.cancelled = True
                 return RunResult(ResultCode.CANCELLED, reason="its first call was handed back")
-            if not (self._piece_bytes or self._given.is_resident):
+            elif not (self._piece_bytes or self._given.is_resident):
                 stopped = None  # the call has left no trace, so it is free
             elif not await self._may_file_stop():
                 return RunResult(ResultCode.UNAVAILABLE, reason="a call was handed back, and its user did not cancel")
@@ -304,8 +307,7 @@ class OpenPack(RunControl):
         return result
 
     async def _may_file_stop(self) -> bool:
-        """Earlier rules take a stop only after the user's CANCEL, which a client sends if a closed pack is not filed."""
-        self.cancelled |= may_hand_back(self._member.market.execution, self._duty.offer)
+        """Wait for the user's CANCEL, which a client sends if a closed pack is not filed."""
         with suppress(TimeoutError):
             async with asyncio.timeout(self._member.market.params.file_ms / 2000):
                 while not self.cancelled:
