@@ -2,6 +2,7 @@
 
 from typing import NamedTuple
 
+from edgora.wire.versions import NEWEST_VERSION
 from planted import Edit, plant
 
 
@@ -10,6 +11,7 @@ class Mutant(NamedTuple):
     case: str
     broken: str
     """The property."""
+    version: int = NEWEST_VERSION
 
 
 MUTANTS = {
@@ -34,6 +36,7 @@ MUTANTS = {
         Edit("edgora.market.duties", " - max(0, done_by_ms - duty.offer.deadline_ms)", ""),
         "honest-shared/neighbour:near-deadline",
         "pay",
+        version=4,  # later, the call is stopped in time and paid
     ),
     "an auditor ignores the user's signature on a call": Mutant(
         Edit("edgora.node.runs.channels.audit", " or recover(signed, record.signature) != given.signer", ""),
@@ -60,9 +63,8 @@ def broken_by(name: str) -> set[str]:
     """The properties that the mutant's case breaks. Changes this process."""
     plant([MUTANTS[name].edit])
     from edgora.deploy.cheats.search import parse_case, quick_plans, replay
-    from edgora.wire.versions import NEWEST_VERSION
 
     scene, case = parse_case(MUTANTS[name].case)
     assert any(plan.scene == scene and case in plan.cases for plan in quick_plans(0, NEWEST_VERSION))
-    report, _ = replay(scene, case, 0, NEWEST_VERSION)
+    report, _ = replay(scene, case, 0, MUTANTS[name].version)
     return {finding.property for finding in report.findings}

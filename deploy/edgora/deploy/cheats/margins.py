@@ -91,6 +91,11 @@ MARGINS = (
         Fraction(1),
         lambda scene, outcome: _moved_to_faulty(outcome) * scene.channel,
     ),
+    Margin(
+        "other users fill a server, and a run or an audit goes to a faulty one",
+        Fraction(1),
+        lambda _, outcome: _of_faulty(outcome.run_pay + outcome.audit_pay) * outcome.was_crowded,
+    ),
 )
 
 

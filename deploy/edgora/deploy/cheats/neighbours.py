@@ -29,7 +29,11 @@ _PACKS, _PACK_BYTES = 36, 900 * 2**20
 _BID = "0.1"
 """Five times the ask. A bid that is never paid can be high."""
 _TRICKLE_S, _BUSY_CHANNELS = 12, 6
-_NEAR_MS = 20_000
+_FUEL = 24 * SPIN_SPEED
+"""Too little for a seat."""
+_SHORT_S, _LONG_S = 17, 45
+"""Limits of processor time. With more, a scene's short exit delay leaves no time for a deadline."""
+_NEAR_MS = 35_000
 
 
 class Neighbours(NamedTuple):
@@ -43,7 +47,8 @@ async def _hold_idle_packs(turn: Turn[Neighbours, None]) -> None:
     order = Order(
         module=bare_program().module,
         plaintext=encode(given),
-        fuel_limit=24 * SPIN_SPEED,
+        fuel_limit=_FUEL,
+        run_ms=1000 * _SHORT_S,
         output_octets=1024,
         memory_pages=_PACK_BYTES // PAGE,
         runtime=WASI,
@@ -54,8 +59,7 @@ async def _hold_idle_packs(turn: Turn[Neighbours, None]) -> None:
 
     async def submit_share(client: SimulatedClient) -> None:
         for number in range(_PACKS // ACCOUNTS):
-            with suppress(EdgoraError):
-                await client.submit(replace(order, source=number % SERVERS))
+            await client.submit(replace(order, source=number % SERVERS))
 
     await asyncio.gather(*map(submit_share, turn.message.clients))
 
@@ -63,7 +67,7 @@ async def _hold_idle_packs(turn: Turn[Neighbours, None]) -> None:
 async def _trickle(turn: Turn[Neighbours, None]) -> None:
     async def use(client: SimulatedClient) -> None:
         with suppress(EdgoraError):
-            async with client.channel(bare_program(memory=_PACK_BYTES, output_bytes=2**16)) as near:
+            async with client.channel(bare_program(memory=_PACK_BYTES, output_bytes=2**16, seconds=_SHORT_S)) as near:
                 while asyncio.get_running_loop().time() < turn.first_s + _TRICKLE_S:
                     await near(["tiny"])
                     await asyncio.sleep(0.5)
@@ -73,7 +77,7 @@ async def _trickle(turn: Turn[Neighbours, None]) -> None:
 
 async def _call_in_turn(client: SimulatedClient, *kinds: str, packs: type[Packs] = Packs) -> None:
     with suppress(EdgoraError):
-        async with client.channel(bare_program()) as near:
+        async with client.channel(bare_program(fuel_limit=_FUEL, seconds=_LONG_S, output_bytes=2**16)) as near:
             calls = vars(near)["_calls"]
             calls.packs = packs(calls.packs.client, calls.packs.name, calls.packs.budget)
             for kind in kinds:

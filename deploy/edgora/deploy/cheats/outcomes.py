@@ -58,6 +58,8 @@ class Outcome:
     paid_fuel: int = 0
     """What the packs have filed that were paid, were not stopped, and were no audit."""
     neighbours_bill: int = 0
+    was_crowded: bool = False
+    """Whether other users have held room."""
     longest_wait_ms: int = 0
     """For how long a task or pack of the user was OPEN."""
     unpaid_packs: list[ServedPack] = field(default_factory=list)
@@ -106,6 +108,8 @@ class Observer:
             if self._script.is_about_user(event):
                 self._see_run(event)
                 self._see_audit(event)
+            elif isinstance(event, events.TaskAssigned):
+                self.outcome.was_crowded = True
         owed = self._repaid + self._debts()[1]
         if any(isinstance(event, events.Verdict) and self._script.is_about_user(event) for event in told):
             self.outcome.audit_pay.update(owed - self._owed)

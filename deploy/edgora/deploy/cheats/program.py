@@ -63,7 +63,7 @@ KINDS: Mapping[str, _Behaviour] = {
     "tight": _Behaviour(FUEL_LIMIT, 4_000),
     "endless": _Behaviour(FUEL_LIMIT // 2, 2_000_000),
     "tiny": _Behaviour(1_000, 1),
-    "long": _Behaviour(90 * SPIN_SPEED // 4, 90_000),
+    "long": _Behaviour(40 * SPIN_SPEED // 4, 40_000),
 }
 
 
@@ -97,7 +97,7 @@ def program(
 
 
 def bare_program(**limits: Any) -> Program:
-    """Return the same module without files, and with the SDK's limits. A call's last argument is one of `KINDS`."""
+    """Return the same module without files. A call's last argument is one of `KINDS`."""
     return Program(_MODULE, b"", **limits)
 
 
