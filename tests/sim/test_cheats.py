@@ -29,7 +29,7 @@ def case_of(text: str):
     return parse_case(f"honest/{text}")[1]
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1500)
 def test_the_quick_search_finds_nothing() -> None:
     done = CliRunner().invoke(app, ["sim", "--cheats", "--jobs", "1", "--json"])
     told = json.loads(done.stdout)

@@ -76,7 +76,7 @@ def sim(
         typer.Option(
             "--cheats",
             help="Instead, search the real nodes and market for ways of cheating that pay, or that cost an honest party "
-            "money. It takes a minute.",
+            "money. It takes a few minutes.",
         ),
     ] = False,
     full: Annotated[
