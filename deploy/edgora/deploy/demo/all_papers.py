@@ -20,8 +20,6 @@ _PLANNING = (
     "fleet.planning.w_t=0.999",
     "fleet.planning.w_e=0.001",
 )
-_BRISK = ("fleet.rate_per_s=2.5", "market.batch_ms=1500")
-"""Wins back the time that plans, proposals and races take."""
 _DDQN_SERVERS = 4
 """The one size that the shipped double DQN of baas fits."""
 
@@ -33,16 +31,14 @@ def paper_settings(plain: Scenario, settings: Sequence[str]) -> list[str]:
     """
     if plain.is_study:
         return []
-    added = list(_BRISK)
-    if _is_usable("privacy"):
-        added.append("fleet.mining.policy=DRLO")
+    added = ["fleet.mining.policy=DRLO"] if _is_usable("privacy") else []
     if _is_usable("mta") and not _names(settings, "servers", "market.prefer", "market.floor_bps"):
         added.append("policy=qlearning")
     planners = [policy for paper, policy in _PLANNERS.items() if _is_usable(paper)]
     if planners and plain.fleet.ues <= _MAX_PLANNED_UES and not _names(settings, "fleet.allocation"):
         added += [f"fleet.allocation={', '.join(planners)}", *_PLANNING]
     if policy := grants_policy(plain, settings):
-        added += [f"work.prefer={policy}", "work.pace_ms=300"]
+        added += [f"work.prefer={policy}", "work.pace_ms=300", "market.batch_ms=1500"]  # a batch now waits for a race
     return added
 
 

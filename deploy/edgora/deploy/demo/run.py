@@ -81,10 +81,17 @@ class _Progress:
         self._total = total
         self._verbose = verbose
         self._ended: set[int] = set()
+        self._answered: set[int] = set()
+        self.all_answered = asyncio.Event()
+        """Set once no task waits for its result any more. Most then still wait to be paid."""
         self._start = time.monotonic()
         self.status = console.status(f"0 of {total} tasks have ended")
 
     def update(self, record: TaskRecord) -> None:
+        if record.done or "delivered" in record.seen_ms:
+            self._answered.add(record.number)
+            if len(self._answered) == self._total:
+                self.all_answered.set()
         if not record.done:
             return
         self._ended.add(record.number)
@@ -211,9 +218,20 @@ async def run_scenario(
         if scenario.workloads:  # else the tasks of the first second would wait for it
             await asyncio.wait_for(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
         display = _Progress(progress, len(tasks.arrivals), verbose=verbose)
-        with display.status, short_gc_pauses():
-            run = await _run_load(cluster, tasks, display.update)
-        call = await _call_function(cluster) if with_call else None
+
+        async def call_when_idle() -> CallLine | None:
+            await display.all_answered.wait()  # so that no task slows the calls that are timed
+            return await _call_function(cluster) if with_call else None
+
+        calling = asyncio.create_task(call_when_idle())
+        try:
+            with display.status, short_gc_pauses():
+                run = await _run_load(cluster, tasks, display.update)
+            display.all_answered.set()
+            call = await calling
+        finally:
+            calling.cancel()
+            await asyncio.gather(calling, return_exceptions=True)
         report = await report_run(
             cluster.setup.genesis,
             name=scenario.name,
