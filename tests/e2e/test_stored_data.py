@@ -1,7 +1,6 @@
 """Consortia of all earlier releases go on with this one: ledgers, snapshots, keys, money, journals and proofs."""
 
 import json
-import shutil
 import time
 import urllib.error
 import urllib.request
@@ -29,6 +28,9 @@ pytestmark = [
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
 
+LIGHT = "--no-allocators"
+"""Allocators store nothing."""
+
 
 def get(url: str, path: str) -> dict[str, Any]:
     """`edgora up` names the nodes once enough of them vote. The last one may not listen yet."""
@@ -51,16 +53,7 @@ def edgora(*arguments: str, status: int = 0) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("stored", STORED, ids=lambda stored: stored.release)
-def test_a_released_consortium_goes_on_and_is_upgraded(
-    stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # As on a machine without Redis.
-    tools = tmp_path / "bin"
-    tools.mkdir()
-    keepers = "awk basenc bash cat cut grep gzip mv rm sed sleep sort tail tr wc xxd"  # of the chain's state
-    for tool in filter(shutil.which, keepers.split()):
-        (tools / tool).symlink_to(shutil.which(tool))
-    monkeypatch.setenv("PATH", str(tools))
+def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path: Path) -> None:
     folder = stored.unpack(tmp_path)
     scenario = json.loads((folder / "scenario.json").read_bytes())
     scenario["ports"] |= {"api": 0, "board": 0, "chain": free_port()}
@@ -68,7 +61,7 @@ def test_a_released_consortium_goes_on_and_is_upgraded(
     for proof in ("proof.json", *["channel.proof.json"] * (stored is FOURTH)):
         assert edgora("verify", str(tmp_path / proof), "--genesis-id", stored.genesis_id)["ok"]
 
-    with platform(folder, tmp_path / "up.log") as (_, urls):
+    with platform(folder, tmp_path / "up.log", LIGHT) as (_, urls):
         check_opened(stored, urls)
         if stored is FOURTH:
             upgrade_while_a_channel_is_open(stored, urls, tmp_path)
@@ -156,7 +149,7 @@ def sell_processors(home: Path) -> None:
     folder = home / "run"
     assert edgora("node", "unpace", "--folder", str(folder))["asks"] == [0.024, 0.016, 0.02, 0.012]
     large = order_for_kernel("spin", b"", {"rounds": 150_000_000})  # 3 billion fuel; the stored credit is 2 billion
-    with platform(folder, home / "up.log") as (_, urls), Client(urls, Wallet.load(home / "ue.key")) as edge:
+    with platform(folder, home / "up.log", LIGHT) as (_, urls), Client(urls, Wallet.load(home / "ue.key")) as edge:
         while edgora("consortium", "raise", "--node", urls[0])["paced"] or not all(s.live for s in edge.servers()):
             time.sleep(0.2)
         with pytest.raises(Refused, match="fuel"):

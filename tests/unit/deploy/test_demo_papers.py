@@ -31,6 +31,12 @@ def test_the_city_runs_each_papers_own_algorithm_unless_a_setting_takes_its_plac
     assert algorithms(load_city_with_papers(settings)) == OWN - gone | added
 
 
+def test_a_platform_with_a_policy_is_not_started_without_allocators(tmp_path) -> None:
+    words = ["up", "--folder", str(tmp_path), "--set", "ports.api=0", "--scenario", "paper-mta", "--no-allocators"]
+    refused = CliRunner().invoke(app, words)
+    assert (refused.exit_code, "policy qlearning needs an allocator" in refused.stderr) == (2, True)
+
+
 def test_a_study_in_the_city_is_left_alone() -> None:
     assert load_city_with_papers(["policy=random"]) == load_demo_scenario(None, ["policy=random"])
 

@@ -215,6 +215,9 @@ def up(
     verbose: Annotated[
         bool, typer.Option("--verbose", help="Print the logs, instead of keeping them in files.")
     ] = False,
+    no_allocators: Annotated[
+        bool, typer.Option("--no-allocators", help="Save their processes: the nodes then allocate greedily.")
+    ] = False,
 ) -> None:
     """Run a platform on this machine until Ctrl-C.
 
@@ -227,7 +230,16 @@ def up(
         raise Refused(f"{folder.parent} is not a folder", field="folder")
     on_ready = partial(announce_server, "", as_json=True) if as_json else None  # prints the JSON document
     raise typer.Exit(
-        run_platform(folder, scenario, settings or [], progress, on_ready, lan_address(lan, address), verbose=verbose)
+        run_platform(
+            folder,
+            scenario,
+            settings or [],
+            progress,
+            on_ready,
+            lan_address(lan, address),
+            verbose=verbose,
+            with_allocators=not no_allocators,
+        )
     )
 
 

@@ -57,7 +57,7 @@ from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_s
 from edgora.deploy.setup.runtimes import runtimes_offered
 from edgora.outbound.clients import async_http_client
 from edgora.ports.chain import DEVELOPMENT_CHAIN_ID
-from edgora.wire.errors import Unavailable
+from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.urls import shown_url
 
@@ -305,13 +305,15 @@ def run_platform(
     lan: str | None = None,
     *,
     verbose: bool = False,
+    with_allocators: bool = True,
 ) -> int:
     """Run the platform. Return 0 after Ctrl-C, or a nonzero status if a process keeps exiting.
 
     Once the platform is up, `ready` is called with its URLs and its folder. If `ready` is None, they are printed to
     `progress`. `settings` are the `--set` overrides of the scenario. `lan` is the address at which phones can open the
     board, the platform's web page. "" chooses an address automatically, and None disables phone access.
-    With `verbose`, the processes log to standard error and not to files.
+    With `verbose`, the processes log to standard error and not to files. Without `with_allocators`, every round takes
+    the plan of the nodes' built-in greedy algorithm.
     """
 
     def print_line(line: str) -> None:
@@ -330,6 +332,10 @@ def run_platform(
         setup = ensure_local_setup(scenario, folder)
         if differences := describe_differences(setup, scenario):
             report(f"{folder} goes on with the scenario that it was made from: {differences}")
+        if setup.scenario.policy and not with_allocators:
+            raise Refused(
+                f"policy {setup.scenario.policy} needs an allocator", field="no-allocators", fix="leave it out"
+            )
         if not _external_chain_url(setup.scenario) and find_anvil() is None:
             install_anvil(report)
         stack.enter_context(runtimes_offered(progress))
@@ -347,7 +353,14 @@ def run_platform(
         if not _external_chain_url(setup.scenario):
             chain_port = _choose_port(ports.chain or _ANVIL_PORT, "the chain", report)
         services = start_services(
-            setup, folder, stack, chain_port=chain_port, cors_origins=origins, accept_jobs=True, group=lock.group
+            setup,
+            folder,
+            stack,
+            chain_port=chain_port,
+            cors_origins=origins,
+            accept_jobs=True,
+            group=lock.group,
+            with_allocators=with_allocators,
         )
         board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in node_urls)]
         board_args += [f"--model={model}" for model in ready_models(setup.scenario.models)]
@@ -377,7 +390,7 @@ def run_platform(
                 return
             for i, url in enumerate(node_urls):
                 print_line(f"node {i}: {url}  (API: {url}/docs)")
-            print_line(f"allocator: {locations['allocator']}")
+            print_line(f"allocator: {locations['allocator'] or 'none, as asked'}")
             print_line(f"board: {locations['board']}")
             for line in describe_gateway(gateway_url):
                 print_line(line)
