@@ -1,8 +1,10 @@
 """Makes a model of the city from what a scenario says: a name, a file or `module:object`, with its settings."""
 
 import importlib
+import inspect
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from edgora.allocator.formats.files import read_settings
@@ -42,13 +44,22 @@ def make_model(kind: Kind, model: Model, field: str) -> Any:
         raise
 
 
+def _as_spelt_by(target: Any, settings: Mapping[str, Any]) -> dict[str, Any]:
+    """A scenario's keys are read in lower case, and a user's parameter may be called V."""
+    parameters: list[str] = []
+    with suppress(TypeError, ValueError):  # some built-in classes have no signature
+        parameters = list(inspect.signature(target).parameters)
+    spelling = {name.lower(): name for name in parameters}
+    return {key if key in parameters else spelling.get(key, key): value for key, value in settings.items()}
+
+
 def _users_model(kind: Kind, name: str, settings: dict[str, Any], field: str) -> Any:
     module, _, attribute = name.partition(":")
     try:
         target: Any = importlib.import_module(module)
         for part in attribute.split("."):
             target = getattr(target, part)
-        model = target(**settings) if isinstance(target, type) or settings else target
+        model = target(**_as_spelt_by(target, settings)) if isinstance(target, type) or settings else target
     except Exception as error:  # a user's module may raise anything
         detail = f"{field} is {name!r}, which cannot be made: {type(error).__name__}: {error}"
         raise Refused(detail, field=field, fix=f"put {module}.py into the working directory") from error

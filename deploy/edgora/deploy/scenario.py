@@ -619,6 +619,11 @@ def _beside(scenario: Path, name: str) -> str:
 def _lower_keys(value: Any) -> Any:
     """Convert all keys to lower case, recursively. Scenario keys are all in lower case."""
     if isinstance(value, dict):
+        spellings: dict[str, str] = {}
+        for key in value:
+            if (other := spellings.setdefault(key.lower(), key)) != key:
+                detail = f"the keys {other} and {key} are one, because a scenario ignores letter case"
+                raise Refused(detail, field=key, fix="rename or remove one of them")
         return {key.lower(): _lower_keys(inner) for key, inner in value.items()}
     return [_lower_keys(inner) for inner in value] if isinstance(value, list) else value
 

@@ -136,6 +136,19 @@ def test_text_of_users_stays_text_in_a_drawing(tmp_path: Path) -> None:
     assert set(parquet.read_table(tmp_path / "results.parquet")["_$n$"].to_pylist()) == set(texts)
 
 
+def test_a_drawing_has_every_curve_in_a_look_of_its_own_and_its_legend_covers_none(tmp_path: Path) -> None:
+    plan = SweepGrid({}, {"x": [1, 2], "name": [f"a policy with the number {n}" for n in range(25)]}, range(2))
+    results = Results(plan, run_pieces(Sums(), plan, tmp_path, lambda _: None).pieces)
+    drawing = results.drawing("many", results.lines(["sum"]))
+    drawing.draw_without_rendering()
+    (axis,), (legend,) = drawing.axes, drawing.legends
+    assert [text.get_text() for text in legend.texts] == plan.swept["name"]
+    assert len({(bars[0].get_color(), bars[0].get_linestyle()) for bars in axis.containers}) == 25
+    box = legend.get_window_extent()
+    assert not box.overlaps(axis.get_tightbbox())
+    assert 0 <= box.x0 < box.x1 <= drawing.bbox.x1
+
+
 def told(pieces: Sequence[Piece]) -> list[object]:
     """All of them but times."""
     return [

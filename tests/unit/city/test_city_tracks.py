@@ -1,6 +1,7 @@
 """Files of positions, as people save them."""
 
 import gzip
+import random
 from pathlib import Path
 
 import numpy as np
@@ -63,6 +64,31 @@ def test_an_id_that_counts_rows_makes_one_track_and_without_times_one_phone_each
     assert read(tmp_path, b"id,time,x,y\n1,0,0,0\n2,5,1,1\n") == [[[0, 0, 0], [5, 1, 1]]]
     assert read(tmp_path, b"id,time,x,y\nann,0,0,0\nbob,5,1,1\n") == [[[0, 0, 0]], [[5, 1, 1]]]
     assert read(tmp_path, b"id,x,y\n1,0,0\n2,1,1\n") == [[[0, 0, 0]], [[0, 1, 1]]]
+
+
+def test_scattered_places_are_not_taken_for_one_walk_unless_the_scenario_says_so(tmp_path: Path) -> None:
+    draw = random.Random(1)
+    places = "x,y\n" + "".join(f"{draw.uniform(0, 900)},{draw.uniform(0, 900)}\n" for _ in range(40))
+    with pytest.raises(Refused, match="40 scattered places"):
+        read(tmp_path, places.encode())
+    assert len(read_tracks(tmp_path / "positions", None, 2, {"who": ""}).tracks) == 1
+    way = "x,y\n" + "".join(f"{20 * step},{draw.uniform(0, 30)}\n" for step in range(40))
+    assert len(read(tmp_path, way.encode())) == 1
+
+
+@pytest.mark.parametrize(
+    ("data", "says"),
+    [
+        (
+            b"date,start time,x,y\n1,2014-06-01 10:00:00,0,0\n2,2014-06-02 09:00:00,500,0\n",
+            "'start time' may be the time",
+        ),
+        (b"date,x,y\n20140601,0,0\n20140602,500,0\n", "line 2: the date is '20140601'"),
+    ],
+)
+def test_a_date_that_is_a_bare_number_is_not_read_as_seconds(tmp_path: Path, data: bytes, says: str) -> None:
+    with pytest.raises(Refused, match=says):
+        read(tmp_path, data)
 
 
 @pytest.mark.parametrize("data", [GPX.encode(), f"\ufeff\n{GPX}".encode(), GPX.encode("utf-16")])

@@ -4,8 +4,8 @@ A piece is one combination of settings (a point) with one seed.
 
 Each piece is appended to `pieces.jsonl` as soon as it finishes, so Ctrl-C or a crash loses only the pieces in progress.
 A stored piece is keyed by everything that determines its result: the release, the settings, the seed, and the contents
-of every file that a setting names, including a user's policy and a scenario. If any of these changes, the piece is run
-again.
+of every file that a setting names, including a scenario, a user's policy and the modules of the user's own that this
+imports. If any of these changes, the piece is run again.
 """
 
 import hashlib
@@ -14,6 +14,7 @@ import json
 import math
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -25,6 +26,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
+from edgora.allocator.experiment.own_modules import imported_files
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.registry import versions
 from edgora.allocator.reproduce.item import describe_machine
@@ -308,6 +310,18 @@ def _named_files(value: object) -> Iterator[Path]:
                 spec = importlib.util.find_spec(module)
                 if spec is not None and spec.origin is not None and Path(spec.origin).is_file():
                     yield Path(spec.origin)
+                    yield from imported_files(Path(spec.origin), _own_folders())
+
+
+def _own_folders() -> list[Path]:
+    """The folders of the import path that are no part of Python's installation or of Edgora, which has its version."""
+    installed = (Path(sys.prefix).resolve(), Path(sys.base_prefix).resolve())
+    folders = dict.fromkeys(Path(entry).resolve() for entry in sys.path)
+    return [
+        folder
+        for folder in folders
+        if folder == Path.cwd() or not (any(map(folder.is_relative_to, installed)) or (folder / "edgora").is_dir())
+    ]
 
 
 @cache

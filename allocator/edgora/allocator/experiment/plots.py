@@ -10,8 +10,9 @@ from edgora.allocator.reproduce import item
 __all__ = ["Point", "draw", "save"]
 
 _PANELS_IN_A_ROW = 3
-_MAX_CURVES = 12
-"""More are not legible."""
+_COLOURS, _DASHES, _MARKERS = 10, ("-", "--", ":", "-."), ".xs^+vd"
+"""Matplotlib has ten colours. Each further ten curves get other dashes and markers."""
+_LEGEND_ROW_INCHES, _LEGEND_LETTER_INCHES = 0.16, 0.06
 
 
 class Point(NamedTuple):
@@ -29,26 +30,48 @@ def draw(title: str, panels: Mapping[str, Sequence[Point]], x_name: str, *, is_n
     axes = list(grid)
     for unused in axes[len(panels) :]:
         unused.remove()
+    curves = list(dict.fromkeys(point.curve for points in panels.values() for point in points))
+    handles: dict[str, Any] = {}
     for axis, (name, points) in zip(axes, panels.items(), strict=False):
         if is_numeric:
-            _draw_curves(axis, points)
+            handles |= _draw_curves(axis, points, curves)
         else:
             _draw_categories(axis, points)
         axis.set(xlabel=_escape(label_of(x_name)), ylabel=_escape(label_of(name)))
         if min(point.low for point in points) >= 0 > axis.get_ylim()[0]:
             axis.set_ylim(bottom=0)
+    if is_numeric and curves != [""]:
+        _add_legend(drawing, [handles[curve] for curve in curves], list(map(_escape, curves)))
     drawing.suptitle(f"{_escape(title)}: means and 95 % intervals over seeds", fontsize=9)
     return drawing
 
 
-def _draw_curves(axis: Any, points: Sequence[Point]) -> None:
-    curves = list(dict.fromkeys(point.curve for point in points))
-    for curve in curves[:_MAX_CURVES]:
-        own = sorted((point for point in points if point.curve == curve), key=lambda point: point.x)
-        style = {"marker": ".", "lw": 1, "color": item.COLORS.get(curve), "label": _escape(curve)}
-        axis.errorbar([point.x for point in own], *_bars(own), capsize=2, **style)
-    if curves != [""]:
-        axis.legend(fontsize=7, frameon=False)
+def _draw_curves(axis: Any, points: Sequence[Point], curves: Sequence[str]) -> dict[str, Any]:
+    """Return the handle of each curve that has points here. A curve looks the same in all panels."""
+    handles = {}
+    for number, curve in enumerate(curves):
+        if own := sorted((point for point in points if point.curve == curve), key=lambda point: point.x):
+            tens, colour = divmod(number, _COLOURS)
+            handles[curve] = axis.errorbar(
+                [point.x for point in own],
+                *_bars(own),
+                capsize=2,
+                lw=1,
+                color=item.COLORS.get(curve, f"C{colour}"),
+                linestyle=_DASHES[tens % len(_DASHES)],
+                marker=_MARKERS[tens % len(_MARKERS)],
+                label=_escape(curve),
+            )
+    return handles
+
+
+def _add_legend(drawing: Any, handles: Sequence[Any], labels: Sequence[str]) -> None:
+    """Put it below the panels, and enlarge the drawing so that they keep their size."""
+    width, height = drawing.get_size_inches()
+    column_inches = 0.6 + _LEGEND_LETTER_INCHES * max(map(len, labels))
+    columns = max(1, min(len(labels), int(width / column_inches)))
+    drawing.set_size_inches(max(width, column_inches), height + _LEGEND_ROW_INCHES * -(-len(labels) // columns))
+    drawing.legend(handles, labels, loc="outside lower center", ncols=columns, fontsize=7, frameon=False)
 
 
 def _draw_categories(axis: Any, points: Sequence[Point]) -> None:

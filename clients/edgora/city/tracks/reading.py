@@ -32,6 +32,8 @@ _DAYS_OF_SPREADSHEETS = 25_000, 75_000
 """From about 1970 to 2100."""
 _SAME_PLACE_M = 100
 """A logger that rounds its times has several positions at one time, but near each other."""
+_MOST_CORNERS = 20
+"""A way that is written by hand may have so many, and long steps between them."""
 
 
 class Tracks(NamedTuple):
@@ -76,6 +78,10 @@ def read_tracks(
     ):
         detail = f"{path} has places far apart at the same time, and no column that says who is where"
         raise Refused(detail, field=f"{FIELD}.columns", fix='add a column `user`, or give columns = { who = "" }')
+    if not starts and list(found.rows) == [""] and "who" not in (columns or ()) and _is_scattered(tracks[0], metres):
+        detail = f"{path} has {len(tracks[0]):,} scattered places without times, and no column that says who is where"
+        fix = 'add a column `user` that numbers the rows; or give columns = { who = "" }, if one person visits them all'
+        raise Refused(detail, field=f"{FIELD}.columns", fix=fix)
     is_like_days = zero_s is not None and _DAYS_OF_SPREADSHEETS[0] < zero_s < _DAYS_OF_SPREADSHEETS[1]
     if is_like_days and metres.sum() > _FASTEST_M_S * took_s.sum() > 0:
         detail = f"{path}: times such as {zero_s:g} seem to be a spreadsheet's days, since nobody is so fast"
@@ -120,6 +126,11 @@ def _steps(tracks: Sequence[Floats]) -> tuple[Floats, Floats]:
     """Return the duration and the length of every step."""
     steps = np.concatenate([np.diff(track, axis=0) for track in tracks])
     return steps[:, 0], np.hypot(steps[:, 1], steps[:, 2])
+
+
+def _is_scattered(track: Floats, steps_m: Floats) -> bool:
+    """Whether it is a list of places rather than a way. Random places in a square are a third of its diagonal apart."""
+    return len(track) > _MOST_CORNERS and bool(5 * steps_m.mean() > np.hypot(*np.ptp(track[:, 1:], axis=0)))
 
 
 def _unit_of(path: Path, stated: str | None, given: str | None, tracks: Sequence[Floats]) -> str:

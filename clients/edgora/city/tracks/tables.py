@@ -8,6 +8,7 @@ import unicodedata
 from array import array
 from collections.abc import Mapping, Sequence
 from itertools import chain, islice
+from typing import NoReturn
 
 import numpy as np
 
@@ -20,6 +21,8 @@ from edgora.wire.errors import Refused
 __all__ = ["read_table"]
 
 _DAY_S = 86_400
+_LEAST_UNIX_S = 1e8
+"""In 1973."""
 _NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d*|\.\d+)([eE][-+]?\d\d?)?")
 _LIKE_A_TIME = re.compile(r".*(time|date|zeit|epoch|step|frame|tick|slot|second|minute|hour|edat)s?|time(?!zone).*")
 _LIKE_A_NAME = re.compile(
@@ -150,9 +153,19 @@ class _Reader:
                 detail = f"{where}: the time is in {self._time_unit!r}"
                 raise Refused(detail, field=FIELD, fix=f"give it in one of {', '.join(SECONDS)}")
             return float(text) * SECONDS[self._time_unit]
+        if not text and _NUMBER.fullmatch(day := row.get("date", "")) and abs(float(day)) < _LEAST_UNIX_S:
+            self._refuse_as_time(day, where)
         if row.get("date") and (not text or CLOCK.fullmatch(text)):
             text = f"{row['date']} {text}".strip()
         at_s = seconds(text, where)
         if CLOCK.fullmatch(text) and previous_s - at_s > _DAY_S / 2:  # midnight has passed
             at_s += _DAY_S * round((previous_s - at_s) / _DAY_S)
         return at_s
+
+    def _refuse_as_time(self, date: str, where: str) -> NoReturn:
+        """A day of the month, or 20240517, would be read as so many seconds."""
+        for index in self.unread:
+            if _LIKE_A_TIME.fullmatch(name_and_unit(heading := self._table.headings[index])[0]):
+                raise _question(where, heading, "time", f"may be the time, since the date is just {date}")
+        fix = "write it as 2024-05-17 14:30:05, or name a column of seconds by columns = { time = ... }"
+        raise Refused(f"{where}: the date is {date!r}, which is no point in time", field=FIELD, fix=fix)

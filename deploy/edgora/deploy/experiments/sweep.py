@@ -7,7 +7,7 @@ time, or live as by `edgora demo`.
 import asyncio
 import json
 import statistics
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import get_args
 
@@ -71,10 +71,14 @@ class ScenarioWork:
         if time != "real":
             from edgora.deploy.virtual.run import VirtualRun
 
-            outcome, more = VirtualRun(scenario).finish(), {}
+            run = VirtualRun(scenario)
+            outcome, more, plans = run.finish(), {}, run.plans.made
         else:
             report = asyncio.run(run_scenario(scenario, keep=None, progress=Console(quiet=True)))
             outcome, more = report.outcome, report_metrics(report)
+            plans = [(wave.policy, wave.why if wave.status == "fallback" else "") for wave in report.waves]
+        if plans:
+            more["plans_failed"] = self._count_failed(plans)
         if outcome is None:
             return more
         own = {"policy": outcome.policy, "time": time, **outcome.figures(), "missed_why": outcome.why}
@@ -84,6 +88,16 @@ class ScenarioWork:
         keeps_tasks = self._tasks or time == "real"  # a live run is small, and cannot be repeated exactly
         columns = (*TaskOutcome.__struct_fields__, "missed") if keeps_tasks else ()
         return Detailed(figures, {name: [getattr(task, name) for task in outcome.tasks] for name in columns})
+
+    def _count_failed(self, plans: Sequence[tuple[str, str]]) -> int:
+        """Say why a fallback has replaced plans. Raises Refused if it has replaced all of a policy."""
+        failed = [(policy, why) for policy, why in plans if why]
+        for policy, why in dict(failed).items():
+            if (policy, "") not in plans:
+                detail = f"every plan of {policy} failed, so the figures would be its fallback's: {why}"
+                raise Refused(detail, field="fleet.allocation", fix="mend it, or raise fleet.planning.budget_s")
+            self._say(f"a fallback has replaced some plans of {policy}; see the figure plans_failed")
+        return len(failed)
 
     def _say(self, line: str) -> None:
         if line not in self._said:

@@ -116,6 +116,11 @@ class Plans:
         left_ms = end_ms - FINISH_LEAD_MS - ledger_ms
         return pace(task.offer_id, share.speed, task.run.speed, offer.fuel_limit, left_ms).speed
 
+    @property
+    def made(self) -> list[tuple[str, str]]:
+        """The policy of each plan so far, and why a fallback replaced it, if one did."""
+        return [(wave.request.policy, wave.plan.fallback) for wave in self._waves]
+
     def figures(self) -> dict[str, float | None]:
         if not self._policies:
             return {}

@@ -51,7 +51,7 @@ class VirtualRun:
         addresses = [address_of(f"phone {ue}") for ue in range(city.ues)]
         self._ue_of: dict[bytes, int] = {address: ue for ue, address in enumerate(addresses)}
         accounts = self._accounts = Accounts(scenario, city)
-        plans = self._plans = Plans(scenario, city, timeline, errands, addresses)
+        plans = self.plans = Plans(scenario, city, timeline, errands, addresses)
         self._platform: Platform = (
             IdealPlatform(scenario, city, accounts, timeline, addresses)
             if scenario.platform == "ideal"
@@ -126,7 +126,7 @@ class VirtualRun:
             tasks=sorted(self.ended, key=lambda task: task.task),
             rounds=self._platform.rounds,
             rounds_decided=self._platform.rounds_decided,
-            more=self._plans.figures() | self._platform.close() | (self._miners.figures() if self._miners else {}),
+            more=self.plans.figures() | self._platform.close() | (self._miners.figures() if self._miners else {}),
         )
         return self._accounts.close(outcome)
 
@@ -151,7 +151,7 @@ class VirtualRun:
         return not self._phones.under_way and self._arrived == len(self._errands) and not is_mining
 
     def _arrive(self) -> None:
-        self._plans.replan_if_due(self._arrived)
+        self.plans.replan_if_due(self._arrived)
         self._arrived += 1
         self._phones.send(self._errands[self._arrived - 1])
         if self._arrived < len(self._errands):
