@@ -50,6 +50,10 @@ def _moved_to_faulty(outcome: Outcome) -> int:
     return _of_faulty(outcome.run_pay) * bool(outcome.executors and outcome.executors[0] not in FAULTY)
 
 
+def _moved_pack(scene: Scene, outcome: Outcome) -> int:
+    return sum(pay for server, pay in outcome.run_pay.items() if server != outcome.executors[0]) * scene.channel
+
+
 def _told_by_friend(_: Scene, outcome: Outcome) -> int:
     """What the user has paid for the runs that were left out. A sampled audit of such a run earns a little less."""
     idle = (server for server in outcome.deviants if not any(outcome.runs_s[server]))
@@ -91,6 +95,7 @@ MARGINS = (
         Fraction(1),
         lambda scene, outcome: _moved_to_faulty(outcome) * scene.channel,
     ),
+    Margin("a user ends a pack, and signs a lower price at another server", Fraction(1, 20), _moved_pack),
     Margin(
         "other users fill a server, and a run or an audit goes to a faulty one",
         Fraction(1),
