@@ -14,7 +14,7 @@ from edgora.deploy.cheats.draws import Branch
 from edgora.deploy.cheats.margins import UNPAID_WORK, granted
 from edgora.deploy.cheats.outcomes import Outcome
 from edgora.deploy.cheats.properties import violations
-from edgora.deploy.cheats.scenes import SCENES
+from edgora.deploy.cheats.scenes import FAULTY, SCENES
 from edgora.deploy.cheats.script import ServedPack
 from edgora.deploy.cheats.search import Plan, parse_case, search
 from edgora.deploy.cheats.trial import trials_of
@@ -87,7 +87,9 @@ def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
 @pytest.mark.timeout(300)
 def test_pauses_and_implied_outcomes_change_nobodys_money() -> None:
     def money(outcome: Outcome):
-        return outcome.earned, outcome.fined, outcome.bill, outcome.got
+        """A draw of one honest auditor stands for that of another, so it does not count which of them earns."""
+        earned = sorted((server if server in FAULTY else -1, wei) for server, wei in outcome.earned.items())
+        return earned, outcome.fined, outcome.bill, outcome.got
 
     with trials_of(SCENES["validator-forwards"], 0, NEWEST_VERSION) as trials:
         cases = Cases(trials)

@@ -421,9 +421,13 @@ class Model:
             yield f"batch {view.record.id}: {table} in its server table, {dict(sums)} in the model"
         ids = [row.id for row in payload.servers]
         tasks = [self.tasks[offer_id] for offer_id in view.record.lines]
-        due = [
-            (task.executor if task.kept else task.offer.source, task.executor, task.price(task.fuel)) for task in tasks
-        ]
+        due = []
+        for offer_id, task in zip(view.record.lines, tasks, strict=True):
+            # Who is owed what is in test_audit_pay.py. Here, the parts of a line must add up to the task's price.
+            repayment = self.market.execution.state.repayments.get(offer_id)
+            parts = [(auditor, task.price(fuel)) for auditor, fuel in (repayment.lines if repayment else ())]
+            parts.append((task.executor, task.price(task.fuel) - sum(wei for _, wei in parts)))
+            due += [(task.executor if task.kept else task.offer.source, server, wei) for server, wei in parts]
         due += [(a, a, wei) for task in tasks for a, wei in task.audit_pay.items()]
         due.sort()
         lines = [line for section in payload.sections for line in section.lines] + [lock.line for lock in payload.locks]

@@ -25,7 +25,7 @@ from edgora.deploy.cheats.seams import FaultyServer, UsersTransport, WatchedTask
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.simulated import IdleTimeLoop, SimulatedPlatform
 from edgora.deploy.simulated.disks import scratch_folder
-from edgora.deploy.simulated.platform import ADVERT, Hooks
+from edgora.deploy.simulated.platform import ADVERT, EARLIER_AUDITORS, Hooks
 from edgora.market.model.records import UNFINISHED
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.view.member import wait_at_most
@@ -39,8 +39,6 @@ _LOWEST_ASK = Decimal("0.015")
 """It is far enough below the default to outweigh the source's share."""
 _SHORTER_TIMES = {"exit_delay_s": 4 * GRACE_S, "audit_max_ms": 64_000, "margin_ms": 53_000}
 """The first decides the grace. All are the same fraction of their defaults."""
-_EARLIER_AUDITORS = 2
-"""What consortia were founded with while audits were not paid."""
 _LONGEST_S = 3_600
 """Several times as long as a voucher lasts."""
 _DEPOSIT_WEI = 10**18
@@ -57,7 +55,7 @@ class Trials:
         self._runners: list[tuple[int, ProgramRunner]] = []
         params = replace(Scenario().market_params(), **_SHORTER_TIMES)
         if not rules_of(version).paid_audits:
-            params = replace(params, auditors=_EARLIER_AUDITORS)
+            params = replace(params, auditors=EARLIER_AUDITORS)
         self.platform = SimulatedPlatform(
             seed=seed,
             validators=VALIDATORS,
