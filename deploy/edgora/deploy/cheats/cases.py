@@ -74,8 +74,9 @@ class Cases:
         self.trial_count += 1
         try:
             outcome = self._trials.run(case, branch)
-            # Other users' results use up the witness's numbers.
-            if outcome.by_witness == {not branch.audited} and NEIGHBOUR.name not in dict(case):
+            # Other results use up the witness's numbers: those of neighbours, or the user's next while a draw is late.
+            is_alone = NEIGHBOUR.name not in dict(case) and self._trials.scene.tasks == 1
+            if outcome.by_witness == {not branch.audited} and is_alone:
                 raise Broken("the witness's draw was not the one that `draws` arranged")
         except Broken as error:
             raise Broken(f"{','.join(map(str, case))} in {branch}: {error.detail}") from None

@@ -51,7 +51,8 @@ def _moved_to_faulty(outcome: Outcome) -> int:
 
 
 def _moved_pack(scene: Scene, outcome: Outcome) -> int:
-    return sum(pay for server, pay in outcome.run_pay.items() if server != outcome.executors[0]) * scene.channel
+    moved = sum(pay for server, pay in outcome.run_pay.items() if server != outcome.executors[0])
+    return moved * (scene.channel and outcome.signed_less)
 
 
 def _told_by_friend(_: Scene, outcome: Outcome) -> int:

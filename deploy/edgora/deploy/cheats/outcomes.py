@@ -58,6 +58,8 @@ class Outcome:
     paid_fuel: int = 0
     """What the packs have filed that were paid, were not stopped, and were no audit."""
     neighbours_bill: int = 0
+    signed_less: bool = False
+    """Whether one of the user's tasks has a lower price than an earlier one."""
     was_crowded: bool = False
     """Whether other users have held room."""
     longest_wait_ms: int = 0
@@ -128,7 +130,9 @@ class Observer:
         outcome, market = self.outcome, self._platform.ledger.market
         match event:
             case events.TaskOpened(offer=offer):
-                outcome.worth = max(outcome.worth, offer.cost(FUEL_LIMIT if offer.is_channel else offer.fuel_limit))
+                worth = offer.cost(FUEL_LIMIT if offer.is_channel else offer.fuel_limit)
+                outcome.signed_less |= worth < outcome.worth
+                outcome.worth = max(outcome.worth, worth)
                 self._users_tasks.add(event.offer_id)
             case events.TaskAssigned(executor=executor):
                 outcome.executors.append(executor)
