@@ -13,6 +13,7 @@ import pytest
 
 from e2e.internet import Internet, missing
 from edgora.adapters.chain.anvil_chain import find_anvil
+from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.kernels.images import photo
 
 pytestmark = [
@@ -46,6 +47,7 @@ class Hosts:
         """Run a script on a host. Each question is answered with yes."""
         folder = self.folder / host
         environment = {**os.environ, "HOME": str(folder), "PATH": f"{self.folder / 'bin'}:{os.environ['PATH']}"}
+        environment["EDGORA_RUNTIMES_DIR"] = str(RuntimeFolder().path)  # the hosts reach no registry
         command = (*self._internet.on(f"{host}.example"), "bash", "-c", 'yes | bash -euxc "$0"', script)
         with (folder / "log").open("ab") as log:
             return subprocess.Popen(command, cwd=folder, env=environment, stdout=log, stderr=log)
@@ -94,9 +96,10 @@ def test_four_operators_begin_a_consortium_and_replace_a_host(hosts: Hosts) -> N
     [(host, genesis)] = hosts.next_block().items()
     hosts.run(host, genesis.replace("--homes secret", f"--homes secret {QUICK}", 1))
     hosts.run_next()
+    hosts.run_next()
     hosts.start_next()
     [(host, check)] = hosts.next_block().items()
-    hosts.run(host, f"until {check.strip()}; do sleep 1; done")
+    hosts.run(host, f"until test -d genesis && {check.strip()}; do sleep 1; done")
 
     [(user, first_task)] = hosts.next_block().items()
     (hosts.folder / user / "photo.png").write_bytes(photo())

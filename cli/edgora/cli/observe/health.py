@@ -33,6 +33,9 @@ def doctor(
         ),
     ] = Path(),
     slots: Annotated[int, typer.Option(help="Number of parallel tasks in the speed test; 0 skips the test.")] = 2,
+    home: Annotated[
+        Path | None, typer.Option("--home", help="The node's own folder, whose disk is measured. Default: --folder.")
+    ] = None,
 ) -> CommandResult:
     """Check whether this machine is ready to run a node.
 
@@ -53,7 +56,7 @@ def doctor(
         findings = asyncio.run(
             examine(
                 ports=default_ports if port is None else port,
-                folder=folder,
+                folder=home or folder,
                 nodes=node or [member.public_url for member in members],
                 links=[member.links for member in members],
                 chain_rpc=rpc,

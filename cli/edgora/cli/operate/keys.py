@@ -5,8 +5,10 @@ from typing import Annotated
 
 import typer
 
+from edgora.cli.operate.operations import CheckedRpc, check_and_list_needs
 from edgora.cli.options import RunFolder
 from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.wire.errors import Refused
 
 __all__ = ["app_commands"]
 
@@ -29,6 +31,9 @@ def keys_new(
     public_url: Annotated[
         str, typer.Option("--public-url", help="Public URL of the node's REST API. Default: --url.")
     ] = "",
+    share: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Also write member.json to this new file, for the others.")
+    ] = None,
 ) -> CommandResult:
     """Generate a node's keys, and write its member.json.
 
@@ -40,9 +45,16 @@ def keys_new(
     from edgora.deploy.setup.run_folder import Endpoint
 
     check_publishable(url, public_url)
+    if share is not None and (share.exists() or not share.parent.is_dir()):
+        detail = f"{share} exists already" if share.exists() else f"{share.parent} is not a folder"
+        raise Refused(detail, field="share", fix="name a new file in the folder that the members share")
     member = generate_member(home, Endpoint(url, public_url or url), links)
+    if share is not None:
+        share.write_bytes((home / "member.json").read_bytes())
     document = {"signer": "0x" + member.signer.hex(), "document": str(home / "member.json")}
-    return CommandResult(document, f"keys of 0x{member.signer.hex()} in {home}; hand out {home / 'member.json'}")
+    return CommandResult(
+        document, f"keys of 0x{member.signer.hex()} in {home}; hand out {share or home / 'member.json'}"
+    )
 
 
 @keys_app.command("rotate")
@@ -71,6 +83,7 @@ def keys_sign(
             "--home", help="Your node's folder. If given, sign as this member. Default: only show who has signed."
         ),
     ] = None,
+    rpc: CheckedRpc = "",
 ) -> CommandResult:
     """Sign a genesis document, or show who has signed it.
 
@@ -78,7 +91,10 @@ def keys_sign(
     signing, you agree to everything in it.
     """
     from edgora.deploy.setup.founding import read_signatures, sign_genesis
+    from edgora.deploy.setup.funds import describe_needs
+    from edgora.deploy.setup.run_folder import read_genesis
 
+    needs = check_and_list_needs(rpc, read_genesis(folder))
     index = None if home is None else sign_genesis(home, folder)
     signatures = read_signatures(folder)
     rows = [
@@ -89,7 +105,8 @@ def keys_sign(
     if index is not None:
         lines.append(f"signed for member {index}: hand out {folder / 'agreed' / f'{index}.txt'}")
     document = {"genesis_id": "0x" + signatures.genesis.id.hex(), "member": index, "agreed": signatures.has_signed}
-    return CommandResult(document, *lines, build_table("members", "number | signer | has signed", rows))
+    table = build_table("members", "number | signer | has signed", rows)
+    return CommandResult({**document, "needs": needs}, *lines, table, *describe_needs(needs))
 
 
 def app_commands(app: typer.Typer) -> None:

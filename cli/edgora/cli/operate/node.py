@@ -62,12 +62,36 @@ def node_run(
         Path | None, typer.Option(help="Development only: hand out free deposits, paid from this key's coins.")
     ] = None,
     as_json: Json = False,
+    settings: Annotated[
+        Path | None,
+        typer.Option(help="TOML file of the node's settings, such as its ask. EDGORA_ variables override it."),
+    ] = None,
+    shared: Annotated[
+        Path | None,
+        typer.Option(
+            "--from",
+            help="The founders' shared genesis folder. The first start waits until all have signed and the contract "
+            "is deployed, and copies it to --folder.",
+        ),
+    ] = None,
+    install: Annotated[
+        list[str] | None,
+        typer.Option(help="Runtime to install first, unless it is there: python or onnx. May be repeated."),
+    ] = None,
 ) -> None:
     """Run a node until it is interrupted."""
     from edgora.deploy.launch.supervise import LaunchConfig, node_children, run_children
-    from edgora.deploy.setup.founding import read_link_addresses, read_listen_addresses
+    from edgora.deploy.setup.founding import copy_when_agreed, read_link_addresses, read_listen_addresses
     from edgora.deploy.setup.run_folder import read_endpoint, read_scenario
+    from edgora.node.host.settings import read_settings
 
+    runtimes_dir = read_settings(settings).runtimes_dir  # a wrong setting is refused before any wait
+    for name in install or ():
+        from edgora.deploy.setup.runtimes import install_with_progress
+
+        install_with_progress(name, progress, folder=runtimes_dir)
+    if shared is not None and not (folder / "genesis.bin").exists():
+        asyncio.run(retry_until_available(partial(asyncio.to_thread, copy_when_agreed, shared, folder), math.inf))
     index = _find_server_number(home, folder, rpc) if index is None else index
     scenario = read_scenario(folder)
     default_binds = read_listen_addresses(home)
@@ -82,9 +106,8 @@ def node_run(
         chain_rpc=rpc,
         redis_url=redis,
         faucet_key=faucet_key,
-        environment={  # the scenario's advert settings, which this process's environment overrides
-            name: os.environ.get(name, default) for name, default in scenario.environment(index).items()
-        },
+        environment=_advert_defaults(folder, index, settings),
+        settings_file=settings,
         faults=scenario.faults.allowed,
         delays_ms=scenario.delays_ms(index),
     )
@@ -93,6 +116,18 @@ def node_run(
     url = read_endpoint(home).network_url if on_all_addresses else f"http://{listen}"
     announce_server(f"node {index}: {url}", {"node": index, "url": url}, as_json=as_json)
     raise typer.Exit(asyncio.run(run_children(children)))
+
+
+def _advert_defaults(folder: Path, index: int, settings: Path | None) -> dict[str, str]:
+    """Return the scenario's advert settings as variables, without those that the operator has set."""
+    from edgora.deploy.setup.founding import read_founders
+    from edgora.deploy.setup.run_folder import read_scenario
+    from edgora.node.host.settings import stated_settings
+
+    scenario, own = read_scenario(folder), {*os.environ, *stated_settings(settings)}
+    if scenario.servers and 0 < len(read_founders(folder)) <= index:  # it joined later, and is none of the demo's city
+        own.add("EDGORA_ADVERT__ASK")
+    return {name: value for name, value in scenario.environment(index).items() if name not in own}
 
 
 def _find_server_number(home: Path, folder: Path, rpc: str) -> int:

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
@@ -22,11 +22,15 @@ from edgora.cli.options import (
 )
 from edgora.cli.output import CommandResult, announce_server, cli_command, progress
 from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.urls import with_scheme
 
 if TYPE_CHECKING:
+    from edgora.adapters.chain.rpc_chain import RpcChain
     from edgora.deploy.scenario import Scenario
+    from edgora.deploy.setup.funds import Need
+    from edgora.wire.consortium.genesis import Genesis
 
-__all__ = ["app_commands", "retry_until_available"]
+__all__ = ["CheckedRpc", "app_commands", "check_and_list_needs", "retry_until_available"]
 
 T = TypeVar("T")
 _STARTUP_WAIT_S = 120.0
@@ -35,6 +39,14 @@ _STARTUP_WAIT_S = 120.0
 Homes = Annotated[
     Path | None,
     typer.Option("--homes", help="Folder with the secret keys, in node<i>/ and deployer/. Default: --folder."),
+]
+CheckedRpc = Annotated[
+    str,
+    typer.Option(
+        "--rpc",
+        envvar="ETH_RPC_URL",
+        help="JSON-RPC URL of the chain, whose id, rules and price of gas are read first. Default: no chain is asked.",
+    ),
 ]
 
 
@@ -62,12 +74,17 @@ def genesis(
     public_url: Annotated[
         list[str] | None, typer.Option(help="Public URL of a node, in the same form as --network-url.")
     ] = None,
+    rpc: CheckedRpc = "",
+    sign: Annotated[
+        Path | None, typer.Option(metavar="HOME", help="Also sign the document, as the member with this node's folder.")
+    ] = None,
 ) -> CommandResult:
     """Create the genesis document of a new consortium.
 
-    Without MEMBER files, this also generates all keys, and a second run changes nothing.
+    Without MEMBER files, this also generates all keys, and a second run changes nothing. With a chain, it lists which
+    address needs how much ether.
     """
-    from edgora.deploy.scenario import load
+    from edgora.deploy.setup.funds import describe_needs
     from edgora.deploy.setup.run_folder import Endpoint, describe_differences, ensure_setup
 
     if members:
@@ -75,32 +92,100 @@ def genesis(
             if value:
                 raise Refused(f"--{option} is in each member's document already", field=option, fix="leave it out")
         overrides = [*(settings or []), f"consortium.nodes={len(members)}"]
-        return _genesis_from_members(members, folder, homes, load(scenario, overrides))
-    config = load(scenario, settings or [])
+        return _genesis_from_members(members, folder, homes, _load_for_chain(scenario, overrides, rpc), rpc, sign)
+    if sign is not None:
+        raise Refused(f"--sign is {sign}, and there are no MEMBER files", field="sign", fix="leave it out")
+    config = _load_for_chain(scenario, settings or [], rpc)
     network_urls = _node_urls("network-url", network_url, config)
     public_urls = _node_urls("public-url", public_url, config)
     endpoints = [Endpoint(*pair) for pair in zip(network_urls, public_urls, strict=True)]
     setup = ensure_setup(config, endpoints, folder, time.time_ns() // 1_000_000, homes)
+    needs = check_and_list_needs(rpc, setup.genesis)
     document = {
         "genesis_id": "0x" + setup.genesis.id.hex(),
         "market_address": "0x" + setup.genesis.market_address.hex(),
         "validators": ["0x" + validator.address.hex() for validator in setup.genesis.validators],
         "folder": str(folder),
+        "chain_id": setup.genesis.chain_id,
+        "needs": needs,
     }
     differences = describe_differences(setup, config)
     note = f"; it goes on with the scenario that it was made from: {differences}" if differences else ""
-    return CommandResult(document, f"consortium {document['genesis_id']} of {len(setup.nodes)} nodes in {folder}{note}")
+    summary = f"consortium {document['genesis_id']} of {len(setup.nodes)} nodes in {folder}{note}"
+    return CommandResult(document, summary, *describe_needs(needs))
 
 
-def _genesis_from_members(members: list[Path], folder: Path, homes: Path | None, scenario: "Scenario") -> CommandResult:
-    from edgora.deploy.setup.founding import found_consortium
+def _genesis_from_members(
+    members: list[Path], folder: Path, homes: Path | None, scenario: "Scenario", rpc: str, home: Path | None
+) -> CommandResult:
+    from edgora.deploy.setup.founding import found_consortium, read_member, sign_genesis
+    from edgora.deploy.setup.funds import describe_needs
 
     if homes is None:
         raise Refused("the deployer's key needs a folder of its own, since all members get --folder", field="homes")
-    genesis_document = found_consortium(scenario, members, folder, homes, time.time_ns() // 1_000_000)
-    genesis_id = "0x" + genesis_document.id.hex()
-    summary = f"consortium {genesis_id} of {len(members)} members in {folder}; each of them signs it: edgora keys sign"
-    return CommandResult({"genesis_id": genesis_id, "folder": str(folder)}, summary)
+    if home is not None:
+        read_member(home / "member.json")  # a wrong folder is refused before anything is written
+    founded = found_consortium(scenario, members, folder, homes, time.time_ns() // 1_000_000)
+    if home is not None:
+        sign_genesis(home, folder)
+    genesis_id, needs = "0x" + founded.id.hex(), check_and_list_needs(rpc, founded)
+    return CommandResult(
+        {"genesis_id": genesis_id, "folder": str(folder), "chain_id": founded.chain_id, "needs": needs},
+        f"consortium {genesis_id} of {len(members)} members in {folder}; each of them signs it: edgora keys sign",
+        f"it is for chain {founded.chain_id}" + ("" if rpc else "; no chain was asked, since --rpc is not given"),
+        *describe_needs(needs),
+    )
+
+
+def _load_for_chain(file: Path | None, settings: list[str], rpc: str) -> "Scenario":
+    """Load a scenario, with the id of the chain at `rpc` if that is given. Raises Refused if they do not fit."""
+    from edgora.adapters.chain.chain_deploy import check_evm_version
+    from edgora.deploy.scenario import load
+    from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID, required_stake_gwei
+
+    async def read_id(chain: "RpcChain") -> int:
+        await check_evm_version(chain)
+        return await chain.chain_id()
+
+    stated_id = load(file, settings).chain.chain_id
+    if rpc:
+        chain_id = _on_chain(rpc, bytes(20), read_id)
+        is_stated = stated_id != DEVELOPMENT_CHAIN_ID or f"chain.chain_id={stated_id}" in settings
+        if is_stated and stated_id != chain_id:
+            detail = f"chain.chain_id is {stated_id}, and the chain has id {chain_id}"
+            raise Refused(detail, field="chain.chain_id", fix="leave it out, or give that chain's URL as --rpc")
+        settings = [*settings, f"chain.chain_id={chain_id}"]
+    required_stake_gwei(load(file, ["chain.kind=rpc", *settings]))  # refuses terms that are only fit for play money
+    return load(file, settings)
+
+
+def check_and_list_needs(rpc: str, founded: "Genesis") -> "list[Need]":
+    """Return who lacks ether; nobody if `rpc` is empty. Raises Refused if the chain does not fit the document."""
+    from edgora.deploy.setup.chain import check_chain
+    from edgora.deploy.setup.funds import read_needs
+    from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID
+
+    async def read(chain: "RpcChain") -> "list[Need]":
+        await check_chain(chain, founded)
+        is_funded_by_deploy = founded.chain_id == DEVELOPMENT_CHAIN_ID
+        return [] if is_funded_by_deploy else await read_needs(chain, founded)
+
+    return _on_chain(rpc, founded.market_address, read) if rpc else []
+
+
+def _on_chain(rpc: str, market: bytes, work: "Callable[[RpcChain], Awaitable[T]]") -> T:
+    """Wait until the chain answers, and return the result of `work` on it."""
+    from edgora.adapters.chain.rpc_chain import RpcChain
+
+    async def run() -> T:
+        chain = RpcChain(with_scheme(rpc), market)
+        try:
+            await retry_until_available(chain.latest)
+            return await work(chain)
+        finally:
+            await chain.close()
+
+    return asyncio.run(run())
 
 
 def _node_urls(option: str, values: list[str] | None, scenario: "Scenario") -> list[str]:
@@ -127,8 +212,8 @@ def deploy(folder: RunFolder = Path("run"), homes: Homes = None, rpc: RpcUrl = L
     nothing.
     """
     from edgora.adapters.chain.chain_deploy import Deployment
-    from edgora.adapters.chain.rpc_chain import RpcChain
     from edgora.deploy.setup import chain as chain_setup
+    from edgora.deploy.setup.funds import describe_needs, read_needs
     from edgora.deploy.setup.run_folder import read_deployer_key, read_genesis
     from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID
     from edgora.wire.consortium.genesis import RegionGenesis
@@ -136,21 +221,23 @@ def deploy(folder: RunFolder = Path("run"), homes: Homes = None, rpc: RpcUrl = L
     genesis_document = read_genesis(folder)
     key = read_deployer_key(homes or folder, genesis_document)
 
-    async def run() -> Deployment:
-        chain = RpcChain(rpc, genesis_document.market_address)
+    async def run(chain: "RpcChain") -> Deployment:
+        await chain_setup.check_chain(chain, genesis_document)
         try:
-            await retry_until_available(chain.latest)
             if genesis_document.chain_id == DEVELOPMENT_CHAIN_ID:
                 await chain_setup.fund(chain, chain_setup.starting_balances(genesis_document))
             return await chain_setup.deploy_once(chain, key, genesis_document, folder)
-        finally:
-            await chain.close()
+        except Refused as error:
+            lacks_ether = error.field in {"sender", "chain"}
+            if lacks_ether and (needs := await read_needs(chain, genesis_document)):
+                error.fix = "; ".join(describe_needs(needs))
+            raise
 
-    deployment = asyncio.run(run())
+    deployment = _on_chain(rpc, genesis_document.market_address, run)
     summary = f"Settlement at {deployment.address}, code {deployment.code_hash}"
     if isinstance(genesis_document, RegionGenesis):
         summary += f"; it is a region of the shared contract 0x{genesis_document.regions.hex()}"
-    return CommandResult(deployment, summary)
+    return CommandResult(deployment, summary, *describe_needs(check_and_list_needs(rpc, genesis_document)))
 
 
 async def retry_until_available(request: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = _STARTUP_WAIT_S) -> T:

@@ -77,7 +77,10 @@ class Pins:
             stored = msgspec.json.decode(self._path.read_bytes(), type=dict[str, str])
         except FileNotFoundError:
             stored = {}
-        except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
+        except OSError as error:
+            fix = "set EDGORA_HOME to a folder that you can read and write"
+            raise Refused(f"{self._path}: {error.strerror}", field="EDGORA_HOME", fix=fix) from None
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Refused(
                 f"{self._path}: {error}", field="genesis-id", fix="remove the file to trust on first use again"
             ) from None

@@ -23,7 +23,7 @@ from edgora.deploy.setup.founding import check_all_signed
 from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.node.host.backup import OBSERVER
 from edgora.node.host.process import stop_on_signal
-from edgora.node.host.settings import read_settings
+from edgora.node.host.settings import read_settings, stated_settings
 from edgora.user_files import read_text
 from edgora.wire.errors import Refused
 
@@ -96,6 +96,8 @@ class LaunchConfig:
     """Whether the node can be made to lie: to act as a Byzantine node on request (`node.lies`)."""
     delays_ms: Sequence[int] = ()
     """The one-way delay that the node keeps to each validator."""
+    settings_file: Path | None = None
+    """The operator's TOML file of settings. `environment` overrides it."""
 
 
 def lie_file(home: Path) -> Path:
@@ -113,7 +115,7 @@ def node_children(plan: LaunchConfig) -> list[Child]:
             f"{plan.home} holds no node keys", field="home", fix="run `edgora keys new` or `edgora genesis` first"
         )
     check_all_signed(plan.home, plan.genesis)
-    endpoint = read_endpoint(plan.home)
+    endpoint, stated = read_endpoint(plan.home), stated_settings(plan.settings_file)
     config = {
         "genesis_file": str((plan.genesis / "genesis.bin").resolve()),
         "index": plan.index,
@@ -131,6 +133,8 @@ def node_children(plan: LaunchConfig) -> list[Child]:
         config["lie_file"] = str(lie_file(plan.home).resolve())
     if history := plan.environment.get(_HISTORY_VARIABLE, os.environ.get(_HISTORY_VARIABLE)):
         config["history_bytes"] = int(read_settings(limits={"history_bytes": history}).limits.history_bytes)
+    elif _HISTORY_VARIABLE in stated:
+        config["history_bytes"] = int(read_settings(plan.settings_file).limits.history_bytes)
     config_path = plan.home / "consensus.toml"
     config_path.write_text(tomlkit.dumps(config), "utf-8")
     host, _, port = plan.listen.rpartition(":")
@@ -159,12 +163,18 @@ def node_children(plan: LaunchConfig) -> list[Child]:
         contract = msgspec.json.decode(read_text(deployment, "folder"))
         first_block = os.environ.get("EDGORA_CONTRACT_BLOCK") or contract["block"]  # a later one skips expired history
         environment |= {"EDGORA_CONTRACT_CODE_HASH": contract["code_hash"], "EDGORA_CONTRACT_BLOCK": first_block}
+    if overruled := [stated[name] for name in environment if name in stated and name not in plan.environment]:
+        raise Refused(
+            f"{plan.settings_file} sets {', '.join(overruled)}, which the node takes from its folders and options",
+            field=overruled[0],
+            fix="remove it from the file; `edgora node run --help` lists the options",
+        )
     return [
         Child(f"node{plan.index}.consensus", "edgora.node.consensus_app", ("--config", str(config_path))),
         Child(
             f"node{plan.index}.api",
             "edgora.node.app",
-            ("api",),
+            ("api", "--config", str(plan.settings_file)) if plan.settings_file else ("api",),
             {k: str(v) for k, v in environment.items()},
             stops_first=True,
         ),

@@ -14,6 +14,7 @@ from edgora.adapters.chain.anvil_chain import ANVIL_INSTALL_COMMAND, find_anvil,
 from edgora.adapters.chain.chain_deploy import (
     Deployment,
     check_deployment,
+    check_evm_version,
     deploy_settlement,
     read_deployment,
     write_deployment,
@@ -34,6 +35,7 @@ __all__ = [
     "GasMeter",
     "RunningChain",
     "chain_kind",
+    "check_chain",
     "deploy",
     "deploy_once",
     "fund",
@@ -104,6 +106,18 @@ def chain_kind(wanted: str) -> str:
     return "anvil" if find_anvil() else "evm"
 
 
+async def check_chain(chain: Chain, genesis: Genesis) -> None:
+    """Raise Refused unless this is the chain that the genesis document names, and its rules can run the contract."""
+    if (chain_id := await chain.chain_id()) != genesis.chain_id:
+        raise Refused(
+            f"the chain has id {chain_id}, and the genesis document names {genesis.chain_id}",
+            field="rpc",
+            fix="give the URL of that chain, or make a new document for this one with `edgora genesis --rpc URL`",
+        )
+    if await chain.code_hash(genesis.market_address) is None:
+        await check_evm_version(chain)
+
+
 async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
     """Top up balances; `addresses` holds (address, wei) pairs. This works on development chains only.
 
@@ -134,6 +148,7 @@ async def server_id_of(chain: RpcChain, genesis: Genesis, signer: bytes) -> int:
 
     Raises Unavailable if the contract is not deployed yet, or if the signer cannot pay for its stake and gas.
     """
+    await check_chain(chain, genesis)
     if await chain.code_hash(genesis.market_address) is None:
         raise Unavailable(
             f"there is no contract yet at 0x{genesis.market_address.hex()}; `edgora deploy` puts it there"

@@ -10,6 +10,7 @@ document.
 
 import os
 import sys
+import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -17,7 +18,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from edgora.crypto.sign import SigningKey, recover
-from edgora.deploy.scenario import Scenario
+from edgora.deploy.scenario import Scenario, Server
 from edgora.deploy.setup.addresses import (
     LOOPBACK_LISTEN,
     ListenAddresses,
@@ -40,12 +41,13 @@ from edgora.deploy.setup.run_folder import (
 from edgora.user_files import SMALL_FILE_BYTES, read_file, read_stream, read_text
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.consortium.member_document import GenesisAgreement, MemberDocument
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.text import decode_text
 
 __all__ = [
     "GenesisSignatures",
     "check_all_signed",
+    "copy_when_agreed",
     "found_consortium",
     "generate_member",
     "read_founders",
@@ -143,6 +145,7 @@ def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path
         if len({getattr(member, name) for member in members}) < len(members):
             raise Refused(f"two members have the same {name}", field="members", fix="take one document of each member")
     check_reachable(members)
+    scenario = _with_equal_asks(scenario)
     deployer = SigningKey(os.urandom(32))
     genesis = make_genesis(
         scenario,
@@ -158,6 +161,14 @@ def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path
         target.write_bytes(octets)
     write_genesis(folder, scenario, genesis)
     return genesis
+
+
+def _with_equal_asks(scenario: Scenario) -> Scenario:
+    """Give founders the default ask, unless the scenario states their terms. The built-in city's asks are for demos."""
+    if scenario.servers or scenario.paced:
+        return scenario
+    replace, founders = msgspec.structs.replace, map(scenario.server, range(scenario.consortium.nodes))
+    return replace(scenario, servers=tuple(replace(server, ask=Server().ask) for server in founders))
 
 
 def _document_path(folder: Path, index: int) -> Path:
@@ -241,3 +252,29 @@ def check_all_signed(home: Path, folder: Path) -> None:
             field="folder",
             fix=f"each runs `edgora keys sign --home HOME --folder {folder}`; then copy its file from {folder}/agreed here",
         )
+
+
+def copy_when_agreed(shared: Path, folder: Path) -> None:
+    """Copy the public files of a genesis folder that others can write to `folder`, which must be new or empty.
+
+    Raises Unavailable until all founders have signed and the contract is deployed.
+    """
+    founders = range(len(read_founders(shared)))
+    has_signed = read_signatures(shared).has_signed
+    if missing := [str(i) for i in founders if not has_signed[i]]:
+        raise Unavailable(f"the members {', '.join(missing)} have yet to run `edgora keys sign` on {shared}")
+    if not (shared / "deployment.json").exists():
+        raise Unavailable(f"{shared} has no deployment.json yet; `edgora deploy` writes it")
+    paths = [shared / name for name in ("genesis.bin", "genesis.json", "scenario.json", "deployment.json")]
+    paths += [path_of(shared, i) for i in founders for path_of in (_document_path, _signature_path)]
+    try:
+        with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:  # so that a crash leaves no half of a copy
+            copy = Path(scratch, "genesis")
+            for path in paths:
+                target = copy / path.relative_to(shared)
+                target.parent.mkdir(exist_ok=True)
+                target.write_bytes(read_file(path, SMALL_FILE_BYTES, "from"))
+            copy.rename(folder)
+    except OSError as error:
+        detail = f"{shared} cannot be copied to {folder}: {error.strerror}"
+        raise Refused(detail, field="folder", fix="name a new folder in one that you can write") from None

@@ -380,6 +380,8 @@ def _readable_genesis(genesis: Genesis) -> dict[str, object]:
             for s in genesis.servers
         ],
         "deployer": "0x" + genesis.deployer.hex(),
+        "min_stake_gwei": genesis.min_stake_gwei,
+        "unbond_delay_s": genesis.unbond_delay_s,
         "consensus": msgspec.structs.asdict(genesis.consensus),
         "market": msgspec.structs.asdict(genesis.market),
         **({} if work is None else {"work": msgspec.structs.asdict(work)}),

@@ -4,6 +4,7 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 from rich.console import Console
 
@@ -18,10 +19,10 @@ __all__ = ["install_offered", "install_with_progress", "runtimes_offered", "show
 _ON_REQUEST = "EDGORA_INSTALL_ON_REQUEST"
 
 
-def install_with_progress(name: str, progress: Console, wasm: bytes | None = None) -> Build:
+def install_with_progress(name: str, progress: Console, wasm: bytes | None = None, folder: Path | None = None) -> Build:
     """Install a runtime. Nothing is printed if it is there already. Raises Refused or Unavailable."""
     with shown_steps(name, progress) as report:
-        return install(name, report=report, wasm=wasm)
+        return install(name, folder, report=report, wasm=wasm)
 
 
 @contextmanager

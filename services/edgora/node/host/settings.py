@@ -36,6 +36,7 @@ __all__ = [
     "listed_paths",
     "read_settings",
     "runtime_names",
+    "stated_settings",
 ]
 
 DEV_CHAINS = frozenset((31337, 131277322940537))
@@ -343,7 +344,7 @@ def read_settings(file: Path | None = None, secrets_dir: Path | None = None, **o
         first = error.errors()[0]
         path = ".".join(str(part) for part in first["loc"])
         message = first["msg"]
-        fix = f"change it in the settings file, or set EDGORA_{path.upper().replace('.', '__')}"
+        fix = f"change it in the settings file, or set {_variable_of(path)}"
         if first["type"] == "extra_forbidden":
             message = "there is no such setting"
             fix = "remove it, or look its name up in docs/reference/configuration.md"
@@ -352,3 +353,16 @@ def read_settings(file: Path | None = None, secrets_dir: Path | None = None, **o
         raise Refused(f"setting {path}: {message}", field=path, fix=fix) from None
     # Return a plain NodeSettings, not the local subclass. `model_construct` does not read the sources again.
     return NodeSettings.model_construct(**{name: getattr(settings, name) for name in NodeSettings.model_fields})
+
+
+def stated_settings(file: Path | None) -> dict[str, str]:
+    """Return the dotted names that a settings file sets, by the environment variable that would override each."""
+    tables = parse_toml(read_file(file, SMALL_FILE_BYTES, "file"), str(file), "file") if file else {}
+    names: list[str] = []
+    for name, value in tables.items():
+        names += [f"{name}.{key}" for key in value] if isinstance(value, dict) else [name]
+    return {_variable_of(name): name for name in names}
+
+
+def _variable_of(name: str) -> str:
+    return f"EDGORA_{name.upper().replace('.', '__')}"

@@ -5,16 +5,20 @@ import shutil
 import tomllib
 from pathlib import Path
 
+import httpx2
 import pytest
 from msgspec.structs import replace
 from typer.testing import CliRunner
 
+from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from edgora.cli import app
 from edgora.crypto.keys import SealingKey
 from edgora.deploy.launch.supervise import LaunchConfig, node_children
+from edgora.deploy.setup.founding import copy_when_agreed
 from edgora.deploy.setup.run_folder import read_genesis, read_scenario, write_genesis
 from edgora.node.host.process import retired_key_files
-from edgora.wire.errors import Refused
+from edgora.node.host.settings import read_settings
+from edgora.wire.errors import Refused, Unavailable
 
 MEMBERS = range(4)
 
@@ -51,9 +55,11 @@ def start(machine: Path, index: int) -> dict[str, object]:
 def machines(tmp_path: Path) -> list[Path]:
     """Each member's machine with its keys; member 0 has everybody's document."""
     found = [tmp_path / f"machine{i}" for i in MEMBERS]
+    found[0].mkdir()
     for i, machine in enumerate(found):
-        edgora("keys", "new", "--home", machine / "home", "--url", f"http://n{i}:8100", "--links", f"n{i}:7000")
-        shutil.copy(machine / "home" / "member.json", found[0] / f"{i}.json")
+        edgora(
+            "keys", "new", "--home", machine / "home", "--url", f"http://n{i}:8100", "--share", found[0] / f"{i}.json"
+        )
     return found
 
 
@@ -150,3 +156,88 @@ def test_a_new_sealing_key_takes_the_place_of_the_old_one_which_stays(machines: 
         file.touch()
     assert retired_key_files(bare[0]) == [bare[2], bare[1]]
     assert "not a node's home" in refusal("keys", "rotate", "--home", machines[0])
+
+
+def founding(machines: list[Path]) -> tuple[list[Path], tuple[object, ...]]:
+    """The members' documents, and the folders that `genesis` and `deploy` take."""
+    first = machines[0]
+    return [first / f"{i}.json" for i in MEMBERS], ("--folder", first / "genesis", "--homes", first / "secret")
+
+
+def call(url: str, method: str, *params: object) -> object:
+    request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
+    return httpx2.post(url, json=request, timeout=None, trust_env=False).json()["result"]
+
+
+needs_anvil = pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")
+
+
+@needs_anvil
+def test_the_chain_gives_its_id_and_the_listed_ether_is_enough(machines: list[Path]) -> None:
+    documents, folders = founding(machines)
+    shared, own = machines[0] / "genesis", machines[1] / "genesis"
+    with start_anvil(arguments=("--chain-id", "1337")) as chain:
+        rpc = ("--rpc", chain.url)
+        genesis = ("genesis", *documents, *folders, *rpc, "--sign", machines[0] / "home")
+        assert "is 31337, and the chain has id 1337" in refusal(*genesis, "--set", "chain.chain_id=31337")
+        assert "no result is checked" in refusal(*genesis, "--set", "market.audit_bps=0")
+        needs = edgora(*genesis)["needs"]
+        founded = read_genesis(shared)
+        assert founded.chain_id == 1337
+        assert [need["address"] for need in needs] == [f"0x{a.hex()}" for a in (founded.deployer, *founded.addresses)]
+        assert all(int(need["wei"]) > founded.min_stake_gwei * 10**9 for need in needs[1:])
+
+        unpaid = CliRunner().invoke(app, [*map(str, ("deploy", *folders, *rpc, "--json"))])
+        assert f" ether to 0x{founded.deployer.hex()}" in json.loads(unpaid.stdout)["error"]["fix"]
+        for need in needs[:-1]:
+            call(chain.url, "anvil_setBalance", need["address"], hex(int(need["wei"])))
+        with pytest.raises(Unavailable, match="members 1, 2, 3 have yet"):
+            copy_when_agreed(shared, own)
+        for machine in machines[1:]:
+            assert edgora("keys", "sign", "--home", machine / "home", "--folder", shared, *rpc)["needs"] == needs[-1:]
+        with pytest.raises(Unavailable, match="edgora deploy"):
+            copy_when_agreed(shared, own)
+        assert edgora("deploy", *folders, *rpc)["chain_id"] == 1337
+    copy_when_agreed(shared, own)
+    assert start(machines[1], 1)["index"] == 1
+
+
+@needs_anvil
+def test_nothing_is_written_signed_or_sent_for_a_chain_that_does_not_fit(machines: list[Path]) -> None:
+    documents, folders = founding(machines)
+    with start_anvil(arguments=("--chain-id", "1337", "--hardfork", "shanghai")) as chain:
+        assert "older than Cancun" in refusal("genesis", *documents, *folders, "--rpc", chain.url)
+        make_genesis(machines)
+        for verb in (("deploy", *folders), ("keys", "sign", "--home", machines[0] / "home", *folders[:2])):
+            assert "has id 1337, and the genesis document names 31337" in refusal(*verb, "--rpc", chain.url)
+        assert call(chain.url, "eth_blockNumber") == "0x0"
+    assert not any(edgora("keys", "sign", *folders[:2])["agreed"])
+
+
+def test_an_ask_is_the_operators_own(machines: list[Path], monkeypatch: pytest.MonkeyPatch) -> None:
+    make_genesis(machines)
+    folder, file, asks = machines[0] / "genesis", machines[0] / "node.toml", []
+
+    async def note_ask(children) -> int:
+        _, api = children
+        with monkeypatch.context() as patch:
+            for name, value in api.environment.items():
+                patch.setenv(name, value)
+            asks.append(str(read_settings(*map(Path, api.arguments[2:])).advert.ask))
+        return 0
+
+    monkeypatch.setattr("edgora.deploy.launch.supervise.run_children", note_ask)
+    for verb in (("keys", "sign"), ("node", "run")):
+        for machine in machines:
+            edgora(*verb, "--home", machine / "home", "--folder", folder)
+    run = ("node", "run", "--home", machines[0] / "home", "--folder", folder)
+    edgora(*run, "--index", 4)  # one that joins later is left to the node's default
+    file.write_text('[advert]\nask = 0.015\n[limits]\nhistory_bytes = "1GiB"')
+    edgora(*run, "--settings", file)
+    assert tomllib.loads((machines[0] / "home/consensus.toml").read_text())["history_bytes"] == 2**30
+    monkeypatch.setenv("EDGORA_ADVERT__ASK", "0.011")
+    edgora(*run, "--settings", file)
+    assert asks == [*4 * ["0.02"], "None", "0.015", "0.011"]
+    for text, said in (("listen_port = 1", "sets listen_port"), ("[advert]\naks = 1", "advert.aks")):
+        file.write_text(text)
+        assert said in refusal(*run, "--settings", file)

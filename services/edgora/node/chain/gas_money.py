@@ -1,0 +1,48 @@
+"""Watches whether this validator's account on the chain can still pay for gas."""
+
+import asyncio
+
+from edgora.node.view.member import Member
+from edgora.ports.chain import Chain
+from edgora.wire.chain.coins import format_money
+from edgora.wire.errors import EdgoraError
+
+__all__ = ["AMPLE_GAS", "GasMoney"]
+
+_MIN_GAS = 10_000_000
+"""An account that pays for less is short. The dearest batch of 100 tasks takes about 8 million."""
+AMPLE_GAS = 3 * _MIN_GAS
+"""The gas that an operator is asked to provide for."""
+_POLL_S = 60.0
+"""Providers charge for each call."""
+
+
+class GasMoney:
+    """The duty that compares this validator's balance with the price of gas."""
+
+    name = "gas_money"
+
+    def __init__(self, member: Member, chain: Chain) -> None:
+        self._member, self._chain = member, chain
+        self.says = "not started"
+        self.trouble = ""
+        """How short the account is, then "; " and the cure. Empty if it has enough."""
+
+    async def run(self) -> None:
+        while True:
+            try:
+                await self._check()
+            except EdgoraError as error:
+                self.says = f"the balance could not be read: {error.detail}"
+            await asyncio.sleep(_POLL_S)
+
+    async def _check(self) -> None:
+        member, address = self._member, self._member.signer.address
+        if member.market.execution.validator_index(member.index) is None:
+            self.says, self.trouble = "only validators pay for settling", ""
+            return
+        price, balance = await self._chain.gas_price(), await self._chain.balance(address)
+        self.says, self.trouble = f"0x{address.hex()} has {format_money(balance)}", ""
+        if balance < _MIN_GAS * price:
+            cure = f"send it {format_money(AMPLE_GAS * price - balance)}"
+            self.trouble = f"{self.says}, which pays for only {balance // price:,} gas; {cure}"
