@@ -12,6 +12,27 @@ groups:
         annotations:
           summary: nothing can be ordered - fewer validators are there than a decision needs votes
           runbook: docs/observing.md#edgoranoquorum
+      - alert: EdgoraNoSpareValidator # it is normal while one node restarts
+        expr: min(edgora_spare_validators) < 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: the consortium can take no more failure
+          runbook: docs/observing.md#edgoranosparevalidator
+      - alert: EdgoraLostLog # a large consortium still has spare validators then
+        expr: edgora_waiting{what="LOST_LOG"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has lost its disk, and votes no more"
+          runbook: docs/observing.md#edgoralostlog
+      - alert: EdgoraShortOfGas
+        expr: edgora_gas_trouble == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is running out of ether for gas"
+          runbook: docs/observing.md#edgorashortofgas
       - alert: EdgoraStalled # work waits, votes are there, and no block comes
         expr: >-
           (max(edgora_pool_txs) or max(last_over_time(edgora_pool_txs[1d]))) > 0

@@ -203,6 +203,38 @@ tests:
               summary: the API of node2 answers, its consensus process does not
               runbook: docs/observing.md#edgoraconsensushalfaway
 
+  - name: a restart passes, and later a validator loses its disk while another runs out of gas
+    interval: 1m
+    input_series:
+      - { series: 'edgora_spare_validators{instance="node0"}', values: "1 0 0 0 1 0+0x10" }
+      - { series: 'edgora_waiting{instance="node3", what="LOST_LOG"}', values: "0+0x4 1+0x10" }
+      - { series: 'edgora_gas_trouble{instance="node0"}', values: "0+0x4 1+0x10" }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: EdgoraNoSpareValidator, exp_alerts: [] }
+      - eval_time: 11m
+        alertname: EdgoraNoSpareValidator
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: the consortium can take no more failure
+              runbook: docs/observing.md#edgoranosparevalidator
+      - { eval_time: 3m, alertname: EdgoraLostLog, exp_alerts: [] }
+      - eval_time: 11m
+        alertname: EdgoraLostLog
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: node3, what: LOST_LOG }
+            exp_annotations:
+              summary: node3 has lost its disk, and votes no more
+              runbook: docs/observing.md#edgoralostlog
+      - { eval_time: 3m, alertname: EdgoraShortOfGas, exp_alerts: [] }
+      - eval_time: 11m
+        alertname: EdgoraShortOfGas
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: node0 }
+            exp_annotations:
+              summary: node0 is running out of ether for gas
+              runbook: docs/observing.md#edgorashortofgas
+
   - name: what is recorded
     interval: 30s
     input_series:

@@ -40,7 +40,9 @@ def test_blocks_are_listed_with_kinds_and_voters(
     platform: BoardPlatform, page: Page, shot: Callable[[str], Path]
 ) -> None:
     page.goto(f"{platform.url}/#/ledger")
-    expect(page.locator("#quorum")).to_have_text("All 4 nodes are heard; 3 of 4 votes are needed to commit a block.")
+    expect(page.locator("#quorum")).to_have_text(
+        "All 4 nodes are heard; 3 of 4 votes are needed to commit a block. The consortium can take 1 more failure."
+    )
     certified = [block["height"] for block in platform.json("/v1/blocks?limit=40")["items"] if block["certified"]]
     for height in (certified[0], certified[7], certified[19]):
         shown = page.locator(f'.blocks tr[data-height="{height}"] td')

@@ -19,9 +19,12 @@ ALERTS = {
     "EdgoraConsensusHalfAway",
     "EdgoraDiskNearlyFull",
     "EdgoraEngineTrouble",
+    "EdgoraLostLog",
     "EdgoraNoQuorum",
+    "EdgoraNoSpareValidator",
     "EdgoraNodeDown",
     "EdgoraSettlementBehind",
+    "EdgoraShortOfGas",
     "EdgoraStalled",
     "EdgoraStuckRound",
 }

@@ -244,7 +244,7 @@ class ApiNode:
         services = Services(
             member, settings.limits, consensus, data, chain, self._runs, self.duties, self._shedder, rates.txs
         )
-        self._health, self._streams = services.health, services.streams
+        self._health, self._streams, self._roll_call = services.health, services.streams, services.roll_call
         self._create_app = partial(
             create_app,
             member,
@@ -275,6 +275,7 @@ class ApiNode:
 
     async def _metrics_text(self) -> bytes:
         try:
+            self._metrics.set_gauges({"spare_validators": (await self._roll_call.tolerance()).spare})
             status = await self._ports.consensus.status()
         except Unavailable:
             self._metrics.set_gauges({"consensus_reached": 0})

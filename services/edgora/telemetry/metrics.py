@@ -81,6 +81,7 @@ class NodeMetrics:
                 ("connected_validators", "Validators with a link, ourselves included"),
                 ("validators", "Validators of the epoch"),
                 ("quorum", "Votes that a decision needs"),
+                ("spare_validators", "Validators that may yet fail before the ledger stands still"),
                 ("consensus_reached", "1 while this node's consensus process answers its API process"),
                 ("waiting_seconds", "How long consensus has waited for what edgora_waiting names"),
                 ("alarm", "1 if the replica has stopped voting for good"),
@@ -94,6 +95,7 @@ class NodeMetrics:
                 ("chain_trouble", "1 while this node distrusts its chain: /v1/status says why"),
                 ("chain_unseen", "1 while this node cannot read the chain: /v1/status says why"),
                 ("engine_trouble", "1 while an engine of this node is not the consortium's: /v1/status says which"),
+                ("gas_trouble", "1 while this validator is short of ether for gas: /v1/status says how much"),
                 ("disk_octets", "Size of the file system that this node writes to"),
                 ("disk_free_octets", "Free space on that file system"),
             )

@@ -97,6 +97,7 @@ def test_ages_run_by_the_nodes_clock_from_the_oldest() -> None:
         "chain_seen": 1.0,
         "chain_trouble": 0.0,
         "chain_unseen": 0.0,
+        "gas_trouble": 0.0,
         "engine_trouble": 0.0,
     }
 

@@ -73,12 +73,20 @@ def doctor(
 
 
 @cli_command()
-def status(node: NodeUrls = None, timeout: Timeout = TIMEOUT_S) -> CommandResult:
-    """Show what consensus is waiting for on each node.
+def status(
+    node: NodeUrls = None,
+    timeout: Timeout = TIMEOUT_S,
+    spare: Annotated[
+        int | None,
+        typer.Option(min=0, help="Exit with 1 unless the consortium is sure to survive this many more failures."),
+    ] = None,
+) -> CommandResult:
+    """Show what consensus is waiting for on each node, and how many more failures it can take.
 
     Nodes that you do not list are discovered through the ones that you do.
     """
     from edgora.cli.observe.top_source import NodePoller, query_nodes
+    from edgora.wire.rest import tolerance_of
 
     probes = query_nodes(node, timeout, NodePoller.probe_nodes)
     entries, rows = [], []
@@ -88,8 +96,13 @@ def status(node: NodeUrls = None, timeout: Timeout = TIMEOUT_S) -> CommandResult
         height = probe.status.committed_height if probe.status else "-"
         view = probe.status.view if probe.status else "-"
         rows.append((probe.url, height, view, sentence))
-    good = any(probe.status is not None for probe in probes)
-    return CommandResult({"nodes": entries}, build_table("consensus", "node | height | view | why", rows), success=good)
+    table = build_table("consensus", "node | height | view | why", rows)
+    statuses = {probe.status.server: probe.status for probe in probes if probe.status is not None}
+    if not statuses:
+        return CommandResult({"nodes": entries, "tolerance": None}, table, success=False)
+    found = tolerance_of(statuses)
+    good = spare is None or found.spare - len(found.unconfirmed) >= spare
+    return CommandResult({"nodes": entries, "tolerance": found}, table, found.sentence, success=good)
 
 
 def app_commands(app: typer.Typer) -> None:

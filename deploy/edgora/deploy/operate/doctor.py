@@ -6,6 +6,7 @@ import statistics
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 
@@ -129,6 +130,9 @@ def _check_chain_of(url: str, status: rest.Status) -> Finding:
     trouble, _, remedy = (status.chain_trouble or status.chain_unseen or status.batch_trouble).partition("; ")
     if trouble:
         return Finding(name, "bad", trouble, remedy or None)
+    if status.gas_trouble:
+        trouble, _, remedy = status.gas_trouble.partition("; ")
+        return Finding(name, "warn", trouble, remedy or None)
     if not says.startswith("attested"):  # its last poll failed. Nodes of earlier releases say no more than that
         return Finding(name, "warn", says, "if this lasts, check the Ethereum node and the node's --rpc")
     return Finding(name, "warn" if "made no block" in says else "ok", says)
@@ -168,7 +172,31 @@ async def _check_link(address: str) -> Finding:
     return Finding(f"links {address}", "ok", "the port is open to this machine")
 
 
-async def _check_node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
+def _check_consensus(url: str, status: rest.Status) -> Finding:
+    name, is_validator = f"consensus {url}", any(voter.index == status.server for voter in status.voters)
+    if is_validator and status.waiting in {"LOST_LOG", "OBSERVING"}:
+        verdict = "bad" if status.waiting == "LOST_LOG" else "warn"
+        return Finding(name, verdict, status.sentence, "replace it: edgora consortium rotate")
+    healthy = status.alarm is None and all(voter.connected for voter in status.voters)
+    return Finding(name, "ok" if healthy else "warn", status.sentence)
+
+
+async def _check_tolerance(http: httpx2.AsyncClient, statuses: Mapping[str, rest.Status]) -> Finding:
+    """Count the voting validators from the statuses by URL. If some are missing, let a node ask for them."""
+    found = rest.tolerance_of({status.server: status for status in statuses.values()})
+    if found.unconfirmed:
+        with suppress(httpx2.HTTPError, msgspec.DecodeError):  # earlier releases lack the route
+            reply = await http.get(f"{next(iter(statuses))}/v1/tolerance")
+            found = msgspec.json.decode(reply.content, type=rest.Tolerance)
+    numbers = {"spare": found.spare}
+    if found.spare > len(found.unconfirmed):
+        return Finding("failures", "ok", found.sentence, numbers=numbers)
+    fix = "stop no validator that votes until the others are back or replaced; `edgora status` shows each"
+    return Finding("failures", "bad" if found.spare < 0 else "warn", found.sentence, fix, numbers)
+
+
+async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, rest.Status]) -> list[Finding]:
+    """Check a running node, and add its status to `statuses`."""
     try:
         sent = time.time()
         reply = await http.get(f"{url}/v1/info")
@@ -186,11 +214,11 @@ async def _check_node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
     midpoint_ms = 1000 * (sent + received) / 2
     skew_ms = info.time_ms - midpoint_ms
     verdict, fix = ("ok", None) if abs(skew_ms) < _MAX_SKEW_MS else ("bad", "set both clocks by NTP")
-    healthy = status.alarm is None and all(voter.connected for voter in status.voters)
+    statuses[url] = status
     return [
         _check_chain_of(url, status),
         Finding(f"clock {url}", verdict, f"its clock is {skew_ms:+.0f} ms from ours", fix, {"skew_ms": round(skew_ms)}),
-        Finding(f"consensus {url}", "ok" if healthy else "warn", status.sentence),
+        _check_consensus(url, status),
         _check_engines(url, info, status),
     ]
 
@@ -218,9 +246,12 @@ async def examine(
     elif not links:  # no consortium is given, so this machine would start its own chain
         findings.append(_check_anvil())
     findings += await asyncio.gather(*map(_check_link, links))
+    statuses: dict[str, rest.Status] = {}
     async with async_http_client(timeout=3.0) as http:
-        for node_findings in await asyncio.gather(*(_check_node(http, url.rstrip("/")) for url in nodes)):
+        for node_findings in await asyncio.gather(*(_check_node(http, url.rstrip("/"), statuses) for url in nodes)):
             findings += node_findings
+        if statuses:
+            findings.append(await _check_tolerance(http, statuses))
     if slots:
         findings.append(await asyncio.to_thread(_check_speed, slots, advertised))
     return findings

@@ -45,6 +45,8 @@ class FakeChain:
         self.down = False
         self.gas = 0
         """Wei for a unit of it."""
+        self.balances: dict[bytes, int] = {}
+        """The wei of each account that has other than 100 ether."""
         self.cap, self.cost = 2**24, 1.0
         """The most gas of a transaction, and how much more gas than the model a settlement takes."""
 
@@ -78,6 +80,10 @@ class FakeChain:
     async def block(self, number: int) -> ChainBlock | None:
         self._up()
         return ChainBlock(number, self._hash(number), 0) if number <= self.number else None
+
+    async def balance(self, address: bytes) -> int:
+        self._up()
+        return self.balances.get(address, 100 * 10**18)
 
     async def gas_price(self) -> int:
         self._up()

@@ -68,6 +68,7 @@ def create_app(
         events.router(services.streams),
         tx.router(services.gateway, rate_limits.txs),
         operations.router(services.health.ready, metrics_text, services.faucet, services.builds),
+        operations.tolerance_router(services.roll_call),
     )
     return build_app(
         version,

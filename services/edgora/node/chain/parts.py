@@ -5,6 +5,7 @@ from edgora.node.chain.evidence import EvidenceDuty
 from edgora.node.chain.exits import MIN_DEPOSIT_WEI, ExitRelay
 from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.gas_meter import GasMeter
+from edgora.node.chain.gas_money import GasMoney
 from edgora.node.chain.registration import Registration
 from edgora.node.chain.reward_pool import RewardPool
 from edgora.node.chain.settling import Settle
@@ -50,6 +51,7 @@ class ChainParts:
             GasMeter(member, chain, Proofs(member.follower), self.facts, self.settle),
             EvidenceDuty(member, consensus, chain),
             EpochDuty(member, chain),
+            GasMoney(member, chain),
         ]
         params = work_params(member.genesis)
         if params is None or params.fixed_gwei + params.line_gwei == 0:  # no reward, per batch or per task in it

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from edgora.market.reasons import reason_sentence
 from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.gas_meter import GasMeter
+from edgora.node.chain.gas_money import GasMoney
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.duties.duty import Duty
 from edgora.node.view import resources
@@ -53,6 +54,7 @@ class Health:
             chain_trouble=trouble,
             chain_missing=missing_deposits,
             batch_trouble=next((duty.trouble for duty in self._duties if isinstance(duty, GasMeter)), ""),
+            gas_trouble=self._gas_trouble(),
             open_tasks=len(market.execution.state.open),
             running=self._count_running(),
             round=None if round_ is None else round_.instance.round,
@@ -77,6 +79,9 @@ class Health:
         """Return why this node cannot read the chain and what to do, or "" if it can."""
         return next((duty.unseen for duty in self._duties if isinstance(duty, ChainFacts)), "")
 
+    def _gas_trouble(self) -> str:
+        return next((duty.trouble for duty in self._duties if isinstance(duty, GasMoney)), "")
+
     def _missing_deposits(self) -> str:
         """Return a message that lists the deposits still lost to a rollback of the chain, or "" if there are none."""
         return next((memory.fact_log.lost_deposits_message for memory in self._chain_memories()), "")
@@ -94,6 +99,7 @@ class Health:
             "chain_seen": float(self._member.follower.chain_seen(now)),
             "chain_trouble": float(bool(self._chain_trouble())),
             "chain_unseen": float(bool(self._chain_unseen())),
+            "gas_trouble": float(bool(self._gas_trouble())),
             "engine_trouble": float(bool(engine_trouble(self._member))),
         }
 

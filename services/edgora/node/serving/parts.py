@@ -16,6 +16,7 @@ from edgora.node.serving.development import Faucet
 from edgora.node.serving.gateway import Gateway
 from edgora.node.serving.health import Health
 from edgora.node.serving.progress import Progresses
+from edgora.node.serving.roll_call import RollCall
 from edgora.node.serving.stream import EventStreams
 from edgora.node.serving.submissions import Submissions
 from edgora.node.view.member import Member
@@ -48,6 +49,7 @@ class Services:
         self.gateway = Gateway(member.genesis, follower, consensus, tx_limits)
         self.submissions = Submissions(member, self.gateway, chain.facts, self.queries, shedder)
         self.health = Health(member, consensus, duties, lambda: runs.running)
+        self.roll_call = RollCall(self.health, data.directory, data.peer_api)
         self.streams = EventStreams(follower, limits.streams)
         key = chain.faucet_key
         self.faucet = (

@@ -65,6 +65,7 @@ ledger.py: transactions, blocks, proofs, state, status
     GET    /v1/views                      ViewHistory
     GET    /v1/checkpoints                CheckpointList
     GET    /v1/status                     Status
+    GET    /v1/tolerance                  Tolerance
     GET    /healthz /readyz               Health; /metrics is Prometheus text, /openapi.json describes this API
 
 market.py: rounds, batches, events
@@ -199,6 +200,7 @@ from edgora.wire.rest.tasks import (
     TaskSubmission,
     Why,
 )
+from edgora.wire.rest.tolerance import Tolerance, tolerance_of
 from edgora.wire.rest.work import Grant, GrantsProposal, Miner, WorkPage, WorkRound
 
 __all__ = [
@@ -289,6 +291,7 @@ __all__ = [
     "TaskStateName",
     "TaskSubmission",
     "Terms",
+    "Tolerance",
     "Tx",
     "TxOrder",
     "TxOrders",
@@ -313,4 +316,5 @@ __all__ = [
     "request_json",
     "terms_body",
     "terms_of",
+    "tolerance_of",
 ]

@@ -364,6 +364,8 @@ class Status:
     """Why this node cannot read the chain, and what to do. Empty if it can."""
     batch_trouble: str = ""
     """Why the chain cannot pay the certified batch, and what to do. Empty if nothing is known against it."""
+    gas_trouble: str = ""
+    """How short of ether for gas this validator is, and what to send it. Empty if it has enough."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,10 +8,11 @@ from fastapi import APIRouter, Query, Response
 from edgora.node.api.middleware.problems import errors
 from edgora.node.runs.builds import Builds
 from edgora.node.serving.development import Faucet, Positions
+from edgora.node.serving.roll_call import RollCall
 from edgora.wire import rest
 from edgora.wire.errors import NotFound
 
-__all__ = ["router"]
+__all__ = ["router", "tolerance_router"]
 
 _METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -78,5 +79,17 @@ def router(
         if builds is None or (installation := builds.request(name)) is None:
             raise NotFound("this node does not install that runtime on request", fix="ask its operator")
         return installation
+
+    return routes
+
+
+def tolerance_router(roll_call: RollCall) -> APIRouter:
+    """Build the route for the health of the whole consortium."""
+    routes = APIRouter(tags=["operations"])
+
+    @routes.get("/v1/tolerance", responses=errors(503))
+    async def get_tolerance() -> rest.Tolerance:
+        """How many more validators may fail. The node asks each of them whether it votes."""
+        return await roll_call.tolerance()
 
     return routes

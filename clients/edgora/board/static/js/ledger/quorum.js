@@ -10,6 +10,8 @@ import { capitalize, formatClock, formatDuration } from "../dom.js";
 
 const QUIET_MS = 2_000; // a validator that has sent nothing for this long is silent
 const STALE_MS = 2_500; // older statuses are ignored
+// A validator in one of these states is heard, but does not vote. Catching up is left out: it comes and goes under load.
+const NOT_VOTING = new Map([["LOST_LOG", "has lost its disk"], ["OBSERVING", "only observes"], ["ALARM", "has raised an alarm"]]);
 
 // Keeps each node's last status with its arrival time, because the times in a status are relative ("n ms ago").
 export class QuorumTracker {
@@ -34,7 +36,9 @@ export class QuorumTracker {
     const nodes = voters.map(({ index, address }) => assessNode(index, address, statuses.get(index), witnesses, now));
     const silent = nodes.filter((node) => !node.heard);
     const heard = nodes.length - silent.length;
-    return { nodes, silent, heard, quorum, validators: nodes.length, hasQuorum: heard >= quorum, newest: newest.status };
+    const observers = nodes.filter((node) => node.heard && NOT_VOTING.has(node.status?.waiting));
+    const spare = heard - observers.length - quorum; // how many more may fail
+    return { nodes, silent, observers, heard, spare, quorum, validators: nodes.length, hasQuorum: spare >= 0, newest: newest.status };
   }
 }
 
@@ -67,9 +71,19 @@ function silenceText({ index, since_ms }) {
 
 // Describe the quorum. The text has no running timers, so it changes only when the state does.
 export function describeQuorum(consensus) {
+  if (consensus.newest.alarm) return `Voting has stopped for good: ${consensus.newest.alarm}`;
+  const { observers, spare } = consensus;
+  return [
+    describeHeard(consensus),
+    ...observers.map(({ index, status }) => `Node ${index} ${NOT_VOTING.get(status.waiting)}, and does not vote.`),
+    ...(spare < 0 ? [] : [`The consortium can take ${spare ? plural(spare, "more failure") : "no more failure"}.`]),
+  ].join(" ");
+}
+
+function describeHeard(consensus) {
   const quorumText = `${consensus.quorum} of ${consensus.validators} votes are needed to commit a block`;
   const silentText = consensus.silent.map(silenceText).join(", ");
-  if (consensus.newest.alarm) return `Voting has stopped for good: ${consensus.newest.alarm}`;
+  if (!consensus.hasQuorum && !consensus.silent.length) return `The ledger stands still: ${quorumText}.`;
   if (!consensus.hasQuorum) return `The ledger stands still: ${quorumText}, and only ${consensus.heard} of ${consensus.validators} nodes are heard. ${capitalize(silentText)}.`;
   if (consensus.silent.length) return `The ledger goes on: ${quorumText}, and ${plural(consensus.heard, "node")} are heard. ${capitalize(silentText)}.`;
   return `All ${consensus.validators} nodes are heard; ${quorumText}.`;

@@ -13,7 +13,7 @@ const MIN_REPORTED_WAIT_MS = 3_000; // a shorter view change or catch-up is norm
 // Return a sentence on what is wrong with consensus, or null if nothing is. `quorum` comes from a QuorumTracker, and
 // `status` is the current node's status.
 function consensusTrouble(quorum, status, now) {
-  if (quorum && (!quorum.hasQuorum || quorum.newest.alarm)) return describeQuorum(quorum);
+  if (quorum && (!quorum.hasQuorum || quorum.newest.alarm || quorum.observers.length)) return describeQuorum(quorum);
   const isWaiting = status !== null && (status.waiting === "VIEW_CHANGE" || status.waiting === "SYNCING");
   if (!isWaiting || status.waiting_since_ms < MIN_REPORTED_WAIT_MS) return null; // waiting_since_ms is a duration
   return `consensus waits since ${formatClockSeconds(now - status.waiting_since_ms)}: ${status.sentence.replace(/; since \d+ ms$/, "")}`;

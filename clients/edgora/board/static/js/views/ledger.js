@@ -82,7 +82,7 @@ class ConsensusSection {
       setText(this.summary, unreachable.length === statuses.length ? "No node answers this page, so nothing can be said of the ledger; trying again each second." : STILL_CONNECTING);
       return;
     }
-    this.summary.dataset.kind = quorum.newest.alarm || !quorum.hasQuorum ? "bad" : quorum.silent.length ? "warn" : "good";
+    this.summary.dataset.kind = quorum.newest.alarm || !quorum.hasQuorum ? "bad" : quorum.silent.length || quorum.observers.length ? "warn" : "good";
     const text = describeQuorum(quorum);
     setText(this.summary, text);
     const silentKey = quorum.silent.map(({ index }) => index).join();

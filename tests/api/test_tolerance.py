@@ -1,0 +1,80 @@
+"""Operators see how many more failures their consortium can take, and who runs out of gas."""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+from unittest import mock
+
+import pytest
+from msgspec.structs import replace
+from typer.testing import CliRunner
+
+from edgora.cli import app
+from virtual import Virtual
+
+
+@pytest.fixture
+def platform() -> Iterator[Virtual]:
+    with Virtual() as running:
+        running.sleep(5)
+        yield running
+
+
+def edgora(platform: Virtual, *words: str, node: int = 0) -> tuple[int, Any]:
+    with mock.patch("asyncio.run", platform.run):  # the nodes are reached only from their own loop
+        done = CliRunner().invoke(app, [*words, "--node", platform.urls[node], "--json"], catch_exceptions=False)
+    return done.exit_code, json.loads(done.stdout)
+
+
+def finding(platform: Virtual, name: str, node: int = 0) -> dict[str, Any]:
+    _, report = edgora(platform, "doctor", "--slots=0", node=node)
+    return next(found for found in report["findings"] if found["name"].startswith(name))
+
+
+def seen_at_node_0(platform: Virtual) -> tuple[int, str, int]:
+    """The spare validators, on which all must agree, the doctor's verdict, and the exit code of the upgrade's check."""
+    platform.sleep(10)
+    told, doctor = platform.get("/v1/tolerance").json(), finding(platform, "failures")
+    code, status = edgora(platform, "status", "--spare=1")
+    assert (status["tolerance"], doctor["sentence"]) == (told, told["sentence"])
+    assert f"edgora_spare_validators {told['spare']}.0" in platform.get("/metrics").text
+    return told["spare"], doctor["verdict"], code
+
+
+def test_another_validators_lost_disk_counts_as_a_failure(platform: Virtual, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert seen_at_node_0(platform) == (1, "ok", 0)
+    real = platform.simulated.consensus[2].status
+
+    async def without_log():
+        return replace(await real(), waiting="LOST_LOG")
+
+    monkeypatch.setattr(platform.simulated.consensus[2], "status", without_log)
+    assert seen_at_node_0(platform) == (0, "warn", 1)
+    assert "validator 2 has lost its disk" in finding(platform, "failures")["sentence"]
+    assert finding(platform, "consensus", node=2)["verdict"] == "bad"
+    platform.run(platform.simulated.kill(3))
+    assert seen_at_node_0(platform) == (-1, "bad", 1)
+
+
+def test_a_validator_that_gives_no_status_is_not_relied_on(platform: Virtual) -> None:
+    async def nonsense(scope, receive, send) -> None:
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body", "body": b'{"sentence": "\xff"}'})
+
+    hosts = platform.simulated.network.hosts
+    hosts[next(name for name, (node, _) in hosts.items() if node == 1)] = (1, nonsense)
+    assert seen_at_node_0(platform) == (1, "warn", 1)
+    assert platform.get("/v1/tolerance").json()["unconfirmed"] == [1]
+
+
+def test_a_validator_that_is_short_of_gas_says_what_to_send(platform: Virtual) -> None:
+    address, chain = platform.genesis.addresses[0], platform.chain
+    chain.gas, chain.balances[address] = 10**9, 10**15
+    platform.sleep(61)
+    assert "edgora_gas_trouble 1.0" in platform.get("/metrics").text
+    found = finding(platform, "chain of")
+    assert (found["verdict"], found["fix"]) == ("warn", "send it 0.029 ether")
+    assert address.hex() in found["sentence"]
+    chain.balances[address] += 29 * 10**15
+    platform.sleep(61)
+    assert "edgora_gas_trouble 0.0" in platform.get("/metrics").text
