@@ -94,6 +94,7 @@ ONLY_PASSED_ON = (edgora.Journal, edgora.Trust)
 OTHER_VARIABLES = {
     "EDGORA_HOME": ("~/.edgora", "where the command line keeps your keys and journal"),
     "EDGORA_NODE": ("", "URLs of nodes that the command line asks if no `--node` is given, with spaces"),
+    "EDGORA_ONLY_GIVEN_NODES": ("false", "`true`: no other server takes the place of the given nodes when they fail"),
     "ETH_RPC_URL": ("http://127.0.0.1:8545", "JSON-RPC URL of the chain, for `--rpc` of all commands but `doctor`"),
     "EDGORA_PASSWORD_FILE": ("", "file whose first line is the passphrase of your key file"),
     "EDGORA_ANVIL": ("", "path of the anvil to use"),

@@ -83,6 +83,8 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     budget: The most to pay for all operations together.
     spot_checks: The share of native calls that are verified afterwards, at your cost, such as 0.1. A server that is
     outvoted is avoided from then on, and all that it still gets is verified.
+    only_given_nodes: Whether to wait for `nodes` when they all fail, and to choose no other source, which can read the
+    input. Otherwise the client goes on with the other validators. With None, EDGORA_ONLY_GIVEN_NODES decides.
     """
 
     _new_http: Callable[..., HttpClient]
@@ -102,6 +104,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         on_done: Callable[[Done], None] | None = None,
         budget: Budget | None = None,
         spot_checks: float = 0,
+        only_given_nodes: bool | None = None,
     ) -> None:
         if not isinstance(budget, Budget | None):
             raise Refused(f"budget is {budget!r:.60}", field="budget", fix='give one such as Budget("0.01 ether")')
@@ -126,11 +129,17 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
             inside=inside,
             budget=budget,
             spot_checks=_checked_share(spot_checks),
+            only_given_nodes=_is_restricted(only_given_nodes),
             opens_locks=open_lock is not None,
             reports_progress=on_progress is not None,
             files=FileMemory(Path(f"{journal.path}.files") if isinstance(journal, Journal) else None),
             open_runs=claims_of(journal.path.resolve()) if isinstance(journal, Journal) else Claims(),
         )
+        self._member_pins = self._pins
+        """Where the validators' URLs are saved."""
+        if self._pins is not None:
+            self.session.learn_members(self._pins.members_of(self._pinned_node))
+        self._saved_members = self.session.members
         self.journal = journal or MemoryJournal()
         self._handover = journal.handover() if isinstance(journal, Journal) else None
         self._limits = Limits()
@@ -200,6 +209,9 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
             pins, self._pins = self._pins, None
             pins.pin(self._pinned_node, hex0x(trust.id))
             pins.save_genesis(trust.genesis)
+        if self._member_pins is not None and self.session.members != self._saved_members:
+            self._saved_members = self.session.members
+            self._member_pins.save_members(self._pinned_node, self._saved_members)
         match step:
             case Now():
                 return now_ms()
@@ -220,6 +232,16 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
             case Done() if self._on_done is not None:
                 self._on_done(step)
         return None
+
+
+def _is_restricted(only_given_nodes: object) -> bool:
+    """Return the argument, or else its variable. Raises Refused for an unclear value, since privacy depends on it."""
+    field, value = "only_given_nodes", only_given_nodes
+    if value is None:
+        field, value = "EDGORA_ONLY_GIVEN_NODES", os.environ.get("EDGORA_ONLY_GIVEN_NODES") or False
+    if (word := str(value).lower()) not in {"true", "1", "false", "0"}:
+        raise Refused(f"{field} is {value!r:.60}", field=field, fix="give true or false")
+    return word in {"true", "1"}
 
 
 def now_ms() -> int:

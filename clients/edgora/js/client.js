@@ -267,6 +267,7 @@ export async function connect(nodes, settings = {}) {
   const journal = new Journal(settings.storage ?? new Map());
   const urls = nodeUrls(nodes);
   const session = new Session(urls, await loadWallet(journal, settings.key), settings.genesisId ?? null, settings.urls ?? {});
+  session.onlyGivenNodes = Boolean(settings.onlyGivenNodes);
   session.reportsProgress = Boolean(settings.onEvent);
   const ue = new UE(session, journal, settings);
   session.report = ue.report;

@@ -65,6 +65,7 @@ def open_client(
             open_lock=open_lock if lock_rpc else None,
         ) as client,
     ):
+        client.session.learn_members(pins.members_of(nodes[0]))
         try:
             client.connect()
         except Untrusted as error:
@@ -81,4 +82,5 @@ def open_client(
         try:
             yield client
         finally:
+            pins.save_members(nodes[0], client.session.members)
             end_progress()

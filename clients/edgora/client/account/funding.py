@@ -7,8 +7,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from edgora.client.account.orders import server_url
-from edgora.client.account.session import Session, account, fetch_state_proof, retry_unavailable, servers
+from edgora.client.account.session import Session, account, fetch_state_proof, retry_unavailable, server_url, servers
 from edgora.client.amounts import format_money
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask, decode_reply, get

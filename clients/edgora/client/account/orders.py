@@ -20,7 +20,15 @@ from edgora.client.account.sellers import (
     upgrade_needed,
     validators_among,
 )
-from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
+from edgora.client.account.session import (
+    CACHE_TTL_MS,
+    Listing,
+    Session,
+    get_listing,
+    retry_unavailable,
+    server_url,
+    source_url,
+)
 from edgora.client.amounts import format_bytes, format_money, format_ms
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask_several
@@ -36,6 +44,7 @@ from edgora.wire.market.transactions import MAX_RUN_MS, FileRef, LongOffer, Offe
 from edgora.wire.tasks.environments import signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, kind_of
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, fine_price, shown_price, whole_price
+from edgora.wire.urls import shown_url
 from edgora.wire.versions import rules_of
 
 __all__ = [
@@ -224,13 +233,6 @@ def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
         runtime=order.runtime,
         files=order.files,
     )
-
-
-def server_url(session: Session, server: rest.Server) -> str | None:
-    """Return the URL at which this client reaches a server, or None if it has not published its URLs and keys."""
-    if server.keys is None:
-        return None
-    return (server.keys.network_url if session.inside else server.keys.public_url).rstrip("/")
 
 
 def quote(session: Session, order: Order, patience_ms: int = 30_000) -> Flow[Quote]:
@@ -540,7 +542,14 @@ def _choose_source(session: Session, live: Sequence[Seller], order: Order) -> Fl
 
     A server that has just died is still listed, so the client probes its choice unless that server answered last time.
     """
-    reachable = [s for s in live if server_url(session, s.server) is not None]
+    reachable = [s for s in live if source_url(session, s.server) is not None]
+    wanted = [url for s in live if order.source in {None, s.id} and (url := server_url(session, s.server))]
+    if session.only_given_nodes and wanted and set(wanted).isdisjoint(session.nodes):
+        raise NoSource(
+            f"only_given_nodes is set, and the input could only go to {', '.join(map(shown_url, wanted))}",
+            field="only_given_nodes",
+            fix="give a live node that you trust by the URL that it publishes, or switch that off",
+        )
     if order.source is not None:
         if all(s.id != order.source for s in live):
             detail = f"server {order.source} is not live or has no capacity"

@@ -7,6 +7,7 @@ A `Flow` is a generator that yields steps for the client to perform (see `steps`
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
@@ -23,6 +24,7 @@ from edgora.client.network.nodes import (
     ask_several,
     connect,
     decode_reply,
+    enlist_standby,
     get,
     weak_quorum_size,
 )
@@ -43,9 +45,12 @@ __all__ = [
     "fetch_state_proof",
     "get",
     "get_listing",
+    "leave_if_cut_off",
     "require_quorum",
     "retry_unavailable",
+    "server_url",
     "servers",
+    "source_url",
     "task",
     "why",
 ]
@@ -53,6 +58,7 @@ __all__ = [
 T = TypeVar("T")
 
 _RETRY_PAUSE_MS = 300
+_CONTACT_CHECK_MS = 3_000
 CACHE_TTL_MS = 60_000
 """How long the client relies on cached data."""
 
@@ -116,6 +122,8 @@ class Session(Nodes):
     """The share of native tasks that are verified afterwards."""
     outvoted: set[int] = field(default_factory=set)
     """The servers whose native results have failed such a check."""
+    next_contact_check_ms: int = 0
+    """When `leave_if_cut_off` may ask again (`Now`)."""
 
     def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale."""
@@ -146,7 +154,23 @@ def get_listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
         info = min((info for _, info in infos), key=lambda info: abs(info.time_ms - at_ms))
         certified = yield from _certified_servers(session, info.time_ms)
         current = session.listing = Listing(at_ms, info, certified)
+        signers = set(map(hex0x, session.known()[0].validators))
+        by_signer = {server.signer: server_url(session, server) for server in certified if server.signer in signers}
+        session.learn_members(filter(None, by_signer.values()))
     return current
+
+
+def server_url(session: Session, server: rest.Server) -> str | None:
+    """Return the URL at which this client reaches a server, or None if it has not published its URLs and keys."""
+    if server.keys is None:
+        return None
+    return (server.keys.network_url if session.inside else server.keys.public_url).rstrip("/")
+
+
+def source_url(session: Session, server: rest.Server) -> str | None:
+    """Like `server_url`, but None if the user forbids this server as a source, which can read the input."""
+    url = server_url(session, server)
+    return None if session.only_given_nodes and url not in session.nodes else url
 
 
 class _ListedServers(NamedTuple):
@@ -201,11 +225,25 @@ def require_quorum(session: Session) -> Flow[None]:
     for _ in session.nodes:
         status = yield from get(session, "/v1/status", rest.Status)
         if status.waiting != "NO_QUORUM":
-            return
+            return None
         session.prefer_next()  # perhaps only this node is cut off
+    if session.standby:
+        yield from enlist_standby(session)
+        return (yield from require_quorum(session))
     raise errors.NoQuorum(
         status.sentence, field="consensus", fix="start the silent nodes again; `edgora status` shows each of them"
     )
+
+
+def leave_if_cut_off(session: Session, waiting_since_ms: int) -> Flow[None]:
+    """Enlist the validators that stand by if the nodes have no quorum. Such a node answers, but never has news."""
+    if not session.standby:
+        return
+    now_ms = yield Now()
+    if now_ms >= max(session.next_contact_check_ms, waiting_since_ms + _CONTACT_CHECK_MS):
+        session.next_contact_check_ms = now_ms + _CONTACT_CHECK_MS
+        with suppress(errors.EdgoraError):
+            yield from require_quorum(session)
 
 
 def _wait_message(cause: errors.Unavailable) -> str:

@@ -8,9 +8,9 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from edgora.client.account.budget import require_budget
-from edgora.client.account.orders import Order, Quote, server_url
+from edgora.client.account.orders import Order, Quote
 from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, retry_unavailable
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, retry_unavailable, server_url, source_url
 from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.files import LocalFile, Uploaded
 from edgora.client.keys.trust import hex0x
@@ -99,6 +99,7 @@ class Packs:
                 )
 
             live = live_sellers(await self.sellers())
+            live = [seller for seller in live if source_url(session, seller.server)] or live
             able = [seller for seller in live if seller.terms.engine(order.runtime)]
             source = min(able or live, key=rank).id
         brought: tuple[Quote, Sequence[Uploaded]] = await self.client.run(

@@ -5,7 +5,7 @@ A pin records the consortium that a node belonged to when the user first contact
 
 import hashlib
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from getpass import getpass
 from ipaddress import ip_address
@@ -113,6 +113,22 @@ class Pins:
         pin = self.get(node)
         path = None if pin is None else self._genesis_path(pin)
         return Genesis.from_bytes(path.read_bytes()) if path is not None and path.exists() else None
+
+    def members_of(self, node: str) -> list[str]:
+        """Return the saved URLs of the validators of the consortium that is enforced for a node."""
+        if (pin := self.binding(node)) is not None:
+            with suppress(OSError, msgspec.DecodeError, UnicodeDecodeError):
+                return msgspec.json.decode(self._members_path(pin).read_bytes(), type=list[str])
+        return []
+
+    def save_members(self, node: str, urls: Sequence[str]) -> None:
+        """Save the validators' URLs, so that a later process can start while this node is down."""
+        if urls and (pin := self.binding(node)) is not None and list(urls) != self.members_of(node):
+            with suppress(OSError):  # a missing or torn file is written again at the next contact
+                self._members_path(pin).write_bytes(msgspec.json.encode(urls))
+
+    def _members_path(self, pin: str) -> Path:
+        return self._genesis_path(f"{pin}.members.json")
 
     def _genesis_path(self, pin: str) -> Path:
         return self._path.parent / "consortia" / pin

@@ -7,9 +7,18 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from edgora.client.account.budget import BudgetHeld, require_budget
-from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price, server_url
+from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price
 from edgora.client.account.sellers import advertisers, auditors_among
-from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, retry_unavailable, why
+from edgora.client.account.session import (
+    CACHE_TTL_MS,
+    Session,
+    account,
+    get_listing,
+    retry_unavailable,
+    server_url,
+    source_url,
+    why,
+)
 from edgora.client.account.session import task as task_state
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x, newest_epoch
@@ -329,7 +338,7 @@ class Attempts:
         others = [
             (url in session.demoted, seller.server.tasks, seller.terms.fine_ask, seller.id)
             for seller in (auditors_among(sellers, session.known()[0].validators) if order.needs_trust else sellers)
-            if (url := server_url(session, seller.server)) is not None and seller.id not in avoid and seller.server.live
+            if (url := source_url(session, seller.server)) is not None and seller.id not in avoid and seller.server.live
             if seller.terms.fine_ask <= price and seller.objection(offer) is None
         ]
         # Only a long offer can name its server, and the owner may have chosen who gets the input.

@@ -1,12 +1,14 @@
 """Send requests to the nodes that a client knows, with failover and retries.
 
 If a node is late, unreachable or sends an answer that fails verification, the next node is asked. An unreachable node,
-or one that fails verification, is then demoted: for a while it is asked last.
+or one that fails verification, is then demoted: for a while it is asked last. The validators that the user did not
+list stand by, and are enlisted only once all listed nodes have failed.
 
 A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from typing import TypeVar
@@ -29,6 +31,7 @@ __all__ = [
     "connect",
     "decode_reply",
     "demote_node",
+    "enlist_standby",
     "get",
     "is_reachable",
     "learn_epochs",
@@ -63,6 +66,9 @@ _BUSY_BUDGET_MS = 60_000
 """The total backoff that one request spends on busy nodes (429), in addition to its `_ROUNDS` passes."""
 _BUSY_RETRY_MS = 5_000
 """The longest backoff before the single retry when one node is busy and another refuses the request."""
+_PLAIN_URL = re.compile(r"https?://[\w.:\[\]-]+(/[\w.~%/-]*)?")
+"""A server chooses its own URL. One with a query would cut our paths off."""
+_LOGIN_STATUSES = frozenset((401, 403, 407))
 
 
 @dataclass(slots=True)
@@ -89,6 +95,25 @@ class Nodes:
     """The URLs of the nodes that answered their latest request."""
     silence_reported: bool = False
     """Whether the user has been told that no node answers."""
+    only_given_nodes: bool = False
+    """Whether the user forbids that other servers take the place of the given nodes."""
+    members: Sequence[str] = ()
+    """The validators' certified URLs."""
+    standby: Sequence[str] = ()
+    """Those of `members` that are not in `nodes` yet."""
+    enlisted: frozenset[str] = frozenset()
+    """Those of `nodes` that the user did not give."""
+
+    def learn_members(self, urls: Iterable[str]) -> None:
+        """Remember the validators' certified URLs, for the case that all nodes fail."""
+        if not self.only_given_nodes:
+            self.members = tuple(dict.fromkeys(filter(_PLAIN_URL.fullmatch, urls)))
+            self.standby = [url for url in self.members if url not in self.nodes]
+
+    def count_distinct(self, urls: set[str]) -> int:
+        """Return how many servers these nodes are at least. A given URL may be another name of an enlisted node."""
+        given = urls.intersection(self.nodes) - self.enlisted
+        return max(len(given), len(urls.intersection(self.members)))
 
     def known(self) -> tuple[Trust, rest.Info]:
         """Return the consortium's `Trust` and `Info`. Raises Unavailable before `connect`."""
@@ -165,6 +190,9 @@ def ask_several(
     failed_passes = busy_wait_ms = 0
     while True:
         yield from _restore_demoted(nodes)
+        if nodes.standby and nodes.demoted.keys() >= set(nodes.nodes):
+            yield from enlist_standby(nodes)
+        has_standby = among is None and bool(nodes.standby)
         urls = among or [nodes.nodes[index] for index in nodes.ask_order()]
         if first_node is not None:
             urls = list(dict.fromkeys((first_node, *urls)))
@@ -174,6 +202,8 @@ def ask_several(
         is_plain_get = request.method == "GET" and not (long_poll_ms or single_pass)
         gives_up_early = is_plain_get and failed_passes == 0 and short_timeout_ms < request.timeout_ms
         timed_request = request._replace(timeout_ms=short_timeout_ms) if gives_up_early else request
+        if has_standby:
+            timed_request = request._replace(timeout_ms=min(request.timeout_ms, long_poll_ms + short_timeout_ms))
         accepted, problems = yield from _run_pass(nodes, timed_request, accept, urls, enough, long_poll_ms)
         if accepted:
             nodes.silence_reported = False
@@ -182,6 +212,9 @@ def ask_several(
                 nodes.preferred = nodes.nodes.index(last_url)
             return accepted
         error = _best_error(problems)
+        if has_standby and isinstance(error, errors.Unavailable):
+            yield from enlist_standby(nodes)
+            continue
         busy = next((problem for problem in problems if isinstance(problem, errors.TooMany)), None)
         transient = isinstance(error, errors.Unavailable | errors.TooMany)
         if transient:
@@ -201,6 +234,16 @@ def ask_several(
             nodes.silence_reported = True
             yield Tell("waiting", SILENCE_MESSAGE)
         yield Pause(_PAUSE_MS * failed_passes)
+
+
+def enlist_standby(nodes: Nodes) -> Flow[None]:
+    """From now on, ask the validators that stood by as well. Those that have left or moved since are dropped."""
+    if not nodes.standby:
+        return
+    kept = [url for url in nodes.nodes if url in nodes.members or url not in nodes.enlisted]
+    nodes.enlisted = nodes.enlisted.intersection(kept).union(nodes.standby)
+    nodes.nodes, nodes.preferred, nodes.standby = [*kept, *nodes.standby], len(kept), ()
+    yield Tell("waiting", f"{shown_url(nodes.nodes[0])} is in trouble; asking the other validators too")
 
 
 def _run_pass(
@@ -229,6 +272,8 @@ def _run_pass(
                 problem: errors.EdgoraError = errors.NoAnswer(
                     f"{request_line}: {reply.reason}", field="node", fix=_UNREACHABLE_FIX
                 )
+            elif reply.status in _LOGIN_STATUSES and base in nodes.enlisted:  # the user has no login there
+                problem = errors.NoAnswer(f"{request_line}: HTTP {reply.status}", field="node", fix=_UNREACHABLE_FIX)
             elif reply.status >= 300:  # it refuses, but it works, so it is not demoted
                 nodes.demoted.pop(base, None)
                 problems.append(error_of(reply, request_line))

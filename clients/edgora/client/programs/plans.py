@@ -5,9 +5,9 @@ from copy import copy
 from dataclasses import dataclass, field, replace
 
 from edgora.client.account.budget import require_budget
-from edgora.client.account.orders import LEDGER_MS, Order, Quote, compute_quote, draft_offer, exact_price, server_url
+from edgora.client.account.orders import LEDGER_MS, Order, Quote, compute_quote, draft_offer, exact_price
 from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
-from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable
+from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable, source_url
 from edgora.client.amounts import format_bytes
 from edgora.client.files import Uploaded, find_source
 from edgora.client.network.nodes import is_reachable
@@ -123,7 +123,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     order = _order(program, ladder, _first_rung(ladder, known), run_ms)
     source = program.source
     if source is None and program.files:
-        numbers = {url: s.id for s in sellers if (url := server_url(session, s.server))}
+        numbers = {url: s.id for s in sellers if (url := source_url(session, s.server))}
         holder = yield from find_source(session, program.files, list(numbers))
         source = None if holder is None else numbers[holder]
     quote = yield from compute_quote(session, replace(order, source=source), CACHE_TTL_MS)
@@ -172,7 +172,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
 def _sent_to_taker(session: Session, quote: Quote, takers: Sequence[Seller]) -> Flow[Quote]:
     """Return the quote with a source that would run the task itself, so that large files travel once."""
     for taker in sorted(takers, key=lambda seller: (seller.id != quote.source, seller.terms.fine_ask)):
-        url = server_url(session, taker.server)
+        url = source_url(session, taker.server)
         if url is not None and url not in session.demoted and (yield from is_reachable(session, url)):
             return replace(quote, source=taker.id, source_url=url)
     return quote

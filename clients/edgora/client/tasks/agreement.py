@@ -5,8 +5,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import compress
 
-from edgora.client.account.orders import server_url
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, server_url
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask_several, decode_reply, weak_quorum_size
 from edgora.client.network.steps import Flow, Http, Pause, Together

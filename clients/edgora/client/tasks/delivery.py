@@ -14,8 +14,7 @@ from functools import partial
 
 from msgspec import structs
 
-from edgora.client.account.orders import server_url
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, leave_if_cut_off, server_url
 from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.network.nodes import (
@@ -60,6 +59,8 @@ _FIRST_POLL_MS = 600
 """The duration of the first long poll. It is halved for a node that has not answered recently."""
 _HELD_ALONE_MS = 10_000
 """The longest duration of a long poll. A client with only one node always uses it."""
+_HELD_WITH_STANDBY_MS = 3_000
+"""A node that hangs is noticed only after its poll is due."""
 _AFTER_DEADLINE_MS = 120_000
 """How long after an attempt's deadline its end is still awaited."""
 _PROGRAM_LOG_MS = 10_000
@@ -232,6 +233,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
             forged_results = 0  # only all nodes in a row end the wait: one liar is asked many times during a long one
             if (yield Now()) - start_ms > patience_ms:
                 raise timeout_error(state, patience_ms)
+            yield from leave_if_cut_off(session, start_ms)
             yield from upload_to_executor(session, state)  # only if an executor could not fetch the input
             if state.state in PAST_ASSIGNED:
                 yield Pause(100)  # this node cannot reach the servers that hold the result
@@ -279,7 +281,7 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
     The duration doubles with each earlier poll (`polls`), so that busy nodes are not polled constantly.
     """
     if len(session.nodes) == 1:
-        long_poll_ms = _HELD_ALONE_MS
+        long_poll_ms = _HELD_WITH_STANDBY_MS if session.standby else _HELD_ALONE_MS
     else:
         first_ms = _FIRST_POLL_MS if session.first_node in session.responsive else _FIRST_POLL_MS // 2
         long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)

@@ -9,8 +9,8 @@ from dataclasses import replace
 from typing import Any
 from urllib.parse import quote_plus
 
-from edgora.client.account.orders import Order, module_name, server_url
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.account.orders import Order, module_name
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, server_url
 from edgora.client.files import LocalFile, upload_files
 from edgora.client.keys.trust import hex0x, offer_body, unhex
 from edgora.client.network.nodes import ask, decode_reply

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
-from edgora.client.account.session import Session
+from edgora.client.account.session import Session, leave_if_cut_off
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, decode_reply, get, weak_quorum_size
 from edgora.client.network.steps import Flow, Http, NextEvent, Now, Pause, Reply, Tell, Unreachable, WriteJournal
@@ -49,7 +49,7 @@ class EndReports:
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._reporters: set[int] = set()
+        self._reporters: set[str] = set()
         self._uncontested = False
         """Whether the latest answer was such a report, and not a denial."""
 
@@ -59,7 +59,7 @@ class EndReports:
 
     def record_report(self) -> bool:
         """Record the report of the node that answered last, and return whether the reports now suffice."""
-        node = self._session.preferred
+        node = self._session.nodes[self._session.preferred]
         unanimous = self._uncontested and node in self._reporters  # nodes are asked in turn, so all have been asked
         self._reporters.add(node)
         self._uncontested = True
@@ -67,7 +67,7 @@ class EndReports:
 
     @property
     def is_certain(self) -> bool:
-        return len(self._reporters) >= weak_quorum_size(self._session)
+        return self._session.count_distinct(self._reporters) >= weak_quorum_size(self._session)
 
 
 def retry_not_found(make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
@@ -144,6 +144,7 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         end_reports.record_denial()
         if (yield Now()) - start_ms > patience_ms:
             raise timeout_error(state, patience_ms)
+        yield from leave_if_cut_off(session, start_ms)
         yield from upload_to_executor(session, state)  # acts only if an earlier executor could not get the input
         event = yield NextEvent(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
         if event is None or isinstance(event, Unreachable):

@@ -325,9 +325,15 @@ function checkAuditable(order, listed, info) {
  * @param {number} [preferred]
  */
 async function chooseSource(session, live, preferred) {
-  const reachable = live.filter(({ server }) => session.serverUrl(server));
-  if (!reachable.length) throw unavailable("no live server has published its key document yet", { field: "source" });
+  const published = live.filter(({ server }) => session.serverUrl(server));
+  if (!published.length) throw unavailable("no live server has published its key document yet", { field: "source" });
   const url = (/** @type {Seller} */ { server }) => /** @type {string} */ (session.serverUrl(server));
+  const reachable = published.filter((seller) => !session.onlyGivenNodes || session.nodes.includes(url(seller)));
+  if (!reachable.length) {
+    throw refused(`onlyGivenNodes is set, and the input could only go to ${published.map(url).join(", ")}`, {
+      field: "onlyGivenNodes", fix: "give a live node that you trust by the URL that it publishes, or switch that off",
+    });
+  }
   const sortKey = (/** @type {Seller} */ seller) =>
     [session.isDemoted(url(seller)), seller.id !== preferred, url(seller) !== session.nodes[0], seller.server.tasks, seller.id].map(Number);
   const ranked = [...reachable].sort((a, b) => {

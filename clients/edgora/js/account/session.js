@@ -27,6 +27,7 @@ import { Upload } from "../wire/structures.js";
 /** @typedef {{offer: OfferFields, envelope: Jwe, contentKey: Octets, bringFiles?: import("./orders.js").BringFiles}} SealedInput */
 
 const RETRY_MS = 300;
+const CONTACT_CHECK_MS = 3_000;
 export const CACHE_TTL_MS = 60_000; // how long cached data counts as fresh
 
 /**
@@ -43,6 +44,7 @@ const newer = (a, b) => (a.height >= b.height ? a : b);
 export class Session extends Nodes {
   /** @type {Listing | null} */
   #listing = null;
+  #nextContactCheckMs = 0; // when `leaveIfCutOff` may ask again
   #lastAcceptedMs = 0; // when the ledger last accepted one of our tasks, which showed a quorum and enough funds
   /** Upper bound on what our account has spent and reserved, in wei: the last proven total plus our tasks since. */
   maxOwedWei = 0n;
@@ -101,6 +103,8 @@ export class Session extends Nodes {
     // A node may lie about the time, so take the answer closest to our own clock.
     const info = answers.map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
     this.#listing = { fetchedMs, info, servers: await this.#certifiedServers(info.time_ms) };
+    const urls = new Map(this.#listing.servers.map((server) => [server.signer, this.serverUrl(server)]));
+    this.learnMembers(this.trust.validators.flatMap((address) => urls.get(hex0x(address)) ?? []));
     return this.#listing;
   }
 
@@ -148,7 +152,19 @@ export class Session extends Nodes {
       if (status.waiting !== "NO_QUORUM") return;
       this.preferNext(); // perhaps only this node is cut off
     }
-    throw new NoQuorum(status.sentence);
+    if (!this.standby.length) throw new NoQuorum(status.sentence);
+    this.enlistStandby();
+    await this.requireQuorum();
+  }
+
+  /**
+   * Enlist the validators that stand by if the nodes have no quorum. Such a node answers, but never has news.
+   * @param {number} waitingSinceMs
+   */
+  async leaveIfCutOff(waitingSinceMs) {
+    if (!this.standby.length || monotonicMs() < Math.max(this.#nextContactCheckMs, waitingSinceMs + CONTACT_CHECK_MS)) return;
+    this.#nextContactCheckMs = monotonicMs() + CONTACT_CHECK_MS;
+    await this.requireQuorum().catch(() => {}); // the caller's next request meets the same trouble
   }
 
   /**

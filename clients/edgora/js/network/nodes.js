@@ -1,7 +1,8 @@
 // The nodes that a client knows, and requests with failover: one node after another, until one answers.
 //
 // If a node is slow, or gives an answer that it cannot prove, the client asks the next node, usually within a second. A
-// node that failed is asked last for a while. A node is identified by its base URL (`base`).
+// node that failed is asked last for a while. A node is identified by its base URL (`base`). The validators that
+// the user did not list stand by, and are enlisted only once all listed nodes have failed.
 
 import { maxFaulty } from "../keys/certificates.js";
 import { EdgoraError, isRefusal, NoAnswer, NoRoute, refused, unavailable } from "../wire/errors.js";
@@ -43,6 +44,8 @@ const DEMOTION_MS = 30_000; // how long a node that did not answer is asked last
 const SILENCE_MS = 4_000;
 const MAX_BUSY_MS = 60_000; // how long to keep retrying a request that nodes refuse because they are busy
 const BUSY_RETRY_MS = 5_000; // the longest wait for a busy node if other nodes refused for another reason
+const PLAIN_URL = /^https?:\/\/[\w.:[\]-]+(\/[\w.~%/-]*)?$/; // a server chooses its own URL; a query would cut our paths off
+const LOGIN_STATUSES = [401, 403, 407];
 
 /** The message for the user when no node answers. */
 export const SILENCE_MESSAGE = "no node answers; it goes on by itself once one does";
@@ -89,6 +92,13 @@ export class Nodes {
   silenceReported = false; // whether the user was told that no node answers
   /** @type {Report} called to report that no node answers */
   report = () => {};
+  onlyGivenNodes = false; // whether the user forbids that other servers take the place of the given nodes
+  /** @type {string[]} the validators' certified URLs */
+  #members = [];
+  /** @type {string[]} the members that are not in `nodes` yet */
+  standby = [];
+  /** @type {string[]} those of `nodes` that the user did not give */
+  #enlisted = [];
 
   /**
    * @param {string[]} nodes base URLs, asked in turn
@@ -118,6 +128,31 @@ export class Nodes {
   /** Make the next node the one that is asked first. */
   preferNext() {
     this.#preferred = [...this.#askOrder(), this.#preferred][1]; // a single node stays the preferred one
+  }
+
+  /** Remember the validators' certified URLs, for the case that all nodes fail. @param {string[]} urls */
+  learnMembers(urls) {
+    if (this.onlyGivenNodes) return;
+    this.#members = [...new Set(urls.filter((url) => PLAIN_URL.test(url)))];
+    this.standby = this.#members.filter((url) => !this.nodes.includes(url));
+  }
+
+  /** From now on, ask the validators that stood by as well. Those that have left or moved since are dropped. */
+  enlistStandby() {
+    if (!this.standby.length) return;
+    const kept = this.nodes.filter((url) => this.#members.includes(url) || !this.#enlisted.includes(url));
+    this.#enlisted = [...this.#enlisted.filter((url) => kept.includes(url)), ...this.standby];
+    [this.nodes, this.#preferred, this.standby] = [[...kept, ...this.standby], kept.length, []];
+    this.report("waiting", `${this.nodes[0]} is in trouble; asking the other validators too`);
+  }
+
+  /**
+   * Return how many servers these nodes are at least. A given URL may be another name of an enlisted node.
+   * @param {Set<string>} urls
+   */
+  countDistinct(urls) {
+    const given = [...urls].filter((url) => this.nodes.includes(url) && !this.#enlisted.includes(url));
+    return Math.max(given.length, this.#members.filter((url) => urls.has(url)).length);
   }
 
   /** Ask a node last for a while. @param {string} base */
@@ -160,12 +195,14 @@ export class Nodes {
   async askSeveral(method, path, accept, { node, among = node ? [node] : undefined, firstNode, singlePass = false, ...options } = {}) {
     for (let attempt = 0, busyMs = 0; ; ) {
       for (const [base, until] of this.#demoted) if (until <= monotonicMs()) this.#demoted.delete(base);
+      if (this.nodes.every((base) => this.#demoted.has(base))) this.enlistStandby();
+      const hasStandby = !among && this.standby.length > 0;
       const candidates = among ?? this.#askOrder().map((index) => this.nodes[index]);
       const order = [...new Set(firstNode ? [firstNode, ...candidates] : candidates)];
       const beganMs = monotonicMs();
-      const shortTimeoutMs = Math.max(SILENCE_MS, 8 * this.latencyMs);
+      const shortTimeoutMs = (options.longPollMs ?? 0) + Math.max(SILENCE_MS, 8 * this.latencyMs);
       const isFirstPlainGet = method === "GET" && !attempt && !options.longPollMs && !singlePass;
-      const useShortTimeout = isFirstPlainGet && shortTimeoutMs < (options.timeoutMs ?? TIMEOUT_MS);
+      const useShortTimeout = (isFirstPlainGet || hasStandby) && shortTimeoutMs < (options.timeoutMs ?? TIMEOUT_MS);
       const attemptOptions = useShortTimeout ? { ...options, timeoutMs: shortTimeoutMs } : options;
       const { accepted, problems } = await this.#runPass(method, path, accept, order, attemptOptions);
       if (accepted.length) {
@@ -177,6 +214,10 @@ export class Nodes {
       const refusals = problems.filter(isRefusal);
       // Throw the most telling error: a refusal before an outage, and not_found last among the refusals.
       const bestError = refusals.find(({ code }) => code !== "not_found") ?? refusals[0] ?? problems[0];
+      if (hasStandby && bestError.code !== "too_many" && !refusals.length) {
+        this.enlistStandby();
+        continue;
+      }
       const noAnswer = bestError instanceof NoAnswer;
       const busy = problems.find(({ code }) => code === "too_many");
       // A busy node may accept what the others refused, so after a refusal it gets one wait (while busyMs is 0).
@@ -226,6 +267,9 @@ export class Nodes {
         if (!reply) continue; // slow but perhaps healthy, so it keeps its place in the order
         if ("reason" in reply) {
           problems.push(new NoAnswer(`${method} ${base}${path}: ${reply.reason}`, UNREACHABLE_FIX));
+          this.demoteNode(base);
+        } else if (LOGIN_STATUSES.includes(reply.status) && this.#enlisted.includes(base)) { // the user has no login there
+          problems.push(new NoAnswer(`${method} ${base}${path}: HTTP ${reply.status}`, UNREACHABLE_FIX));
           this.demoteNode(base);
         } else if (reply.status >= 300) {
           this.#demoted.delete(base);

@@ -24,6 +24,7 @@ import { isSlow } from "../wire/times.js";
 
 const FIRST_POLL_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
 const MAX_POLL_MS = 10_000;
+const STANDBY_POLL_MS = 3_000; // a node that hangs is noticed only after its poll is due
 const QUIET_MS = 1_000; // how long `watch` waits for an event before it asks another node
 const PROGRAM_LOG_MS = 10_000; // a program's log has its stderr and says which limit to raise, so it is worth waiting for
 const STOPPED_CODES = ["SLOW", "CANCELLED"]; // of runs that have no output, and so none to verify
@@ -111,6 +112,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
       endReports.recordDenial();
       failures = 0; // only all nodes in a row end the wait: one liar is asked many times during a long one
       if (monotonicMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
+      await session.leaveIfCutOff(start);
       await uploadToExecutor(session, state, report);
       if (PAST_ASSIGNED.includes(state.state)) await pause(100); // this node cannot reach the servers that hold the result
     }
@@ -136,7 +138,8 @@ async function resubmit(session, body) {
  */
 async function pollDelivery(session, task, polls) {
   const firstMs = session.responsive.has(session.firstNode) ? FIRST_POLL_MS : FIRST_POLL_MS / 2;
-  const longPollMs = session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : MAX_POLL_MS;
+  const aloneMs = session.standby.length ? STANDBY_POLL_MS : MAX_POLL_MS;
+  const longPollMs = session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : aloneMs;
   try {
     const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
     return answer;

@@ -36,7 +36,7 @@ export class EndReports {
   }
 
   get isCertain() {
-    return this.#reporters.size > maxFaulty(this.session.trust.validators.length);
+    return this.session.countDistinct(this.#reporters) > maxFaulty(this.session.trust.validators.length);
   }
 
   /** Note that the node that was just asked says that the task goes on. */
@@ -137,6 +137,7 @@ export async function watch(session, task, untilStates, quietMs, maxWaitMs, repo
       }
       endReports.recordDenial();
       if (monotonicMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
+      await session.leaveIfCutOff(start);
       await uploadToExecutor(session, state, report); // only if a server failed to forward the input
       const nextEvent = new Promise((resolve) => {
         if (gotEvent) resolve(null);

@@ -110,6 +110,11 @@ export interface Settings {
   onEvent?: (progress: Progress) => void;
   /** URLs by server id, to use instead of the servers' public URLs. */
   urls?: Record<number, string>;
+  /**
+   * Whether to wait for the given nodes when they all fail, and to choose no other source, which can read the input.
+   * By default the client goes on with the other validators.
+   */
+  onlyGivenNodes?: boolean;
   /** Decodes an image file into pixels. */
   readPicture?: (file: Blob) => Promise<Pixels>;
 }

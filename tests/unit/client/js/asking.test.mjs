@@ -126,3 +126,14 @@ test("of an offer and the one that replaces it, one is executed", async () => {
   const refused = await postReplacement(false);
   assert.deepEqual([refused.executed, refused.sent.stage, refused.last.stage], [["second"], "accepted", "accepted"]);
 });
+
+for (const onlyGivenNodes of [false, true]) {
+  test(`the other validators are asked once the only node hangs, unless forbidden: ${onlyGivenNodes}`, async () => {
+    const session = Object.assign(sessionOf(["http://a"]), { onlyGivenNodes });
+    session.learnMembers(["http://x/?", ...NODES]);
+    assert.deepEqual((await timedRequest(session, () => [200, {}, 900])).urls, ["http://a"]);
+    const { urls, ms } = await timedRequest(session, (node) => [node === "http://b" ? 401 : 200, {}, node === "http://a" ? 9_000 : 20]);
+    assert.deepEqual(urls, onlyGivenNodes ? ["http://a", "http://a"] : NODES);
+    assert.equal(ms < 5_000, !onlyGivenNodes);
+  });
+}
