@@ -201,7 +201,7 @@ async def test_a_lock_is_refunded_even_if_the_first_validator_is_gone() -> None:
 
 
 async def doctor_on_the_chain(platform: Platform) -> doctor.Finding:
-    findings = await doctor._check_node(platform.clients[0], platform.urls[0])
+    findings = await doctor._check_node(platform.clients[0], platform.urls[0], {})
     return next(finding for finding in findings if finding.name.startswith("chain of"))
 
 
