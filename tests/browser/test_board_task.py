@@ -22,7 +22,7 @@ pytestmark = pytest.mark.browser
 
 @pytest.fixture
 def paid(platform: BoardPlatform) -> Any:
-    """A task that was forwarded, audited if one was, and paid."""
+    """A task that was forwarded and paid. By chance, it may have been audited."""
     tasks = [task for task in platform.json("/v1/tasks?limit=200")["items"] if task["state"] == "SETTLED"]
     return max(tasks, key=lambda task: task["executor"] != task["offer"]["source"])
 
@@ -82,10 +82,13 @@ def test_the_page_of_a_paid_task_stands_still(platform: BoardPlatform, page: Pag
 def test_money_is_exact(platform: BoardPlatform, page: Page, paid: Any) -> None:
     _open(platform, page, paid["id"])
     data = {event["type"]: event["data"] for event in platform.events(paid["id"])}
+    # Only a task whose executor owes a sampled audit has this row.
+    repaid = [int(pay["wei"]) for pay in data.get("AuditsRepaid", {}).get("auditors", [])]
     wanted = [
         paid["maximum"],
         data["TaskFinal"]["amount"],
         data["TaskFinal"]["executor_share"],
+        *([sum(repaid)] if repaid else []),
         data["TaskFinal"]["source_share"],
         data["TaskSettled"]["paid"],
         data["TaskSettled"]["free"],

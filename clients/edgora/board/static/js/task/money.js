@@ -38,7 +38,8 @@ export function drawMoney({ task, events, round, info }) {
     ["To the executor", final ? amount(final.executor_share) : null],
     ["To the executor's auditors", repaid.length ? amount(sumOf(repaid)) : null],
     ["To the source", final ? [amount(final.source_share),
-      info ? formulaLine(`floor(cost x ${info.params.lambda_bps} / 10,000)`, (BigInt(final.amount) * BigInt(info.params.lambda_bps)) / 10_000n, final.source_share) : null] : null],
+      // The source's share of each auditor's line is rounded by itself, so the formula can be a few wei off then.
+      info && !repaid.length ? formulaLine(`floor(cost x ${info.params.lambda_bps} / 10,000)`, (BigInt(final.amount) * BigInt(info.params.lambda_bps)) / 10_000n, final.source_share) : null] : null],
     ["For auditors", auditors.length ? amount(sumOf(auditors)) : null],
     ["For settling", BigInt(task.settling ?? 0) ? amount(task.settling) : null],
     ["Paid on the chain", settled ? amount(settled.paid) : null],
