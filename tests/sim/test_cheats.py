@@ -16,7 +16,7 @@ from edgora.deploy.cheats.outcomes import Outcome
 from edgora.deploy.cheats.properties import violations
 from edgora.deploy.cheats.scenes import FAULTY, SCENES
 from edgora.deploy.cheats.script import ServedPack
-from edgora.deploy.cheats.search import Plan, parse_case, search
+from edgora.deploy.cheats.search import Plan, parse_case, replay, search
 from edgora.deploy.cheats.trial import trials_of
 from edgora.wire.versions import NEWEST_VERSION
 from planted import hunt_all
@@ -48,6 +48,14 @@ def test_to_skip_a_sampled_audit_gains_nothing_even_on_a_dear_processor() -> Non
         search([Plan("honest", [case_of("audit:never")], version=version)]).margins[UNPAID_WORK] for version in (4, 5)
     ]
     assert gains[0] > gains[1] == 0
+
+
+@pytest.mark.timeout(300)
+def test_each_of_two_tasks_is_audited_by_a_draw_of_its_own() -> None:
+    """If both were audited or neither, an audited server would gain by giving up the second."""
+    report, outcomes = replay(*parse_case("stranger-shared/audit-advert:other-engine"), 0, NEWEST_VERSION)
+    both = sum(weight for weight, outcome in outcomes if outcome.by_witness == {0: {True}, 1: {True}})
+    assert (report.findings, both) == ([], Fraction(5, 100) ** 2)
 
 
 def test_auditors_that_take_any_result_key_let_a_liar_escape(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -93,7 +101,7 @@ def test_pauses_and_implied_outcomes_change_nobodys_money() -> None:
 
     with trials_of(SCENES["validator-forwards"], 0, NEWEST_VERSION) as trials:
         cases = Cases(trials)
-        branches = [Branch(audited, rotation) for audited in (False, True) for rotation in range(4)]
+        branches = [Branch((audited,), rotation) for audited in (False, True) for rotation in range(4)]
         for case in map(case_of, ("input:never", "audited-executor:rebooted,audit-input:slow")):
             told = [cases.outcome(case, branch) for branch in branches]
             assert len(set(map(id, told))) < len(branches)  # some are implied

@@ -1,6 +1,8 @@
 """The outcomes of a scene's cases in every branch of the draws. A trial is run only if no earlier one tells its outcome."""
 
 from fractions import Fraction
+from itertools import product
+from math import prod
 
 from edgora.deploy.cheats.draws import ROTATIONS, Branch
 from edgora.deploy.cheats.neighbours import NEIGHBOUR
@@ -23,8 +25,8 @@ class Cases:
         rate = Fraction(trials.platform.genesis.market.audit_bps, BASIS_POINTS)
         self._choose_task()
         self.branches = {
-            Branch(audited, rotation): (rate if audited else 1 - rate) / ROTATIONS
-            for audited in (False, True)
+            Branch(audited, rotation): prod(rate if each else 1 - rate for each in audited) * Fraction(1, ROTATIONS)
+            for audited in product((False, True), repeat=trials.scene.tasks)
             for rotation in range(ROTATIONS)
         }
         """With their probabilities."""
@@ -38,7 +40,7 @@ class Cases:
         trials, reach = self._trials, list[tuple[bool, bool]]()
         while not trials.scene.is_native and len(reach) < _MOST_SALTS and (True, True) not in reach:
             trials.salt = len(reach)
-            reached = trials.run((), Branch(audited=True, rotation=0), until_drawn=True).reached
+            reached = trials.run((), Branch((True,) * trials.scene.tasks, rotation=0), until_drawn=True).reached
             reach.append((DRAW.name in reached, HOLD.name in reached))
         trials.salt = reach.index(max(reach)) if reach else 0
         self.trial_count += len(reach)
@@ -65,7 +67,7 @@ class Cases:
         for other in self.branches:  # nor does a draw that never comes, or is of the same kind
             known = self._known.get((case, other))
             if known is not None:
-                is_drawn_alike = other.audited == branch.audited or not known.by_witness
+                is_drawn_alike = all(other.audited[task] == branch.audited[task] for task in known.by_witness)
                 if is_drawn_alike and all(kinds[other.rotation] == kinds[branch.rotation] for kinds in known.draws):
                     return known
         return None
@@ -74,9 +76,8 @@ class Cases:
         self.trial_count += 1
         try:
             outcome = self._trials.run(case, branch)
-            # Other results use up the witness's numbers: those of neighbours, or the user's next while a draw is late.
-            is_alone = NEIGHBOUR.name not in dict(case) and self._trials.scene.tasks == 1
-            if outcome.by_witness == {not branch.audited} and is_alone:
+            is_arranged = all(branch.audited[task] in drawn for task, drawn in outcome.by_witness.items())
+            if not is_arranged and NEIGHBOUR.name not in dict(case):  # their results use up the witness's numbers
                 raise Broken("the witness's draw was not the one that `draws` arranged")
         except Broken as error:
             raise Broken(f"{','.join(map(str, case))} in {branch}: {error.detail}") from None

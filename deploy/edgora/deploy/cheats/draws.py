@@ -9,10 +9,12 @@ from itertools import count
 from typing import NamedTuple
 
 from edgora.deploy.cheats.scenes import FAULTY
+from edgora.deploy.cheats.script import Script
 from edgora.deploy.simulated.platform import SimulatedPlatform
 from edgora.market.audits.auditors import eligible_auditors, hash_to_int, witness_of
 from edgora.market.model.records import Task
 from edgora.market.model.rules import BASIS_POINTS
+from edgora.market.tasks.checks import tasks_awaiting_draw
 from edgora.wire.encoding.codec import decode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
@@ -27,8 +29,10 @@ _NOOP_LANE = 200
 
 
 class Branch(NamedTuple):
-    audited: bool
-    """What the witness's number says. A result may be audited for other reasons."""
+    """One way in which the draws of a trial fall."""
+
+    audited: tuple[bool, ...]
+    """What the witness's number says for each of the user's tasks. A result may be audited for other reasons."""
     rotation: int
 
 
@@ -50,28 +54,28 @@ def kinds_of_draws(platform: SimulatedPlatform, offer_id: bytes, count: int) -> 
 
 
 def compose_block(
-    platform: SimulatedPlatform, user: bytes, branch: Branch, txs: list[SignedTx], hashes: list[bytes]
+    script: Script, branch: Branch, txs: list[SignedTx], hashes: list[bytes]
 ) -> tuple[list[SignedTx], list[bytes]]:
-    """Return the transactions of the next block and their hashes, such that the draws of `user` follow `branch`."""
-    ledger, key = platform.ledger, platform.signing[0]
-    tasks = (task for task in ledger.market.tasks(TaskState.ASSIGNED, TaskState.DONE) if task.offer.ue == user)
-    suits = next(filter(None, (_condition(platform, branch, task, txs) for task in tasks)), None)
-    if suits is None:
+    """Return the transactions of the next block and their hashes, such that the user's draws follow `branch`."""
+    ledger, key = script.platform.ledger, script.platform.signing[0]
+    tasks = (task for task in ledger.market.tasks(TaskState.ASSIGNED, TaskState.DONE) if task.offer.ue == script.user)
+    conditions = list(filter(None, (_condition(script, branch, task, txs) for task in tasks)))
+    if not conditions:
         return txs, hashes
     seq = ledger.executor.next_seq((key.address, _NOOP_LANE))
     for salt in count(1):
         noop = Tx(Kind.NOOP, key.address, _NOOP_LANE, seq, ledger.head.height + salt, b"")
         digest = noop.digest(ledger.domain)
         block = [*txs, SignedTx(noop, key.sign(digest))], [*hashes, digest]
-        if suits(ledger.next_header(*block).hash):
+        block_hash = ledger.next_header(*block).hash
+        if all(suits(block_hash) for suits in conditions):
             return block
     raise AssertionError
 
 
-def _condition(
-    platform: SimulatedPlatform, branch: Branch, task: Task, txs: Sequence[SignedTx]
-) -> Callable[[bytes], bool] | None:
+def _condition(script: Script, branch: Branch, task: Task, txs: Sequence[SignedTx]) -> Callable[[bytes], bool] | None:
     """Return the test for the hash of a block with these transactions, if that decides the task's first draw."""
+    platform = script.platform
 
     def draws_at_once(block_hash: bytes) -> bool:
         return hash_to_int(keccak(block_hash + task.offer_id)) % ROTATIONS == branch.rotation
@@ -90,14 +94,20 @@ def _condition(
     server = platform.ledger.market.server(witness)
     assert server is not None
     assert server.tip is not None
-    number = platform.audit_chains[witness].preimage(server.tip)
-    assert number is not None
+    position, chain = script.positions[task.offer_id], platform.audit_chains[witness]
+    numbers = [chain.preimage(server.tip) or b""]
+    # A number that is still on its way for the user's earlier task may leave this one to the next number.
+    waiting = tasks_awaiting_draw(platform.ledger.market.execution, witness)
+    if any(script.positions.get(other.offer_id, position) < position for other in waiting):
+        numbers.append(chain.preimage(numbers[0]) or b"")
 
     def is_drawn(block_hash: bytes) -> bool:
-        seed = hash_to_int(keccak(number + block_hash + task.offer_id))
-        if branch.audited:
-            return seed % BASIS_POINTS < platform.genesis.market.audit_bps and seed % ROTATIONS == branch.rotation
-        return seed % BASIS_POINTS >= BASIS_POINTS * 9 // 10  # also where a small stake has raised the rate
+        seeds = (hash_to_int(keccak(number + block_hash + task.offer_id)) for number in numbers)
+        if branch.audited[position]:
+            rate_bps = platform.genesis.market.audit_bps
+            return all(seed % BASIS_POINTS < rate_bps and seed % ROTATIONS == branch.rotation for seed in seeds)
+        # Far above the rate, which a small stake raises.
+        return all(seed % BASIS_POINTS >= BASIS_POINTS * 9 // 10 for seed in seeds)
 
     return is_drawn
 

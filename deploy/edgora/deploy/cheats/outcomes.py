@@ -30,8 +30,8 @@ class Outcome:
     """One for each assignment of the user's tasks."""
     draws: list[list[DrawKind]] = field(default_factory=list)
     """For each audit, the kind of its first draw under each rotation."""
-    by_witness: set[bool] = field(default_factory=set)
-    """What witnesses have drawn: whether a result is audited."""
+    by_witness: dict[int, set[bool]] = field(default_factory=dict)
+    """What witnesses have drawn for the user's task at each position: whether a result is audited."""
     was_audited: bool = False
     earned: Counter[int] = field(default_factory=Counter)
     fees: Counter[int] = field(default_factory=Counter)
@@ -92,7 +92,7 @@ class Observer:
         self._script, self._scene, self._platform = script, scene, script.platform
         self.outcome = Outcome()
         self._open_since: dict[bytes, int] = {}
-        self._users_tasks, self._sampled, self._paid = set[bytes](), set[bytes](), set[bytes]()
+        self._sampled, self._paid = set[bytes](), set[bytes]()
         self._owed = Counter[int]()
         """What each auditor was owed after the last block, with all that it has been repaid."""
         self._repaid = Counter[int]()
@@ -133,7 +133,7 @@ class Observer:
                 worth = offer.cost(FUEL_LIMIT if offer.is_channel else offer.fuel_limit)
                 outcome.signed_less |= worth < outcome.worth
                 outcome.worth = max(outcome.worth, worth)
-                self._users_tasks.add(event.offer_id)
+                self._script.positions[event.offer_id] = self._script.position
             case events.TaskAssigned(executor=executor):
                 outcome.executors.append(executor)
             case events.CancelAsked():
@@ -153,7 +153,7 @@ class Observer:
         match event:
             case events.AuditDrawn(witness=witness, audited=audited, auditors=auditors):
                 if witness is not None:
-                    outcome.by_witness.add(audited)
+                    outcome.by_witness.setdefault(self._script.positions[event.offer_id], set()).add(audited)
                 outcome.was_audited |= audited
                 outcome.was_drawn_again |= event.number > 1
                 if audited and event.number == 1:
@@ -199,7 +199,7 @@ class Observer:
         accounts = platform.chain.dev.accounts
         outcome.bill = accounts[self._script.user].spent
         outcome.neighbours_bill = sum(account.spent for account in accounts.values()) - outcome.bill
-        outcome.paid_tasks = len(self._paid & self._users_tasks)
+        outcome.paid_tasks = len(self._paid & self._script.positions.keys())
         outcome.unpaid_packs = [pack for offer_id, pack in self._script.served.items() if offer_id not in self._paid]
         outcome.late_servers = frozenset(server.id for server in platform.ledger.market.servers() if server.late)
 

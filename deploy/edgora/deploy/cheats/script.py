@@ -76,6 +76,10 @@ class Script:
     crashed: set[int] = field(default_factory=set)
     user: bytes = b""
     """The address of the scene's user. Other users' tasks are not steered, and lead to no steps."""
+    position: int = 0
+    """Which of the scene's tasks the user is at, from 0."""
+    positions: dict[bytes, int] = field(default_factory=dict)
+    """The same for each of the user's offers. One that repeats a lost task has that task's position."""
     served: dict[bytes, ServedPack] = field(default_factory=dict)
     shared_result: RunResult | None = None
     """What a faulty executor has filed. Its accomplices know it."""

@@ -109,13 +109,13 @@ class Trials:
 
     def rehearse(self) -> None:
         """Use up this platform for a trial, so that no later copy of the process must fill Python's and FastAPI's caches."""
-        self._loop.run_until_complete(self._run((), Branch(audited=True, rotation=0), until_drawn=False))
+        self._loop.run_until_complete(self._run((), Branch((True,) * self.scene.tasks, rotation=0), until_drawn=False))
 
     async def _run(self, deviations: Sequence[Deviation], branch: Branch, *, until_drawn: bool) -> Outcome:
         platform, script, observer = self.platform, self._script, Observer(self._script, self.scene)
         outcome = observer.outcome
         script.begin(deviations)
-        platform.ledger.compose = partial(compose_block, platform, script.user, branch)
+        platform.ledger.compose = partial(compose_block, script, branch)
         platform.ledger.listeners += [observer.see_block, partial(offer_steps, script, self._user, self._faulty)]
         for server in self._faulty:
             server.advertise(steps.ADVERT)
@@ -141,7 +141,8 @@ class Trials:
     async def _use_beside_others(self, outcome: Outcome) -> None:
         async def use() -> None:
             await asyncio.sleep(HEAD_START_S)
-            for _ in range(self.scene.tasks):
+            for position in range(self.scene.tasks):
+                self._script.position = position
                 await self._use(outcome)
 
         await asyncio.gather(self._script.take(NEIGHBOUR, USER, Neighbours(self._neighbours), do_nothing), use())
