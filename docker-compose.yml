@@ -107,12 +107,26 @@ services:
       EDGORA_CHAIN_BLOCK_S: ${EDGORA_CHAIN_BLOCK_S:-}
       EDGORA_CHAIN_KEPT_BLOCKS: ${EDGORA_CHAIN_KEPT_BLOCKS:-}
     volumes: ["chain:/home/foundry", "./services/edgora/adapters/keep_anvil.sh:/keep_anvil.sh:ro"]
-    ports: ["127.0.0.1:${EDGORA_CHAIN_PORT:-8545}:8545"]
     restart: unless-stopped
     healthcheck:
       test: ["CMD", "cast", "block-number", "--rpc-url", "http://127.0.0.1:8545"]
       interval: 5s
       timeout: 5s
+      retries: 12
+
+  chain-door: # the chain's port on the host. It refuses web pages, which anvil would serve
+    <<: *hardened
+    image: edgora-node
+    entrypoint: [python, -m, edgora.adapters.chain.door, "8545", chain]
+    ports: ["127.0.0.1:${EDGORA_CHAIN_PORT:-8545}:8545"]
+    depends_on:
+      genesis: { condition: service_completed_successfully } # so that the image is there
+    restart: unless-stopped
+    mem_limit: 128m
+    healthcheck:
+      test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; s.create_connection(('127.0.0.1', 8545), 3)"]
+      interval: 10s
+      timeout: 10s
       retries: 12
 
   deployer: # one shot: the contract, and gas money for the validators; again: nothing
@@ -126,6 +140,7 @@ services:
     depends_on:
       genesis: { condition: service_completed_successfully }
       chain: { condition: service_healthy }
+      chain-door: { condition: service_started }
 
   redis: # the bus: what it forgets in a restart is proposed again
     <<: *hardened

@@ -110,11 +110,20 @@ def test_every_container_is_hardened(stack: Stack) -> None:
         assert all(mount["Type"] == "volume" or not mount["RW"] for mount in found["Mounts"]), service
     assert published == {
         **{(f"node{i}", "8000/tcp"): port for i, port in enumerate(stack.ports)},
-        ("chain", "8545/tcp"): stack.chain_port,
+        ("chain-door", "8545/tcp"): stack.chain_port,
         ("board", "8080/tcp"): stack.board_port,
         ("gateway", "8070/tcp"): stack.gateway_port,
         ("prometheus", "9090/tcp"): stack.prometheus_port,
     }
+
+
+def test_the_chains_port_refuses_web_pages(stack: Stack) -> None:
+    question = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
+    statuses = [
+        httpx2.post(f"http://127.0.0.1:{stack.chain_port}", json=question, headers=headers).status_code
+        for headers in ({}, {"Host": "other-site.invalid"}, {"Origin": "http://other-site.invalid"})
+    ]
+    assert statuses == [200, 403, 403]
 
 
 def test_the_kernel_agrees_that_nobody_is_root(stack: Stack) -> None:

@@ -3,9 +3,12 @@
 anvil looks at neither `Host` nor the `Origin` of a WebSocket, and lets every caller make money or reset the chain. So it
 listens where no page finds it, and the door passes on the connections of everybody else. A browser keeps a connection
 for one name and opens a new one for each WebSocket, so the first request tells enough.
+
+In containers the door is a service of its own: `python -m edgora.adapters.chain.door PORT CHAINS_HOST`.
 """
 
 import secrets
+import signal
 import socket
 import sys
 import threading
@@ -28,10 +31,10 @@ def hidden_address() -> str:
 
 
 class Door:
-    """Listens on a port of 127.0.0.1 until `close`, with a thread for each direction of a connection."""
+    """Listens on a port until `close`, with a thread for each direction of a connection."""
 
-    def __init__(self, port: int, target: tuple[str, int]) -> None:
-        self._listener, self._target = socket.create_server(("127.0.0.1", port)), target
+    def __init__(self, port: int, target: tuple[str, int], host: str = "127.0.0.1") -> None:
+        self._listener, self._target = socket.create_server((host, port)), target
         self._accepting = threading.Thread(target=self._accept, name="chain's door", daemon=True)
         self._is_closed = False
         self._accepting.start()
@@ -87,3 +90,14 @@ def _copy(source: socket.socket, target: socket.socket) -> None:
             target.sendall(data)
     with suppress(OSError):
         target.shutdown(socket.SHUT_WR)
+
+
+def _serve_in_container(port: int, chain: str) -> None:
+    stops = {signal.SIGINT, signal.SIGTERM}
+    signal.pthread_sigmask(signal.SIG_BLOCK, stops)  # before there are threads, which inherit it
+    Door(port, (chain, port), host="")
+    signal.sigwait(stops)
+
+
+if __name__ == "__main__":
+    _serve_in_container(int(sys.argv[1]), sys.argv[2])
