@@ -109,7 +109,7 @@ def test_pauses_and_implied_outcomes_change_nobodys_money() -> None:
             assert list(map(money, told)) == list(map(money, tried))
 
 
-PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, got="right")
+PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, paid={0}, got="right")
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,8 @@ PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, got="right")
         ("honest", "program:slow,deadline:near", {"got": "stopped"}, []),
         ("validator", "program:slow,result:never", {"got": "stopped"}, ["user"]),
         ("validator", "run:made-up", {"got": "false"}, []),
-        ("validator", "run:made-up", {"got": "false", "was_audited": True}, ["user"]),
+        ("validator", "run:made-up", {"got": "false", "false": {0}, "audited": {0}}, ["user"]),
+        ("stranger-shared", "run:made-up", {"got": "false", "false": {0, 1}, "audited": {1}}, []),
         ("validator-verified", "run:made-up", {"got": "false", "bill": 0}, ["user"]),
         ("honest", "", {"is_resolved": False}, ["end"]),
         ("honest-shared", "", {"paid_tasks": 2}, []),

@@ -32,7 +32,12 @@ class Outcome:
     """For each audit, the kind of its first draw under each rotation."""
     by_witness: dict[int, set[bool]] = field(default_factory=dict)
     """What witnesses have drawn for the user's task at each position: whether a result is audited."""
-    was_audited: bool = False
+    audited: set[int] = field(default_factory=set)
+    """The positions of the user's tasks that were audited, for whatever reason."""
+    false: set[int] = field(default_factory=set)
+    """Those for which it got a false result."""
+    paid: set[int] = field(default_factory=set)
+    """Those for which it paid."""
     earned: Counter[int] = field(default_factory=Counter)
     fees: Counter[int] = field(default_factory=Counter)
     """The part of `earned` that needs no computing: that of a source."""
@@ -154,7 +159,8 @@ class Observer:
             case events.AuditDrawn(witness=witness, audited=audited, auditors=auditors):
                 if witness is not None:
                     outcome.by_witness.setdefault(self._script.positions[event.offer_id], set()).add(audited)
-                outcome.was_audited |= audited
+                if audited:
+                    outcome.audited.add(self._script.positions[event.offer_id])
                 outcome.was_drawn_again |= event.number > 1
                 if audited and event.number == 1:
                     outcome.draws.append(kinds_of_draws(self._platform, event.offer_id, len(auditors)))
@@ -199,7 +205,8 @@ class Observer:
         accounts = platform.chain.dev.accounts
         outcome.bill = accounts[self._script.user].spent
         outcome.neighbours_bill = sum(account.spent for account in accounts.values()) - outcome.bill
-        outcome.paid_tasks = len(self._paid & self._script.positions.keys())
+        paid = [position for offer_id, position in self._script.positions.items() if offer_id in self._paid]
+        outcome.paid_tasks, outcome.paid = len(paid), set(paid)
         outcome.unpaid_packs = [pack for offer_id, pack in self._script.served.items() if offer_id not in self._paid]
         outcome.late_servers = frozenset(server.id for server in platform.ledger.market.servers() if server.late)
 

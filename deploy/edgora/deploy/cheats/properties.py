@@ -111,7 +111,7 @@ def _wrong_to_user(scene: Scene, case: Case, outcome: Outcome) -> str | None:
         return _wrong_in_channel(case, outcome)
     if outcome.paid_tasks > scene.tasks:
         return f"the user pays {bill} for {outcome.paid_tasks} tasks, and has asked for {scene.tasks}"
-    if outcome.bill and outcome.got == "false" and outcome.was_audited:
+    if outcome.paid & outcome.false & outcome.audited:
         return f"the user pays {bill} for a false result that was audited"
     if rests_on_its_word(scene, outcome):
         return None

@@ -121,7 +121,7 @@ class Trials:
             server.advertise(steps.ADVERT)
         await asyncio.sleep(_ADVERT_S)
         using = asyncio.create_task(self._use_beside_others(outcome) if self.scene.is_shared else self._use(outcome))
-        while not (outcome.was_audited if until_drawn else using.done() and self._is_settled()):
+        while not (outcome.audited if until_drawn else using.done() and self._is_settled()):
             platform.check_nodes()
             script.check()
             if self._loop.time() - script.began_s > _LONGEST_S:
@@ -169,6 +169,8 @@ class Trials:
             script.tell(f"the user gets an error: {error.detail}")
         else:
             outcome.results.append(_judge(result))
+            if _judge(result) == "false":
+                outcome.false.add(script.position)
             script.tell(f"the user's result is {_judge(result)}, from the servers {list(result.servers)}")
 
     async def _use_channel(self, outcome: Outcome, kind: str) -> None:
