@@ -6,6 +6,8 @@ accepted, and knows nothing of the ledger, the market or the node. Import from t
 sandbox     the entry point: checks, compiles and runs a module
 runtimes/   each runtime, in a folder of its own
 generations what differs between the generations of engines, and their ids
+counted_stack makes a module overflow its stack alike on all processors
+rewriting   reads and writes a module's sections and instructions
 limits      the limits, the progress and the result of a run
 stop        ends a run from another thread
 priority    lets short runs go before long ones

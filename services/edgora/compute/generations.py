@@ -4,33 +4,37 @@
 2  a program that was refused memory ends as MEMORY even if it exits with 0, so that a quorum certifies the refusal.
    The id has a digest of wasmtime's library: two builds of one version may overflow the stack at different depths.
    A Python task that names its imports starts from a snapshot after them.
+3  as 2, but portable: all processors give the same, at some cost in speed. The id names no processor and no build.
 
-A later generation's id is the first one's with more words, so a consortium's genesis document says which it began with.
+A later generation's id has its number, so a consortium's genesis document says which it began with.
 """
 
 import hashlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from functools import cache
 from typing import Final
 
 from edgora.compute import native
 from edgora.compute.limits import RunResult
+from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import ONNX, kind_of
 
-__all__ = ["FIRST", "NEWEST", "EnginesOf", "as_ended_in", "generation_of", "id_in"]
+__all__ = ["FIRST", "NEWEST", "PORTABLE", "EnginesOf", "as_ended_in", "founding_engine", "generation_of", "id_in"]
 
 FIRST: Final = 1
 NEWEST: Final = 2
-_WORDS: Final = re.compile(r" generation ([0-9]{1,4}) build ")
+"""Of those for servers that are alike."""
+PORTABLE: Final = 3
+_WORDS: Final = re.compile(r" generation ([0-9]{1,4})\b")
 
 
 def generation_of(engine: str) -> int:
     """Return the generation that an id names, or the newest that this release has."""
     found = _WORDS.search(engine)
-    return min(int(found[1]), NEWEST) if found else FIRST
+    return min(int(found[1]), PORTABLE) if found else FIRST
 
 
 def id_in(generation: int, first_id: str) -> str:
@@ -38,7 +42,17 @@ def id_in(generation: int, first_id: str) -> str:
     if generation == FIRST:
         return first_id
     wasmtime, comma, installed = first_id.partition(", ")
+    if generation == PORTABLE:
+        from edgora.compute.runtimes.wasi.engine import portable_id  # a device that runs only kernels need not load it
+
+        return f"{portable_id()} generation {generation}{comma}{installed}"
     return f"{wasmtime} generation {generation} build {_library_digest()}{comma}{installed}"
+
+
+def founding_engine(members: Collection[str] = ()) -> str:
+    """Return the engine that a consortium begins with, given those of its members' machines; by default, of this one."""
+    engines = set(members) or {id_in(NEWEST, ENGINE)}
+    return engines.pop() if len(engines) == 1 else id_in(PORTABLE, ENGINE)
 
 
 @cache

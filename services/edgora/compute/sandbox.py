@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from edgora import kernels
-from edgora.compute.generations import FIRST, as_ended_in
+from edgora.compute.generations import FIRST, PORTABLE, as_ended_in
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.packs import run_pack
 from edgora.compute.resident import Resident
@@ -63,8 +63,12 @@ class Sandbox:
         self._bundled = frozenset(kernels.load(name).digest for name in kernels.names())
         self._trusts_all = compiler is compile_module
         self._folder, self._folder_bytes = cache_folder, folder_octets
-        cache = ArtifactCache(cache_octets, cache_folder, folder_octets)
-        self._runtimes: dict[str, Runtime] = {CLASSIC: ClassicRuntime(cache, compiler, self._bundled)}
+        portable = generation == PORTABLE
+        classic_folder = cache_folder / "portable" if cache_folder and portable else cache_folder
+        cache = ArtifactCache(cache_octets, classic_folder, folder_octets)
+        self._runtimes: dict[str, Runtime] = {
+            CLASSIC: ClassicRuntime(cache, compiler, self._bundled, portable=portable)
+        }
         self._lock = threading.Lock()
         self._clock, self._builds, self._classes = clock, builds, classes
         self._generation = generation

@@ -20,6 +20,7 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
 from edgora.adapters.system_clock import SystemClock
+from edgora.compute.generations import PORTABLE
 from edgora.compute.runtimes.installed.in_use import BuildsInUse
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.node import consensus_app as consensus_process
@@ -105,7 +106,8 @@ async def run_api(settings: NodeSettings) -> None:
         bus = _open_bus(settings)
         for port in (consensus, chain, bus):
             cleanup.push_async_callback(port.close)
-        builds, classes, generation = BuildsInUse(), ClassesInUse(), engine_generation(settings, genesis)
+        generation = engine_generation(settings, genesis)
+        builds, classes = BuildsInUse(portable=generation == PORTABLE), ClassesInUse()
         runner: Runner = create_runner(settings, builds, classes, generation)
         extra_duties: MoreDuties = no_extra_duties  # a duty is a background task of the node
         task_runner: TaskRunnerFactory = TaskRunner

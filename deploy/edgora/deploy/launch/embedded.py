@@ -34,6 +34,7 @@ from edgora.board.faults import fault_routes
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER, BoardSettings, Rival, board_origins, ready_models
 from edgora.client import Done
+from edgora.compute.generations import PORTABLE
 from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.compute.runtimes.installed.in_use import BuildsInUse
 from edgora.compute.runtimes.own_models.folder import AnyCard
@@ -272,7 +273,8 @@ class Cluster:
             compiled_dir=self.folder / "compiled",
             own_models_dir=scenario_folder(self.scenario, self.folder),
         )
-        builds, classes, generation = BuildsInUse(), ClassesInUse(), engine_generation(settings, setup.genesis)
+        generation = engine_generation(settings, setup.genesis)
+        builds, classes = BuildsInUse(portable=generation == PORTABLE), ClassesInUse()
         runner: Runner = create_runner(settings, builds, classes, generation)
         extra_duties: MoreDuties = no_extra_duties
         task_runner: TaskRunnerFactory = TaskRunner

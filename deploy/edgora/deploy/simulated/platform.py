@@ -17,7 +17,7 @@ from pydantic_settings import BaseSettings, PydanticBaseSettingsSource
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.net.peer_http import PeerHttp
 from edgora.client.keys.wallet import Wallet
-from edgora.compute.generations import NEWEST
+from edgora.compute.generations import NEWEST, PORTABLE
 from edgora.compute.runtimes.installed.in_use import BuildsInUse
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.compute.runtimes.registry import engine_ids
@@ -246,7 +246,8 @@ class SimulatedPlatform:
             **{"measured_speed": self._core_speed, "compiled_dir": self.folder / "compiled", **self.settings},
         )
         keys = NodeKeys(self.signing[index], self.sealing[index], _link_key(index), self.faucet, self.retired[index])
-        builds, classes = (BuildsInUse(), ClassesInUse()) if self._has_sandbox else (None, None)
+        portable = settings.engine_generation == PORTABLE
+        builds, classes = (BuildsInUse(portable=portable), ClassesInUse()) if self._has_sandbox else (None, None)
         runner = sandbox_runner(settings, builds, classes) if self._has_sandbox else self._make_runner(settings)
         self.on_runner(runner)
         consensus = FakeConsensus(self.ledger, index)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from edgora.compute.generations import FIRST
+from edgora.compute.generations import FIRST, PORTABLE
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.resident import Answerer, Resident
 from edgora.compute.runtimes.classic.engine import ENGINE
@@ -91,7 +91,12 @@ def open_runtime(
     generation: int = FIRST,
 ) -> Runtime:
     """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
-    kind = kind_of(name)
+    kind, portable = kind_of(name), generation == PORTABLE
+    if kind.is_installed:
+        from edgora.compute.runtimes.installed.in_use import BuildsInUse  # as below
+
+        builds = builds or BuildsInUse(portable=portable, follows_machine=True)
+        assert builds.is_portable == portable
     if name == ONNX:
         from edgora.compute.runtimes.onnx.runtime import OnnxRuntime  # as below
 
@@ -120,4 +125,4 @@ def open_runtime(
         raise Unavailable(f"this server has no runtime {name!r}")
     from edgora.compute.runtimes.wasi.runtime import WasiRuntime  # a device that runs only kernels need not load it
 
-    return WasiRuntime(folder, folder_bytes, is_trusted)
+    return WasiRuntime(folder, folder_bytes, is_trusted, portable=portable)

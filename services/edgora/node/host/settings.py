@@ -241,8 +241,8 @@ class NodeSettings(BaseSettings):
     """Folder for compiled modules. Nodes of one operator that share it compile a module once. If unset, `compiled` in
     `data_dir`.
     """
-    engine_generation: Annotated[int, Field(ge=1, le=2)] | None = None
-    """The generation of the node's engines (sandbox.md). If unset, the one that the consortium began with."""
+    engine_generation: Annotated[int, Field(ge=1, le=3)] | None = None
+    """The generation of the node's engines (engines.md); 3 is portable. If unset, the one that the consortium began with."""
     runtimes: str = ",".join(INSTALLED)
     """The installed runtimes that the node offers, with commas between them, or `none`. It takes them from
     `runtimes_dir`, or else from other members.

@@ -34,8 +34,8 @@ class Builds:
     def __init__(self, member: Member, settings: NodeSettings, bulk: Bulk, in_use: BuildsInUse) -> None:
         self._member, self._bulk, self._in_use = member, bulk, in_use
         self._names = settings.runtime_names
-        self._shared = RuntimeFolder(settings.runtimes_dir)
-        self._private = RuntimeFolder(settings.data_dir / "runtimes")
+        self._shared = RuntimeFolder(settings.runtimes_dir, portable=in_use.is_portable)
+        self._private = RuntimeFolder(settings.data_dir / "runtimes", portable=in_use.is_portable)
         """For fetched builds, if the shared folder is read-only, as in a container."""
         self.says = "not started"
         self._installs = settings.install_on_request

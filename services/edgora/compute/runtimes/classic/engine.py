@@ -15,6 +15,7 @@ from typing import Final
 
 import wasmtime
 
+from edgora.compute.counted_stack import HEADROOM
 from edgora.compute.limits import MAX_MODULE
 from edgora.compute.runtimes.classic.wasi import HOST_CALL, HOST_VECTOR
 from edgora.wire.encoding.hashing import keccak
@@ -23,7 +24,9 @@ from edgora.wire.tasks.module import BadModule
 
 __all__ = [
     "ENGINE",
+    "METERING",
     "SETTINGS",
+    "STACK_OCTETS",
     "TARGET",
     "TARGET_NAME",
     "assemble",
@@ -76,14 +79,15 @@ _TARGETS: Final[dict[tuple[str, str], tuple[str, tuple[str, ...]]]] = {
 """The target triple and the CPU features to compile for, by (system, machine). Other machines compile natively."""
 _METERING_VERSION: Final = 1
 """The version of the fuel accounting. Increase it whenever the same run is charged a different amount of fuel."""
+METERING: Final = (_METERING_VERSION, HOST_CALL, HOST_VECTOR)
+"""With the fuel charged for a host call and for each of its buffers."""
 
 TARGET: Final = _TARGETS.get((platform.system(), platform.machine()))
 TARGET_NAME: Final = f"{platform.system()}-{platform.machine()}-native" if TARGET is None else TARGET[0]
 
 
 def _engine_id() -> str:
-    # HOST_CALL and HOST_VECTOR are the fuel charged for a host call and for each of its buffers.
-    config_json = json.dumps([SETTINGS, TARGET, _METERING_VERSION, HOST_CALL, HOST_VECTOR], sort_keys=True)
+    config_json = json.dumps([SETTINGS, TARGET, *METERING], sort_keys=True)
     return f"wasmtime {version('wasmtime')} {TARGET_NAME} {keccak(config_json.encode()).hex()[:16]}"
 
 
@@ -91,9 +95,9 @@ ENGINE: Final = _engine_id()
 """The wasmtime version, the compilation target and a digest of the configuration."""
 
 
-def new_engine() -> wasmtime.Engine:
+def new_engine(*, portable: bool = False) -> wasmtime.Engine:
     """Create an engine. Machine code that one such engine compiled runs in any other."""
-    return wasmtime.Engine(configure(SETTINGS))
+    return wasmtime.Engine(configure(SETTINGS | {"max_wasm_stack": STACK_OCTETS * (HEADROOM if portable else 1)}))
 
 
 def configure(settings: Mapping[str, bool | int | str]) -> wasmtime.Config:

@@ -29,12 +29,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import cache, partial
 from hashlib import sha256
-from typing import Final
+from typing import Final, cast
 
 import wasmtime
 from wasmtime._exportable import AsExtern
 
 from edgora.compute import native
+from edgora.compute.counted_stack import OVERFLOWED, STACK_USED, uncounted_overflow
 from edgora.compute.limits import MAX_TABLE_ELEMENTS, MAX_TABLES, PAGE, Limits, Progress, RunResult
 from edgora.compute.runtimes.classic import wasi
 from edgora.compute.runtimes.classic.cache import Artifact
@@ -74,10 +75,11 @@ def execute(
     progress: Progress | None = None,
     *,
     in_slices: bool = False,
+    portable: bool = False,
 ) -> RunResult:
     """Run a module until it ends or its time is over. The caller fills in `wall_ms`. Raises only Stopped.
 
-    `in_slices` makes a bare module report its fuel to `progress` while it runs.
+    `in_slices` makes a bare module report its fuel to `progress` while it runs. A `portable` one counts its stack.
     """
     if artifact.memory_pages > limits.memory_pages:
         reason = f"it starts with {artifact.memory_pages} pages, the offer allows {limits.memory_pages}"
@@ -90,9 +92,11 @@ def execute(
     def report() -> None:
         progress.advance(run.fuel_used(), cpu_ms())
 
-    engine = new_engine()
+    engine = new_engine(portable=portable)
     try:
-        run = _ClassicRun(engine, artifact, limits, report if in_slices and limits.fuel > _SLICE_FUEL else None)
+        run = _ClassicRun(
+            engine, artifact, limits, report if in_slices and limits.fuel > _SLICE_FUEL else None, portable=portable
+        )
     except wasmtime.WasmtimeError as error:
         return RunResult(ResultCode.UNAVAILABLE, reason=f"the engine cannot load it: {type(error).__name__}")
     timeout = interrupt_after(engine, limits.wall_ms / 1000, None if limits.cpu_ms is None else limits.cpu_ms / 1000)
@@ -127,9 +131,16 @@ class _ClassicRun:
     """A wasmtime store with one module. It also serves as the Meter and the GuestMemory of the host functions."""
 
     def __init__(
-        self, engine: wasmtime.Engine, artifact: Artifact, limits: Limits, after_slice: Callable[[], None] | None
+        self,
+        engine: wasmtime.Engine,
+        artifact: Artifact,
+        limits: Limits,
+        after_slice: Callable[[], None] | None,
+        *,
+        portable: bool,
     ) -> None:
-        self._after_slice = after_slice
+        self._after_slice, self._is_portable = after_slice, portable
+        self._stack_used: wasmtime.Global | None = None
         self._engine = engine
         self._artifact = artifact
         self._limits = limits
@@ -244,11 +255,15 @@ class _ClassicRun:
         memory = exports["memory"]
         assert isinstance(memory, wasmtime.Memory)  # wire.module.inspect has checked this export
         self._memory = memory
+        if self._is_portable:
+            self._stack_used = cast(wasmtime.Global, exports[STACK_USED])
         return exports
 
     def _call(self, exports: _Exports, name: str, *arguments: int) -> int:
         function = exports[name]
         assert isinstance(function, wasmtime.Func)
+        if self._stack_used is not None:
+            self._stack_used.set_value(self._store, 0)
         try:
             if self._after_slice is not None:
                 return native.call_in_slices(
@@ -261,6 +276,10 @@ class _ClassicRun:
 
     def _trap_result(self, trap: wasmtime.Trap) -> RunResult:
         code = trap.trap_code
+        if self._is_portable and code is wasmtime.TrapCode.STACK_OVERFLOW:
+            return RunResult(ResultCode.UNAVAILABLE, reason=uncounted_overflow().detail)
+        if self._stack_used is not None and self._stack_used.value(self._store) == OVERFLOWED:
+            code = wasmtime.TrapCode.STACK_OVERFLOW
         if code is wasmtime.TrapCode.INTERRUPT:
             return RunResult(ResultCode.WALL, reason=f"not done after {self._limits.wall_ms} ms")
         if code is wasmtime.TrapCode.OUT_OF_FUEL:

@@ -5,11 +5,12 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final, NoReturn
 
+from edgora.compute.counted_stack import count_stack
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.priority import lower_thread_priority
 from edgora.compute.resident import not_resident
 from edgora.compute.runtimes.classic.cache import Artifact, ArtifactCache
-from edgora.compute.runtimes.classic.engine import compile_module, validate
+from edgora.compute.runtimes.classic.engine import STACK_OCTETS, compile_module, validate
 from edgora.compute.runtimes.classic.execution import execute
 from edgora.compute.stop import Stop
 from edgora.wire.errors import Unavailable, WireError
@@ -28,8 +29,15 @@ _LONG_FUEL: Final = 2 * 10**9
 class ClassicRuntime:
     """A `runtimes.Runtime`. `bundled` are the digests of the kernels that ship with Edgora."""
 
-    def __init__(self, cache: ArtifactCache, compiler: Callable[[bytes], bytes], bundled: Collection[bytes]) -> None:
-        self._cache, self._compiler, self._bundled = cache, compiler, bundled
+    def __init__(
+        self,
+        cache: ArtifactCache,
+        compiler: Callable[[bytes], bytes],
+        bundled: Collection[bytes],
+        *,
+        portable: bool = False,
+    ) -> None:
+        self._cache, self._compiler, self._bundled, self._is_portable = cache, compiler, bundled, portable
 
     def check(self, wasm: bytes) -> ModuleInfo:
         info = inspect(wasm)
@@ -48,8 +56,9 @@ class ClassicRuntime:
             if wasm is None:
                 raise Unavailable("the module is not on this server")
             info = self.check(wasm)
+            source = count_stack(wasm, STACK_OCTETS) if self._is_portable else wasm
             # Bundled modules are trusted, so they skip the limits of `_compiler` and the cost of its child process.
-            code = compile_module(wasm) if digest in self._bundled else self._compiler(wasm)
+            code = compile_module(source) if digest in self._bundled else self._compiler(source)
             return Artifact(info.form is Form.WASI, info.has_start, info.memory_pages, code)
 
         if wasm is not None and module_digest(wasm) != digest:
@@ -73,7 +82,17 @@ class ClassicRuntime:
         artifact = self.prepare(digest, wasm, stop)
         progress.stage = "running"
         # Slices show the fuel of a run, but move it to another stack. Only the bundled kernels surely never fill it.
-        run = partial(execute, artifact, digest, task, limits, stop, progress, in_slices=digest in self._bundled)
+        run = partial(
+            execute,
+            artifact,
+            digest,
+            task,
+            limits,
+            stop,
+            progress,
+            in_slices=digest in self._bundled,
+            portable=self._is_portable,
+        )
         if limits.fuel <= _LONG_FUEL:
             return run()
         with ThreadPoolExecutor(1, "edgora-long-run", initializer=lower_thread_priority) as thread:

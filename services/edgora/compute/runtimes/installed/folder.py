@@ -28,10 +28,10 @@ _CODE_BYTES: Final = 2**29
 class RuntimeFolder:
     """The builds on this machine. Any number of threads and processes may use one folder."""
 
-    def __init__(self, path: Path | None = None, *, compiles_here: bool = False) -> None:
+    def __init__(self, path: Path | None = None, *, compiles_here: bool = False, portable: bool = False) -> None:
         """Without a path it is $EDGORA_RUNTIMES_DIR, or else in the user's cache. A node compiles in a child process."""
         self.path = path or _default_path()
-        self.wasi = WasiRuntime(self.path / "code", _CODE_BYTES, is_trusted=lambda _: compiles_here)
+        self.wasi = WasiRuntime(self.path / "code", _CODE_BYTES, is_trusted=lambda _: compiles_here, portable=portable)
 
     def is_writable(self) -> bool:
         with suppress(OSError):

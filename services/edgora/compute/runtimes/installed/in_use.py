@@ -20,7 +20,9 @@ _NO_MODULE: Final = module_digest(b"")
 class BuildsInUse:
     """Says which build each runtime has at present. A sandbox reads it from its threads, and one thread changes it."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, portable: bool = False, follows_machine: bool = False) -> None:
+        """With `follows_machine`, a runtime without a build takes the one that is installed on this machine."""
+        self.is_portable, self.follows_machine = portable, follows_machine
         self._builds: dict[str, tuple[RuntimeFolder, Build]] = {}
         self.engines: dict[str, str] = {}
         """The id of each one's engine."""
@@ -40,8 +42,7 @@ class InstalledRuntime:
 
     def __init__(self, name: str, builds: BuildsInUse | None) -> None:
         """Without `builds`, it runs what is installed on this machine."""
-        self._name, self._builds = name, builds or BuildsInUse()
-        self._follows_machine = builds is None
+        self._name, self._builds = name, builds or BuildsInUse(follows_machine=True)
 
     def check(self, wasm: bytes) -> ModuleInfo:
         raise BadModule(f"the runtime {self._name} takes no module, and this one has {len(wasm):,} bytes")
@@ -52,8 +53,8 @@ class InstalledRuntime:
     def prepare(self, digest: ModuleDigest, wasm: bytes | None, stop: Stop) -> tuple[RuntimeFolder, Build]:  # noqa: ARG002 - the digest says all
         if digest != _NO_MODULE:
             raise BadModule(f"the runtime {self._name} takes no module, and the offer names one")
-        if self._follows_machine and self._builds.get(self._name) is None:
-            folder = RuntimeFolder()
+        if self._builds.follows_machine and self._builds.get(self._name) is None:
+            folder = RuntimeFolder(portable=self._builds.is_portable)
             if (installed := folder.installed(self._name)) is not None:
                 self._builds.use(self._name, folder, installed)
         if (in_use := self._builds.get(self._name)) is None:

@@ -21,7 +21,7 @@ from typing import Final
 import wasmtime
 
 from edgora.compute.runtimes.classic.cache import evict_files
-from edgora.compute.runtimes.wasi.compiler import OverLimits, is_intact
+from edgora.compute.runtimes.wasi.compiler import PORTABLE_MARK, OverLimits, is_intact
 from edgora.compute.runtimes.wasi.engine import engine_id, shared_engine
 from edgora.compute.runtimes.wasi.execution import Code
 from edgora.compute.stop import Stop, Stopped
@@ -37,8 +37,9 @@ _REFUSALS: Final = 1024
 
 def load(path: Path) -> Code:
     """Map a file of machine code. Raises Unavailable."""
+    engine = shared_engine(portable=path.stem.endswith(PORTABLE_MARK))
     try:
-        return Code(wasmtime.Module.deserialize_file(shared_engine(), str(path)))
+        return Code(wasmtime.Module.deserialize_file(engine, str(path)))
     except wasmtime.WasmtimeError:
         raise Unavailable("the module's machine code cannot be loaded") from None
 
@@ -46,7 +47,8 @@ def load(path: Path) -> Code:
 class CodeCache:
     """A thread-safe cache by module digest. Without a folder, it uses a temporary one."""
 
-    def __init__(self, folder: Path | None, folder_bytes: int) -> None:
+    def __init__(self, folder: Path | None, folder_bytes: int, *, portable: bool = False) -> None:
+        self._mark = PORTABLE_MARK if portable else ""
         self._parent, self._folder_bytes = folder, folder_bytes
         self._loaded: OrderedDict[bytes, Code] = OrderedDict()
         self._refusals: OrderedDict[bytes, tuple[type[EdgoraError], str, str | None]] = OrderedDict()
@@ -62,7 +64,7 @@ class CodeCache:
 
     def path(self, digest: bytes) -> Path:
         with self._lock:
-            return self._folder / digest.hex()
+            return self._folder / (digest.hex() + self._mark)
 
     def has(self, digest: bytes) -> bool:
         return self.path(digest).exists()
@@ -105,7 +107,7 @@ class CodeCache:
         part = path.with_suffix(".part")
         try:
             make(part)
-            evict_files(path.parent, self._folder_bytes - part.stat().st_size, spare=digest.hex())
+            evict_files(path.parent, self._folder_bytes - part.stat().st_size, spare=path.stem)
             part.replace(path)
         except (BadModule, OverLimits) as error:
             with self._lock:

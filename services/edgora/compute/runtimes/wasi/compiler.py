@@ -18,21 +18,24 @@ from typing import Final
 
 import wasmtime
 
+from edgora.compute.counted_stack import count_stack
 from edgora.compute.limits import COMPILE_MEMORY, COMPILE_MS
 from edgora.compute.priority import lower_thread_priority
 from edgora.compute.runtimes.children.system import yield_to_node
 from edgora.compute.runtimes.classic.engine import first_line
-from edgora.compute.runtimes.wasi.engine import new_engine, validate
+from edgora.compute.runtimes.wasi.engine import COUNTED_STACK_BYTES, new_engine, validate
 from edgora.compute.runtimes.wasi.instrument import instrument
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, inspect
 from edgora.wire.tasks.runtimes import WASI
 
-__all__ = ["LARGE_MODULE_BYTES", "OverLimits", "compile_here", "compile_in_child", "is_intact"]
+__all__ = ["LARGE_MODULE_BYTES", "PORTABLE_MARK", "OverLimits", "compile_here", "compile_in_child", "is_intact"]
 
 LARGE_MODULE_BYTES: Final = 2**19
 """A module of this size compiles for a second or more."""
+PORTABLE_MARK: Final = "-portable"
+"""A file whose stem ends so has machine code for the portable engine. So its path is all that a child must be told."""
 _CPU_S_PER_MIB: Final = 20
 """Three times what Yosys, a large program in C++, needs on a busy machine."""
 _MEMORY_PER_BYTE: Final = 96
@@ -50,8 +53,10 @@ def compile_here(wasm: bytes, target: Path) -> None:
     """Write the machine code and its SHA-256, with no limit on time or memory. Raises BadModule or Unavailable."""
     imports = len(inspect(wasm, WASI).imports)
     validate(wasm)  # before it is rewritten, so that it cannot name what is added
+    if portable := target.stem.endswith(PORTABLE_MARK):
+        wasm = count_stack(wasm, COUNTED_STACK_BYTES)
     try:
-        engine = new_engine(parallel=len(wasm) >= LARGE_MODULE_BYTES)
+        engine = new_engine(parallel=len(wasm) >= LARGE_MODULE_BYTES, portable=portable)
         code = wasmtime.Module(engine, instrument(wasm, imports)).serialize()
     except wasmtime.WasmtimeError as error:
         raise Unavailable(f"the module could not be compiled: {first_line(error)}") from None

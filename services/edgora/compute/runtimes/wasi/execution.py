@@ -36,6 +36,7 @@ import wasmtime
 from msgspec import structs
 
 from edgora.compute import native
+from edgora.compute.counted_stack import OVERFLOWED, STACK_USED, uncounted_overflow
 from edgora.compute.limits import MAX_TABLE_ELEMENTS, Limits, Readable, RunResult
 from edgora.compute.runtimes.classic.engine import assemble, first_line
 from edgora.compute.runtimes.classic.wasi import abort_message
@@ -87,6 +88,8 @@ class Code:
         self.max_memory_pages = math.inf if memory.limits.max is None else memory.limits.max
         self.is_command = "_start" in exports
         self.has_start = instrument.START in exports
+        self.is_portable = STACK_USED in exports
+        self.engine = shared_engine(portable=self.is_portable)
 
 
 @dataclass(slots=True)
@@ -181,7 +184,7 @@ class WasiRun:
         self._refused_bytes = 0
         """The memory that the last refused `memory.grow` would have led to."""
         self._host = self._host_class(task, sources, seed, limits.output_octets, self)
-        self._store = wasmtime.Store(shared_engine())
+        self._store = wasmtime.Store(code.engine)
         self._fuel = native.FuelGauge(self._store)
         _RUNS[id(self)] = self
 
@@ -234,7 +237,7 @@ class WasiRun:
         functions = {name: self._host_function(name) for name in set(self._code.imports)}
         forwarder = None
         if functions.keys() & {"fd_read", "fd_write"}:
-            forwarder = _exports(store, _helper(buffers.FORWARDER), [])
+            forwarder = _exports(store, _helper(self._code.engine, buffers.FORWARDER), [])
             functions |= {"fd_read": forwarder("fd_read"), "fd_write": forwarder("fd_write")}
         imports = [functions[name] for name in self._code.imports]
         self._export = _exports(store, self._code.module, imports)
@@ -242,7 +245,7 @@ class WasiRun:
         self._initial_memory = _exports(store, self._code.module, imports)("memory")  # for the trace to compare with
         if forwarder is not None:
             imports = [forwarder("table"), self._memory, *map(self._host_function, ("fd_read", "fd_write"))]
-            own_memory = _exports(store, _helper(buffers.COPIER), imports)("memory")
+            own_memory = _exports(store, _helper(self._code.engine, buffers.COPIER), imports)("memory")
             self._host.buffers = buffers.Buffers(native.memory_view(store, own_memory)[1])
         address, _ = self._look_at_memory()
         if sys.platform == "linux" and limit_bytes > _SMALL_PAGES_BYTES:
@@ -263,7 +266,7 @@ class WasiRun:
 
     def _host_function(self, name: str) -> wasmtime.Func:
         number = id(self) << _FUNCTION_BITS | _NAMES.index(name)
-        return native.host_function(self._store, _function_type(name), _HOST_CALLBACK, number)
+        return native.host_function(self._store, _function_type(self._code.engine, name), _HOST_CALLBACK, number)
 
     # ---- the run
 
@@ -313,6 +316,8 @@ class WasiRun:
         host.stdout += host.memory[address : address + size]
 
     def _call(self, name: str, *arguments: int, returns: bool = False) -> int:
+        if self._code.is_portable:
+            self._export(STACK_USED).set_value(self._store, 0)
         try:
             value = native.call_in_slices(
                 self._store,
@@ -333,6 +338,10 @@ class WasiRun:
         code = error.trap_code if isinstance(error, wasmtime.Trap) else None
         if code is wasmtime.TrapCode.OUT_OF_FUEL:
             return self._out_of_fuel()
+        if self._code.is_portable and code is wasmtime.TrapCode.STACK_OVERFLOW:
+            return uncounted_overflow()
+        if self._code.is_portable and self._export(STACK_USED).value(self._store) == OVERFLOWED:
+            return Ending(ResultCode.TRAP, "stack overflow")
         if code is wasmtime.TrapCode.UNREACHABLE:
             return Ending(ResultCode.TRAP, "unreachable")
         if native.has_exception(self._store):
@@ -498,12 +507,13 @@ def _exports(store: wasmtime.Store, module: wasmtime.Module, imports: list[Any])
 
 
 @cache
-def _helper(text: str) -> wasmtime.Module:
-    return wasmtime.Module(shared_engine(), assemble(text))
+def _helper(engine: wasmtime.Engine, text: str) -> wasmtime.Module:
+    return wasmtime.Module(engine, assemble(text))
 
 
 @cache
-def _function_type(name: str) -> wasmtime.FuncType:
+def _function_type(_engine: wasmtime.Engine, name: str) -> wasmtime.FuncType:
+    """wasmtime binds a type to the first engine that uses it, so each has its own."""
     parameters = [wasmtime.ValType.i32() if kind == "i" else wasmtime.ValType.i64() for kind in _SIGNATURES[name]]
     return wasmtime.FuncType(parameters, [] if name in _WITHOUT_RESULT else [wasmtime.ValType.i32()])
 

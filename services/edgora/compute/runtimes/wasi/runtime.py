@@ -42,8 +42,15 @@ class _NotShort(Exception):
 class WasiRuntime:
     """A `runtimes.Runtime`. Modules for which `is_trusted` holds are compiled in this process, without limits."""
 
-    def __init__(self, folder: Path | None, folder_bytes: int, is_trusted: Callable[[ModuleDigest], bool]) -> None:
-        self._cache = CodeCache(folder, folder_bytes)
+    def __init__(
+        self,
+        folder: Path | None,
+        folder_bytes: int,
+        is_trusted: Callable[[ModuleDigest], bool],
+        *,
+        portable: bool = False,
+    ) -> None:
+        self._cache = CodeCache(folder, folder_bytes, portable=portable)
         self._is_trusted = is_trusted
 
     def check(self, wasm: bytes) -> ModuleInfo:
