@@ -9,7 +9,7 @@ from numbers import Integral, Real
 from typing import Any
 
 from edgora.client.account.budget import require_budget
-from edgora.client.account.orders import Order, Price, exact_price
+from edgora.client.account.orders import LOWEST, Order, Price, exact_limit, exact_price
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.programs.environments import SANDBOX, Wanted, checked_choice
 from edgora.client.programs.plans import Plan
@@ -27,7 +27,7 @@ _MEASURES: Mapping[str, Callable[[Any, str], int]] = {
     "deadline": parse_seconds,
     "memory": lambda size, name: ceil_div(parse_bytes(size, name), PAGE),
     "max_cost": lambda cost, name: parse_wei(cost, name) if isinstance(cost, str) else int(cost),
-    "max_price": exact_price,
+    "max_price": exact_limit,
     "price": exact_price,
 }
 """In the units of an offer: milliseconds, pages, wei, and wei per fuel."""
@@ -64,6 +64,9 @@ class Limits:
     def keywords(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """Return an operation's keywords within these limits. Raises Refused for a price above the highest."""
         joined = dict(given)
+        bounds = [self.max_price, given.get("max_price")]
+        if bounds.count(LOWEST) == 1 and None not in bounds:  # the lowest price may be above the number
+            raise Refused('max_price is both a number and "lowest"', field="max_price", fix="leave out one of them")
         for name in _MEASURES:
             ours, own = getattr(self, name), given.get(name)
             if ours is not None and own is None:
@@ -105,7 +108,9 @@ class Limits:
     def require_plan(self, agreed: Plan) -> None:
         """Raise Refused for a plan that another client has made, and that goes beyond these limits."""
         planned = {"seconds": agreed.seconds, "memory": agreed.memory, "max_cost": agreed.maximum}
-        for name, value in {**planned, "max_price": agreed.price}.items():
+        if self.max_price != LOWEST:  # which was the lowest when the plan was made is not known
+            planned["max_price"] = agreed.price
+        for name, value in planned.items():
             limit = self._least(name, None)
             if value and limit is not None and _measure(name, value) > limit:
                 fix = "make the plan with this client"

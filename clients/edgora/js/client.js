@@ -242,7 +242,7 @@ const balanceOf = ({ free, reserved, spent }) => ({ free: BigInt(free), reserved
 
 /** @param {Options} options @returns {Preferences} */
 function preferencesOf({ agreed, maxPrice, deadlineMs, verify, maxCost }) {
-  if (maxPrice !== undefined && !(maxPrice >= 0)) throw refused(`maxPrice is ${maxPrice}`, { field: "maxPrice", fix: "give gwei per Mfuel, such as 0.02" });
+  if (maxPrice !== undefined && maxPrice !== "lowest" && !(maxPrice >= 0)) throw refused(`maxPrice is ${maxPrice}`, { field: "maxPrice", fix: "give gwei per Mfuel, such as 0.02" });
   if (maxCost !== undefined && !/^\d+$/.test(String(maxCost))) throw refused(`maxCost is ${maxCost}`, { field: "maxCost", fix: "give a bigint of wei" });
   return { price: agreed?.price, maxPrice, deadlineMs, verify, maxCost: maxCost === undefined ? undefined : BigInt(maxCost) };
 }

@@ -6,7 +6,7 @@ accepted, and knows nothing of the ledger, the market or the node. Import from t
 sandbox     the entry point: checks, compiles and runs a module
 runtimes/   each runtime, in a folder of its own
 generations what differs between the generations of engines, and their ids
-counted_stack makes a module overflow its stack alike on all processors
+portable    makes a module end alike on all processors, with `counted_stack`
 rewriting   reads and writes a module's sections and instructions
 limits      the limits, the progress and the result of a run
 stop        ends a run from another thread

@@ -60,9 +60,8 @@ def uncounted_overflow() -> Unavailable:
     return Unavailable(f"the module's frames are over {HEADROOM} times as large as portable engines count them")
 
 
-def count_stack(wasm: bytes, limit_bytes: int) -> bytes:
-    """Return the rewritten module, without custom sections. `wasm` must have passed `inspect` and `validate`."""
-    module = Sections(wasm)
+def count_stack(module: Sections, limit_bytes: int) -> None:
+    """Change a module that has passed `inspect` and `validate`."""
     functions = _read_functions(module)
     counted = _to_count(functions)
     used = module.append(Section.GLOBAL, b"\x7f\x01\x41\x00\x0b")  # a mutable i32 that begins as 0
@@ -73,7 +72,6 @@ def count_stack(wasm: bytes, limit_bytes: int) -> bytes:
             for index, function in functions.items()
         ]
     )
-    return module.binary()
 
 
 def _value_bytes(value_type: int) -> int:

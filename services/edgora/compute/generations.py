@@ -22,12 +22,24 @@ from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import ONNX, kind_of
 
-__all__ = ["FIRST", "NEWEST", "PORTABLE", "EnginesOf", "as_ended_in", "founding_engine", "generation_of", "id_in"]
+__all__ = [
+    "FIRST",
+    "NEWEST",
+    "PORTABLE",
+    "PORTABLE_FIX",
+    "EnginesOf",
+    "as_ended_in",
+    "founding_engine",
+    "generation_of",
+    "id_in",
+    "target_of",
+]
 
 FIRST: Final = 1
 NEWEST: Final = 2
 """Of those for servers that are alike."""
 PORTABLE: Final = 3
+PORTABLE_FIX: Final = f"the processors differ, so restart each node in turn with EDGORA_ENGINE_GENERATION={PORTABLE}"
 _WORDS: Final = re.compile(r" generation ([0-9]{1,4})\b")
 
 
@@ -35,6 +47,11 @@ def generation_of(engine: str) -> int:
     """Return the generation that an id names, or the newest that this release has."""
     found = _WORDS.search(engine)
     return min(int(found[1]), PORTABLE) if found else FIRST
+
+
+def target_of(engine: str) -> str:
+    """Return the system and processor that an id names, or "portable"."""
+    return "".join(engine.split()[2:3])
 
 
 def id_in(generation: int, first_id: str) -> str:

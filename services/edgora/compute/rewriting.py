@@ -9,7 +9,17 @@ from typing import Final
 
 from edgora.wire.tasks.module import Reader, Section, sections
 
-__all__ = ["Sections", "code_section", "function_bodies", "instructions", "leb", "read_locals", "rewrite", "sized"]
+__all__ = [
+    "Sections",
+    "code_section",
+    "function_bodies",
+    "instructions",
+    "leb",
+    "read_locals",
+    "rewrite",
+    "sized",
+    "skip_vector_immediates",
+]
 
 _COMMON: Final = re.compile(
     rb"(?:[\x0c\x0d\x20-\x24\x41\x42]N|[\x0b\x1a\x1b\x45-\xc4]|[\x28-\x3e][\x00-\x3f]N|[\x02-\x04]\x40){1,4096}".replace(
@@ -121,10 +131,10 @@ def _skip_immediates(reader: Reader, opcode: int) -> None:
     elif opcode == 0xFC:
         _skip_integers(reader, _INTEGERS_AFTER_FC.get(reader.u32(), 0))
     elif opcode == 0xFD:
-        _skip_vector_immediates(reader, reader.u32())
+        skip_vector_immediates(reader, reader.u32())
 
 
-def _skip_vector_immediates(reader: Reader, opcode: int) -> None:
+def skip_vector_immediates(reader: Reader, opcode: int) -> None:
     if opcode <= 11 or 84 <= opcode <= 93:
         _skip_address(reader)
     if opcode in {12, 13}:  # v128.const, i8x16.shuffle

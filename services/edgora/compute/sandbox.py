@@ -87,7 +87,8 @@ class Sandbox:
                     self._builds,
                     self.snapshots,
                     self._classes,
-                    self._generation,
+                    keeps_imports=self._generation > FIRST,
+                    portable=self._generation == PORTABLE,
                 )
             return self._runtimes[name]
 

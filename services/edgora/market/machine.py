@@ -96,6 +96,7 @@ class Market(MarketView):
             Kind.ADMIT: self._with_payload(Admit, self._admit),
             Kind.SILENT: self._with_payload(Silent, self._silent),
             Kind.REFUTE: self._with_payload(Refute, self._refute),
+            Kind.UNREACHED: self._with_payload(Absent, self._unreached),
         }
 
     @classmethod
@@ -312,6 +313,11 @@ class Market(MarketView):
 
     def _absent(self, sender: bytes, absent: Absent, dry: bool) -> bytes:
         absence.report(self.execution, checks.sender_validator(self.execution, sender), absent.server, dry=dry)
+        return b""
+
+    def _unreached(self, sender: bytes, report: Absent, dry: bool) -> bytes:
+        reporter = checks.sender_validator(self.execution, sender)
+        absence.report_unreached(self.execution, reporter, report.server, dry=dry)
         return b""
 
     def _work(self, sender: bytes, proof: WorkPayload, dry: bool) -> bytes:

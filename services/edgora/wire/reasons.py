@@ -124,7 +124,7 @@ SENTENCES = {
     "BAD_MODULE": "failed: server {0} could not load the module",
     "UNAVAILABLE": "failed: server {0} could not fetch input or module",
     # why a server did not get the task
-    "EXCLUDED": "server {0} failed this task before, cannot fetch from its source, lacks its runtime or size, or may not verify",
+    "EXCLUDED": "server {0} would end later than another, failed this task before, cannot fetch from its source, lacks its runtime or size, or may not verify",
     "FINE_ASK_ABOVE_PRICE": "its ask of {0:price} is above the price of {1:price} gwei/Mfuel",
     "SOURCE_NOT_LIVE": "source {0} has no live advert, so nothing is known of its uplink",
     "ASK_ABOVE_PRICE": "its ask of {0:,} is above the price of {1:,} gwei/Mfuel",

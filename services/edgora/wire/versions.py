@@ -100,6 +100,8 @@ class RuleSet:
     """Packs are placed in turns and whatever they bid, and leave room for the tasks that wait."""
     hand_backs: bool = False
     """A crowded executor may stop the call of a pack unasked, and is paid for the pack."""
+    soonest_servers: bool = False
+    """A task goes to one of the servers on which it would end about soonest, and last to one that validators do not reach."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -184,7 +186,10 @@ _FIFTH = replace(
     _FOURTH,
     changes="Auditors of sampled results are paid out of their executors' earnings. "
     "The packs of channels are placed in turns, and leave room for tasks that wait. "
-    "A crowded server can give a channel's call back, and is paid for the answers before it.",
+    "A crowded server can give a channel's call back, and is paid for the answers before it. "
+    "Within its price, a task goes to a quick and idle server before a slow, busy or unreachable one.",
+    last_kind=Kind.UNREACHED,
+    soonest_servers=True,
     paid_audits=True,
     packs_give_way=True,
     hand_backs=True,

@@ -17,6 +17,7 @@ const MIB = 2 ** 20;
 test("a kernel pays fine prices, and the ledger charges what the result says", async () => {
   const agreed = await ue.quote("spin", "", { args: { rounds: 1234 } });
   assert.ok(agreed.price < 0.1, agreed.price);
+  assert.ok((await ue.quote("spin", "", { args: { rounds: 1234 }, maxPrice: "lowest" })).price < agreed.price);
   const ticket = ue.submit("spin", "", { args: { rounds: 1234 }, agreed });
   const { cost, value } = await ticket.result();
   assert.deepEqual(value, (await ue.computeHere("spin", "", { args: { rounds: 1234 } })).value);

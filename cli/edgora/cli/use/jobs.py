@@ -12,7 +12,7 @@ import typer
 from typer.core import TyperCommand, TyperOption
 
 from edgora.cli.output import progress
-from edgora.client.tools import Price, exact_price, parse_bytes
+from edgora.client.tools import Price, exact_limit, parse_bytes
 from edgora.kernels import names
 from edgora.wire.errors import Refused
 
@@ -129,7 +129,9 @@ class SubmitOptions:
     max_price: Annotated[
         str | None,
         _limit(
-            "--max-price", "Highest price, in gwei per Mfuel, such as 0.02. Default: twice the median ask.", "PRICE"
+            "--max-price",
+            "Highest price, in gwei per Mfuel, such as 0.02, or `lowest`. Default: twice the median ask.",
+            "PRICE",
         ),
     ] = None
     deadline: Annotated[
@@ -160,7 +162,7 @@ class SubmitOptions:
         try:
             return int(self.max_price)
         except ValueError:
-            exact_price(self.max_price, "max_price")
+            exact_limit(self.max_price, "max_price")
             return self.max_price
 
     @property

@@ -40,11 +40,13 @@ from edgora.wire.versions import rules_of
 
 __all__ = [
     "LEDGER_MS",
+    "LOWEST",
     "Order",
     "Price",
     "Quote",
     "compute_quote",
     "draft_offer",
+    "exact_limit",
     "exact_price",
     "module_digest",
     "module_name",
@@ -72,6 +74,8 @@ _MAX_LONG_PRICE = 2**32 - 1
 
 Price = int | Decimal | float | str
 """Gwei per Mfuel, with at most three decimals."""
+LOWEST = "lowest"
+"""A `max_price` that stands for the lowest price which any server takes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,7 +97,7 @@ class Order:
     price: Price | None = None
     """The price in gwei per Mfuel. None picks the lowest price that f + 1 servers accept, so that one is honest."""
     max_price: Price | None = None
-    """The limit on the price that the client picks. None means twice the median ask."""
+    """The limit on the price that the client picks. None means twice the median ask, and "lowest" the lowest."""
     desired_ms: int | None = None
     """How soon you want the result. None means twice the expected time, and at least one second."""
     patience_ms: int | None = None
@@ -180,6 +184,11 @@ def exact_price(price: Price, field: str) -> int:
     if isinstance(price, int) or (isinstance(price, float) and price.is_integer()):
         return FINE_PER_WHOLE * int(price)
     return fine_price(f"{price:.12g}" if isinstance(price, float) else price, field)  # 3 * 0.017 is 0.051
+
+
+def exact_limit(price: Price, field: str) -> int:
+    """Like `exact_price`, but a `max_price` may be LOWEST, which counts as tighter than any number."""
+    return 0 if (field, price) == ("max_price", LOWEST) else exact_price(price, field)
 
 
 def quoted_price(fine: int) -> float:
@@ -396,13 +405,15 @@ def _choose_price(
     }
     counted = auditors_among(live, validators)
     voters = counted if any(s.id in costs for s in counted) else live
-    if order.max_price is None:
+    wanted = sorted(costs[s.id] for s in voters if s.id in costs)[: max_faulty(len(validators)) + 1]
+    if order.max_price == LOWEST and wanted:
+        ceiling = costs.get(source.id, wanted[0]) if order.at_source else wanted[0]
+    elif order.max_price is None or order.max_price == LOWEST:
         asks, forwards = [s.terms.fine_ask for s in voters], [int(s.advert.forward) for s in voters]
         ceiling = _MAX_PRICE_FACTOR * total_price(median_low(asks), median_low(forwards))
     else:
         ceiling = exact_price(order.max_price, "max_price")
         ceiling = ceiling // step * step or ceiling  # below one step, the refusal quotes it as it was given
-    wanted = sorted(costs[s.id] for s in voters if s.id in costs)[: max_faulty(len(validators)) + 1]
     wants_source = order.at_source or order.channel
     wanted += [cost for server, cost in costs.items() if order.spread or (wants_source and server == source.id)]
     return max((price for price in wanted if price <= ceiling), default=ceiling), ceiling

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from edgora.client.account.orders import Order, Price, Quote, exact_price, most_fuel, quote
+from edgora.client.account.orders import Order, Price, Quote, exact_limit, most_fuel, quote
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
@@ -175,7 +175,7 @@ class KernelWork:
         self.name, self._options = kernel, parse_options(options or {})
         for name, value in (("price", price), ("max_price", max_price)):
             if value is not None:
-                exact_price(value, name)  # raises Refused
+                exact_limit(value, name)  # raises Refused
         self._fuel_limit = fuel_limit
         self._memory = None if memory is None else parse_bytes(memory, "memory")
         self._given = {"seconds": seconds, "deadline": deadline, "fuel_limit": fuel_limit, "memory": memory}

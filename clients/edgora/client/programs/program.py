@@ -8,7 +8,7 @@ from importlib.util import decode_source
 from pathlib import Path, PurePath, PurePosixPath
 from weakref import WeakKeyDictionary
 
-from edgora.client.account.orders import Price, exact_price
+from edgora.client.account.orders import Price, exact_limit
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x
@@ -102,7 +102,7 @@ class Program:
         self.max_cost = parse_wei(max_cost, "max_cost") if isinstance(max_cost, str) else max_cost
         for field, value in (("price", price), ("max_price", max_price)):
             if value is not None:
-                exact_price(value, field)  # raises Refused
+                exact_limit(value, field)  # raises Refused
         for field, number, least in (("fuel_limit", fuel_limit, 1), ("output_bytes", output_bytes, 0)):
             if number is not None and number < least:
                 raise Refused(f"{field} is {number}; {least} or more are allowed", field=field)

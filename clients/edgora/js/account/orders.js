@@ -36,7 +36,7 @@ import { CACHE_TTL_MS } from "./session.js";
 
 /** @typedef {(server: number, url: string) => Promise<void>} BringFiles uploads what a server lacks of an order's files */
 /**
- * @typedef {{price?: number, maxPrice?: number, deadlineMs?: number, verify?: boolean, maxCost?: bigint}} Preferences
+ * @typedef {{price?: number, maxPrice?: number | "lowest", deadlineMs?: number, verify?: boolean, maxCost?: bigint}} Preferences
  *   `price` is from an accepted quote
  */
 
@@ -222,12 +222,13 @@ function choosePrice(order, { price, maxPrice }, live, inTime, source, minTakers
   // The ask plus the cost of forwarding the input.
   const totalPrice = (/** @type {number} */ ask, /** @type {number} */ forward) =>
     step * ceilDiv(ask + ceilDiv(forward * ceilDiv(order.plaintext.length + fileBytes(order), 1024), order.fuelLimit), step);
-  const maxFine = limit === undefined
+  const candidates = inTime.filter((seller) => !seller.objection(order));
+  const costs = candidates.map(({ id, terms }) => totalPrice(terms.fineAsk, id === source.id ? 0 : Number(source.advert.forward)));
+  if (limit === "lowest" && costs.length) return { fine: Math.min(...costs), maxFine: Math.min(...costs) };
+  const maxFine = limit === undefined || limit === "lowest"
     ? MAX_PRICE_FACTOR * totalPrice(median(live.map(({ terms }) => terms.fineAsk)), median(live.map(({ advert }) => Number(advert.forward))))
     : step * Math.floor(finePrice(limit) / step);
   if (price !== undefined) return { fine: maxFine, maxFine };
-  const candidates = inTime.filter((seller) => !seller.objection(order));
-  const costs = candidates.map(({ id, terms }) => totalPrice(terms.fineAsk, id === source.id ? 0 : Number(source.advert.forward)));
   const wanted = [...costs.sort((a, b) => a - b).slice(0, minTakers), ...(order.isChannel ? [source.terms.fineAsk] : [])];
   return { fine: wanted.sort((a, b) => a - b).filter((cost) => cost <= maxFine).at(-1) ?? maxFine, maxFine };
 }

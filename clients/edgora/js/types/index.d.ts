@@ -133,8 +133,8 @@ export interface Options {
   verify?: boolean;
   /** A quote that the user has accepted. The task is offered at that quote's price, and a program keeps to its `maximum`. */
   agreed?: Quote;
-  /** The highest price to offer, in gwei per Mfuel, such as 0.02. The default is twice the median ask plus forwarding cost. */
-  maxPrice?: number;
+  /** The highest price to offer, in gwei per Mfuel, such as 0.02, or the lowest that a server takes. The default is twice the median ask plus forwarding cost. */
+  maxPrice?: number | "lowest";
   /** The deadline, in milliseconds after submission. It is free if its server was late. If the run has had its processor
    * time by then, that time is paid, up to the quote's `maximum`. */
   deadlineMs?: number;

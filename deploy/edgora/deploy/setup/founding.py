@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from edgora.compute.generations import founding_engine
 from edgora.crypto.sign import SigningKey, recover
 from edgora.deploy.scenario import Scenario, Server
 from edgora.deploy.setup.addresses import (
@@ -92,7 +93,7 @@ def generate_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDo
 
 
 def _write_member(path: Path, member: MemberDocument, signature: bytes) -> None:
-    fields = msgspec.structs.asdict(member) | {"signature": signature}
+    fields = msgspec.structs.asdict(member) | {"signature": signature, "engine": founding_engine()}
     document = {name: "0x" + value.hex() if isinstance(value, bytes) else value for name, value in fields.items()}
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(msgspec.json.format(msgspec.json.encode(document)))
@@ -117,6 +118,7 @@ def _parse_member(octets: bytes, path: Path) -> MemberDocument:
             for name, value in document.items()
         }
         signature = fields.pop("signature")
+        fields.pop("engine", None)
         member = MemberDocument(**fields)
         signer = recover(member.signing_digest, signature)
     except (KeyError, TypeError, ValueError, msgspec.DecodeError) as error:
@@ -153,6 +155,7 @@ def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path
         [member.genesis_server(i) for i, member in enumerate(members)],
         deployer.address,
         time_ms,
+        engines=list(map(_engine_of, contents)),
     )
     write_deployer_key(homes, deployer)  # only after all checks: an existing key would block a retry
     for i, octets in enumerate(contents):
@@ -161,6 +164,15 @@ def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path
         target.write_bytes(octets)
     write_genesis(folder, scenario, genesis)
     return genesis
+
+
+def _engine_of(document: bytes) -> str:
+    """The engine of the machine on which a member made its keys. Documents of earlier releases name none.
+
+    It is not signed here, because every founder signs the genesis document that follows from it.
+    """
+    fields = msgspec.json.decode(decode_text(document, "a member document", "members"), type=dict[str, str])
+    return fields.get("engine", founding_engine())
 
 
 def _with_equal_asks(scenario: Scenario) -> Scenario:

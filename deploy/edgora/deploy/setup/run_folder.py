@@ -22,8 +22,7 @@ from typing import Any
 import msgspec
 
 from edgora.adapters.net.loopback import free_port
-from edgora.compute.generations import NEWEST, id_in
-from edgora.compute.runtimes.classic.engine import ENGINE
+from edgora.compute.generations import founding_engine
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey
@@ -154,8 +153,9 @@ def make_genesis(
     deployer: Address,
     time_ms: int,
     chain_id: int | None = None,
+    engines: Sequence[str] = (),
 ) -> Genesis:
-    """Build the genesis document for these members. All other parameters come from the scenario."""
+    """Build the genesis document for these members and their machines' `engines`. All other parameters come from the scenario."""
     genesis = Genesis(
         version=NEWEST_VERSION,
         consortium_id=scenario.consortium.id,
@@ -165,7 +165,7 @@ def make_genesis(
         deployer=deployer,
         consensus=scenario.consensus_params(),
         market=scenario.market_params(),
-        engine=id_in(NEWEST, ENGINE),
+        engine=founding_engine(engines),
         time_ms=time_ms,
         min_stake_gwei=required_stake_gwei(scenario),
         unbond_delay_s=scenario.chain.unbond_delay_s,

@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from edgora.compute.generations import FIRST, PORTABLE
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.resident import Answerer, Resident
 from edgora.compute.runtimes.classic.engine import ENGINE
@@ -88,10 +87,12 @@ def open_runtime(
     builds: "BuildsInUse | None" = None,
     snapshots: Snapshots | None = None,
     classes: "ClassesInUse | None" = None,
-    generation: int = FIRST,
+    *,
+    keeps_imports: bool = False,
+    portable: bool = False,
 ) -> Runtime:
     """Create a runtime other than the classic one, which caches machine code in `folder`. Raises Unavailable."""
-    kind, portable = kind_of(name), generation == PORTABLE
+    kind = kind_of(name)
     if kind.is_installed:
         from edgora.compute.runtimes.installed.in_use import BuildsInUse  # as below
 
@@ -101,7 +102,7 @@ def open_runtime(
         from edgora.compute.runtimes.onnx.runtime import OnnxRuntime  # as below
 
         return OnnxRuntime(builds, snapshots or Snapshots())
-    if name == PYTHON and generation > FIRST:
+    if name == PYTHON and keeps_imports:
         from edgora.compute.runtimes.python.runtime import PythonRuntime  # as below
 
         return PythonRuntime(builds, snapshots or Snapshots())

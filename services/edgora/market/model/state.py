@@ -111,6 +111,7 @@ class State:
         self.samples = bytes_keyed_table("D", records.Sample)
         self.audit_debts = int_keyed_table("O", 2, records.AuditDebts)
         self.repayments = bytes_keyed_table("R", records.Repayment)
+        self.unreached = int_keyed_table("U", 2, records.Absence)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()

@@ -4,6 +4,8 @@ The time allowed for a task is enough for the slowest WASM modules on a busy ser
 minutes. If f+1 validators report the server as unreachable, at least one of them is honest, and the server's tasks are
 reopened at once. The server keeps its credit, the limit on the work that it may take on, because it may only have lost
 its network connection. f is the number of faulty validators that the ledger tolerates.
+
+A server that is connected, but whose REST port does not answer, keeps its tasks. It only comes last for new ones.
 """
 
 from edgora.market.model.execution import Execution
@@ -12,7 +14,7 @@ from edgora.market.model.rules import require
 from edgora.market.tasks import lifecycle
 from edgora.wire.market.transactions import Code
 
-__all__ = ["REPORT_TTL_MS", "movable_tasks", "report"]
+__all__ = ["REPORT_TTL_MS", "is_unreached", "movable_tasks", "report", "report_unreached"]
 
 REPORT_TTL_MS = 30_000
 """A report expires after this time."""
@@ -32,12 +34,7 @@ def report(execution: Execution, reporter: Server, absent: int, *, dry: bool) ->
     Raises Refusal if no task can be moved or the report is a repeat. With `dry`, only check the report.
     """
     require(absent != reporter.id and bool(movable_tasks(execution, absent)), Code.NOTHING_TO_MOVE, absent)
-    absence = execution.state.absences.get(absent) or Absence()
-    reports = tuple(  # the earlier reports that still count: unexpired, and from a current validator
-        (reporter_id, at_ms)
-        for reporter_id, at_ms in absence.reports
-        if at_ms + REPORT_TTL_MS > execution.now_ms and execution.validator_index(reporter_id) is not None
-    )
+    reports = _counting(execution, execution.state.absences.get(absent))
     require(all(reporter_id != reporter.id for reporter_id, _ in reports), Code.ABSENCE_TOLD, absent)
     if dry:
         return
@@ -48,3 +45,26 @@ def report(execution: Execution, reporter: Server, absent: int, *, dry: bool) ->
         execution.state.absences.delete(absent)
     for task in movable_tasks(execution, absent):
         lifecycle.reopen(execution, task, "ABSENT")
+
+
+def report_unreached(execution: Execution, reporter: Server, server: int, *, dry: bool) -> None:
+    """Execute UNREACHED. A validator can renew its report after half of its time. Raises Refusal."""
+    require(server != reporter.id and server in execution.state.servers, Code.NOTHING_TO_MOVE, server)
+    reports = dict(_counting(execution, execution.state.unreached.get(server)))
+    is_due = reporter.id not in reports or reports[reporter.id] + REPORT_TTL_MS // 2 <= execution.now_ms
+    require(is_due, Code.ABSENCE_TOLD, server)
+    if not dry:
+        execution.state.unreached.put(server, Absence(tuple((reports | {reporter.id: execution.now_ms}).items())))
+
+
+def is_unreached(execution: Execution, server: int) -> bool:
+    return len(_counting(execution, execution.state.unreached.get(server))) > execution.f
+
+
+def _counting(execution: Execution, absence: Absence | None) -> tuple[tuple[int, int], ...]:
+    """The reports that have not expired, and come from a current validator."""
+    return tuple(
+        (reporter, at_ms)
+        for reporter, at_ms in (absence.reports if absence else ())
+        if at_ms + REPORT_TTL_MS > execution.now_ms and execution.validator_index(reporter) is not None
+    )

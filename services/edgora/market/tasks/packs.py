@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Task
+from edgora.market.tasks.absence import is_unreached
 from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, OpenTask
@@ -129,7 +130,7 @@ def in_turns(
     for task in queue.packs():
         takers = [seller for seller in queue.takers(task) if lightest[seller.id] <= queue.rooms[seller.id].free]
         pack, source = queue.as_open(task), by_id.get(task.offer.source)
-        takers.sort(key=lambda seller: (seller is not source, -rules.pair_value(pack, seller, source)))
+        takers.sort(key=lambda s: (s is not source, is_unreached(execution, s.id), -rules.pair_value(pack, s, source)))
         for seller in takers:
             room, weight = queue.rooms[seller.id], rules.pair_weight(pack, seller)
             if room.takes_pack(weight):

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import RoundRecord, Voter
-from edgora.market.tasks import packs
+from edgora.market.tasks import packs, soonest
 from edgora.market.tasks.lifecycle import assign
 from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.encoding.codec import to_u128
@@ -146,6 +146,7 @@ def _next_instance(execution: Execution, placement_cache: PlacementCache) -> Rou
     state.placement_dirty = bool(tasks)  # False skips this search until a change could allow a placement
     if not tasks:
         return None
+    tasks = soonest.narrowed(execution, tasks, sellers)
     head = (state.meta.round + 1, execution.now_ms + params.proposal_ms, params.slack_ms)
     if not any(isinstance(task, LongOpenTask) for task in tasks):
         return RoundInstance(*head, tuple(tasks), tuple(sellers))

@@ -44,6 +44,7 @@ class DataParts:
         _check_documents(documents, member)
         self.document_hash = documents[0].hash
         """The hash of this server's newest key document."""
+        self.peer_api = peer_api
         self.peers = peers = Peers(consensus)
         self.directory = Directory(member.index, documents, settings.advert.position_mm, member.follower, peers)
         self.content_keys = ContentKeys(keys.sealing, keys.retired)

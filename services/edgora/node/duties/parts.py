@@ -13,6 +13,7 @@ from edgora.node.duties.duty import Duty
 from edgora.node.duties.forwards import Forwards
 from edgora.node.duties.mining import MiningDuty
 from edgora.node.duties.old_keys import OldKeyCleanup
+from edgora.node.duties.reach import Reach
 from edgora.node.duties.rounds import Rounds
 from edgora.node.duties.silences import Silences
 from edgora.node.host.settings import NodeSettings
@@ -55,6 +56,7 @@ class MarketParts:
             self.adverts,
             self.rounds,
             AbsenceDuty(member, consensus),
+            Reach(member, data.directory, data.peer_api),
             Silences(member, data.peers),
             Forwards(member, data.peers, data.peer_answers),
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),

@@ -1,5 +1,6 @@
 """Compares this node's engines with the consortium's. Another engine may count other fuel, so it must file nothing."""
 
+from edgora.compute.generations import PORTABLE_FIX, target_of
 from edgora.node.view.member import Member
 from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 
@@ -37,4 +38,11 @@ def engine_trouble(member: Member) -> str:
     needed = 2 * member.market.execution.f + 1
     if all(kind_of(runtime).is_installed for runtime in troubled):
         return f"{', and '.join(problems)}; run `edgora runtime install` on {needed} or more validators of one release"
+    if _differ_in_processors(member):
+        return f"{', and '.join(problems)}; {PORTABLE_FIX}"
     return f"{', and '.join(problems)}; install on this node and {needed - 1} or more validators the same wasmtime"
+
+
+def _differ_in_processors(member: Member) -> bool:
+    listed = (terms.engine(CLASSIC) for terms in member.market.execution.validator_terms() if terms is not None)
+    return len({target_of(engine) for engine in (member.engines[CLASSIC], *listed) if engine}) > 1

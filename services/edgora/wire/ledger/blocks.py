@@ -77,6 +77,8 @@ class Kind(IntEnum):
     """A report that the server of a channel's cancelled pack does not answer."""
     REFUTE = 21
     """The proof that a server has signed wrong answers in a channel."""
+    UNREACHED = 22
+    """A report that a server's REST port does not answer."""
 
 
 class Phase(IntEnum):

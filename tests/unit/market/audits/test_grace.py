@@ -140,7 +140,7 @@ def test_the_grace_shrinks_with_the_time_for_which_stakes_are_locked():
 
 
 def test_every_other_result_of_an_executor_that_owes_is_audited():
-    w = Cores(replace(CORES_PARAMS, audit_bps=1))
+    w = Cores(replace(CORES_PARAMS, audit_bps=1), cores=2000)
     other, w.id = w.start(), w.start()
     w.ends(**RUN)
     w.dispute()

@@ -65,10 +65,10 @@ def test_fetching_a_model_counts_in_a_tasks_time_only_where_it_is_missing():
     uplink = w.market.server(3).advert.uplink
     fetch_ms = 1000 * model.size // uplink
 
-    def placed(within_ms):
-        return w.task(w.assigned(w.ue, source=3, files=(model, photo), deadline_ms=w.now_ms + within_ms))
+    def placed(within_ms, **price):
+        return w.task(w.assigned(w.ue, source=3, files=(model, photo), deadline_ms=w.now_ms + within_ms, **price))
 
-    patient, hurried = placed(10 * fetch_ms), placed(fetch_ms)
+    patient, hurried = placed(10 * fetch_ms, fine_price=15), placed(fetch_ms)
     assert (patient.executor, hurried.executor) == (0, 1)
     assert patient.expected_ms - hurried.expected_ms in {fetch_ms, fetch_ms + 1}
 

@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final, NoReturn
 
-from edgora.compute.counted_stack import count_stack
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
+from edgora.compute.portable import made_portable
 from edgora.compute.priority import lower_thread_priority
 from edgora.compute.resident import not_resident
 from edgora.compute.runtimes.classic.cache import Artifact, ArtifactCache
@@ -56,7 +56,7 @@ class ClassicRuntime:
             if wasm is None:
                 raise Unavailable("the module is not on this server")
             info = self.check(wasm)
-            source = count_stack(wasm, STACK_OCTETS) if self._is_portable else wasm
+            source = made_portable(wasm, STACK_OCTETS) if self._is_portable else wasm
             # Bundled modules are trusted, so they skip the limits of `_compiler` and the cost of its child process.
             code = compile_module(source) if digest in self._bundled else self._compiler(source)
             return Artifact(info.form is Form.WASI, info.has_start, info.memory_pages, code)

@@ -18,8 +18,8 @@ from typing import Final
 
 import wasmtime
 
-from edgora.compute.counted_stack import count_stack
 from edgora.compute.limits import COMPILE_MEMORY, COMPILE_MS
+from edgora.compute.portable import made_portable
 from edgora.compute.priority import lower_thread_priority
 from edgora.compute.runtimes.children.system import yield_to_node
 from edgora.compute.runtimes.classic.engine import first_line
@@ -54,7 +54,7 @@ def compile_here(wasm: bytes, target: Path) -> None:
     imports = len(inspect(wasm, WASI).imports)
     validate(wasm)  # before it is rewritten, so that it cannot name what is added
     if portable := target.stem.endswith(PORTABLE_MARK):
-        wasm = count_stack(wasm, COUNTED_STACK_BYTES)
+        wasm = made_portable(wasm, COUNTED_STACK_BYTES)
     try:
         engine = new_engine(parallel=len(wasm) >= LARGE_MODULE_BYTES, portable=portable)
         code = wasmtime.Module(engine, instrument(wasm, imports)).serialize()

@@ -10,7 +10,8 @@ const KIND_DESCRIPTIONS = {
   ADVERT: "servers' speeds and prices", TASK: "tasks offered", ALLOCATION: "plans proposed for a round", RESULT_HASH: "results filed", SETTLEMENT: "batches to be paid",
   CHAIN_FACT: "what validators saw on the chain", RECONFIG: "changes of the validator set",
   EVIDENCE: "evidence of misbehaviour", NOOP: "nothing", DRAW: "audit draws", CANCEL: "tasks called off",
-  DISPUTE: "results disputed", WORK: "proofs of work", ABSENT: "reports of servers that went away", RAISE: "votes for more credit",
+  DISPUTE: "results disputed", WORK: "proofs of work", ABSENT: "reports of servers that went away",
+  UNREACHED: "reports of closed ports", RAISE: "votes for more credit",
   GAS: "measurements of the chain's gas", ADMIT: "votes on who audits",
 };
 
