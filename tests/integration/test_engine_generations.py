@@ -1,9 +1,14 @@
 """A consortium on the released engines: what its users get when memory is refused, and how it moves to the newest."""
 
+import math
+import struct
+
 import pytest
 
 from edgora.client import Program
-from edgora.compute.generations import FIRST, NEWEST, generation_of
+from edgora.compute.generations import FIRST, NEWEST, PORTABLE, generation_of
+from edgora.compute.runtimes.installed.folder import RuntimeFolder
+from edgora.compute.stop import Stop
 from edgora.wire.market.transactions import ResultCode
 from embedded import binary
 from python_runtime import INSTALL_S, python_offered
@@ -39,3 +44,18 @@ def test_operators_move_a_consortium_from_the_first_generation() -> None:
         with platform.client(rich) as edge:
             result = edge.run(Program(binary(GIVES_UP)))
             assert (result.code, result.attempts, result.reason) == (ResultCode.OK, 2, "")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(INSTALL_S)
+def test_operators_move_a_consortium_to_portable_engines() -> None:
+    with python_offered() as build:
+        RuntimeFolder(compiles_here=True, portable=True).compile("python", build, Stop())  # not in virtual time
+        with Virtual() as platform:
+            platform.simulated.settings["engine_generation"] = PORTABLE
+            for index in range(4):
+                platform.run(platform.simulated.reboot(index, 1))
+            until_all_have(platform, PORTABLE)
+            with platform.client() as edge:
+                bits = edge.limited(verify=True).call(lambda big: struct.pack(">d", big - big).hex(), math.inf)
+                assert bits == "7ff8000000000000"  # x86's own NaN has the sign bit

@@ -1,7 +1,7 @@
 """What a tool around the SDK needs beside a client: keys, pins, amounts, inputs, tiles and proofs."""
 
 from edgora.client.account.exits import other_region_address
-from edgora.client.account.orders import Price, exact_price
+from edgora.client.account.orders import Price, exact_limit, exact_price
 from edgora.client.account.sellers import advertisers, live_sellers
 from edgora.client.amounts import format_bytes, format_money, format_ms, parse_bytes
 from edgora.client.files import LocalFile, save_files
@@ -51,6 +51,7 @@ __all__ = [
     "check_map_proof",
     "document_of",
     "edgora_home",
+    "exact_limit",
     "exact_price",
     "export_wallet",
     "format_bytes",

@@ -18,9 +18,10 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.durable import describe_durability
 from edgora.adapters.net.dial import connect
 from edgora.adapters.net.loopback import describe_listener, is_port_free
-from edgora.compute.generations import NEWEST, generation_of, id_in
+from edgora.compute.generations import NEWEST, PORTABLE_FIX, generation_of, id_in, target_of
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.compute.runtimes.classic.engine import ENGINE
+from edgora.deploy.operate.native_classes import shortfalls
 from edgora.fsync import sync
 from edgora.node.host.machine import this_machine
 from edgora.node.host.settings import DEV_CHAINS
@@ -109,6 +110,8 @@ def _check_engine(genesis_engine: str | None) -> Finding:
         return Finding("engine", "ok", f"WASM engine {own}")
     sentence = f"this machine runs {own}, the consortium began with {genesis_engine}"
     fix = "unless its validators have moved to this one, install that version and build of wasmtime; --node asks them"
+    if target_of(own) != target_of(genesis_engine or ""):
+        fix = f"unless its validators have moved already: {PORTABLE_FIX}"
     return Finding("engine", "warn", sentence, fix)
 
 
@@ -223,6 +226,18 @@ async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, re
     ]
 
 
+async def _check_native_classes(http: httpx2.AsyncClient, url: str) -> list[Finding]:
+    try:
+        info = msgspec.json.decode((await http.get(f"{url}/v1/info")).content, type=rest.Info)
+        servers = msgspec.json.decode((await http.get(f"{url}/v1/servers")).content, type=rest.ServerList).items
+    except (httpx2.HTTPError, msgspec.DecodeError) as error:
+        return [Finding("classes", "warn", f"{url} does not list its servers: {describe(error)}", "ask again")]
+    return [
+        Finding(f"classes of {name}", "warn", sentence, fix)
+        for name, sentence, fix in shortfalls(servers, info.validators)
+    ]
+
+
 async def examine(
     *,
     ports: Sequence[int],
@@ -252,6 +267,7 @@ async def examine(
             findings += node_findings
         if statuses:
             findings.append(await _check_tolerance(http, statuses))
+            findings += await _check_native_classes(http, next(iter(statuses)))
     if slots:
         findings.append(await asyncio.to_thread(_check_speed, slots, advertised))
     return findings

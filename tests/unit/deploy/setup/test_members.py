@@ -70,6 +70,18 @@ def make_genesis(machines: list[Path]) -> None:
         shutil.copytree(machines[0] / "genesis", machine / "genesis")
 
 
+@pytest.mark.parametrize(("last", "generation"), [("alike", 2), ("earlier release", 2), ("other processor", 3)])
+def test_founders_take_portable_engines_only_if_their_machines_differ(machines, last, generation) -> None:
+    path = machines[0] / "3.json"
+    document = json.loads(path.read_text())
+    own = document.pop("engine")
+    engines = {"alike": {"engine": own}, "other processor": {"engine": own.replace(own.split()[2], "riscv64")}}
+    path.write_text(json.dumps(document | engines.get(last, {})))
+    make_genesis(machines)
+    engine = read_genesis(machines[0] / "genesis").engine
+    assert (f"generation {generation}" in engine, own.split()[2] in engine) == (True, generation == 2)
+
+
 def test_a_node_starts_once_all_members_have_signed(machines: list[Path]) -> None:
     make_genesis(machines)
     secrets = {path.read_bytes() for machine in machines for path in (machine / "home").glob("*.key")}
