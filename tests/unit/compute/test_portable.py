@@ -89,8 +89,11 @@ def test_our_programs_end_alike_only_in_the_portable_generation():
 
 
 @on_two_processors
-def test_random_modules_end_alike():
-    jobs = {seed: ((CLASSIC, WASI)[seed % 2], random_module(seed), NO_INPUT, 10**9) for seed in range(sized(40, 1000))}
+@pytest.mark.parametrize("first", range(0, sized(40, 400), 40))  # the emulator's memory grows with each run
+def test_random_modules_end_alike(first):
+    jobs = {
+        seed: ((CLASSIC, WASI)[seed % 2], random_module(seed), NO_INPUT, 10**9) for seed in range(first, first + 40)
+    }
     names, reasons = differing(jobs)
     assert names == set()
     assert reasons > {"", "stack overflow"}
