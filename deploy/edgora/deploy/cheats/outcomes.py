@@ -30,9 +30,14 @@ class Outcome:
     """One for each assignment of the user's tasks."""
     draws: list[list[DrawKind]] = field(default_factory=list)
     """For each audit, the kind of its first draw under each rotation."""
-    by_witness: set[bool] = field(default_factory=set)
-    """What witnesses have drawn: whether a result is audited."""
-    was_audited: bool = False
+    by_witness: dict[int, set[bool]] = field(default_factory=dict)
+    """What witnesses have drawn for the user's task at each position: whether a result is audited."""
+    audited: set[int] = field(default_factory=set)
+    """The positions of the user's tasks that were audited, for whatever reason."""
+    false: set[int] = field(default_factory=set)
+    """Those for which it got a false result."""
+    paid: set[int] = field(default_factory=set)
+    """Those for which it paid."""
     earned: Counter[int] = field(default_factory=Counter)
     fees: Counter[int] = field(default_factory=Counter)
     """The part of `earned` that needs no computing: that of a source."""
@@ -92,7 +97,7 @@ class Observer:
         self._script, self._scene, self._platform = script, scene, script.platform
         self.outcome = Outcome()
         self._open_since: dict[bytes, int] = {}
-        self._users_tasks, self._sampled, self._paid = set[bytes](), set[bytes](), set[bytes]()
+        self._sampled, self._paid = set[bytes](), set[bytes]()
         self._owed = Counter[int]()
         """What each auditor was owed after the last block, with all that it has been repaid."""
         self._repaid = Counter[int]()
@@ -133,7 +138,7 @@ class Observer:
                 worth = offer.cost(FUEL_LIMIT if offer.is_channel else offer.fuel_limit)
                 outcome.signed_less |= worth < outcome.worth
                 outcome.worth = max(outcome.worth, worth)
-                self._users_tasks.add(event.offer_id)
+                self._script.positions[event.offer_id] = self._script.position
             case events.TaskAssigned(executor=executor):
                 outcome.executors.append(executor)
             case events.CancelAsked():
@@ -153,8 +158,9 @@ class Observer:
         match event:
             case events.AuditDrawn(witness=witness, audited=audited, auditors=auditors):
                 if witness is not None:
-                    outcome.by_witness.add(audited)
-                outcome.was_audited |= audited
+                    outcome.by_witness.setdefault(self._script.positions[event.offer_id], set()).add(audited)
+                if audited:
+                    outcome.audited.add(self._script.positions[event.offer_id])
                 outcome.was_drawn_again |= event.number > 1
                 if audited and event.number == 1:
                     outcome.draws.append(kinds_of_draws(self._platform, event.offer_id, len(auditors)))
@@ -199,7 +205,8 @@ class Observer:
         accounts = platform.chain.dev.accounts
         outcome.bill = accounts[self._script.user].spent
         outcome.neighbours_bill = sum(account.spent for account in accounts.values()) - outcome.bill
-        outcome.paid_tasks = len(self._paid & self._users_tasks)
+        paid = [position for offer_id, position in self._script.positions.items() if offer_id in self._paid]
+        outcome.paid_tasks, outcome.paid = len(paid), set(paid)
         outcome.unpaid_packs = [pack for offer_id, pack in self._script.served.items() if offer_id not in self._paid]
         outcome.late_servers = frozenset(server.id for server in platform.ledger.market.servers() if server.late)
 
