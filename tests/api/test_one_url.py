@@ -100,5 +100,5 @@ def test_a_later_process_starts_without_it(platform: Virtual, tmp_path: Path, mo
     kill(platform)
     with Client() as edge:
         assert edge.quote(spin()).source != 0
-    done = CliRunner().invoke(app, ["why", f"0x{task.hex()}"])
+    done = CliRunner().invoke(app, ["tasks", "show", f"0x{task.hex()}"])
     assert done.exit_code == 0, done.output
