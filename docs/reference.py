@@ -86,7 +86,7 @@ ALLOCATOR_INTERFACES = {
     "edgora.deploy.virtual": "run_virtual",
     "edgora.deploy.virtual.env": "AgentPolicy",
     "edgora.deploy.virtual.device_env": "DeviceAgent",
-    "edgora.city.choices": "DeviceView",
+    "edgora.city.choices": "Decision DeviceView",
 }
 """The names of the allocators that a release offers, by module."""
 ONLY_PASSED_ON = (edgora.Journal, edgora.Trust)
@@ -240,6 +240,7 @@ def configuration_page() -> Iterator[str]:
         "[faults]": scenario.Faults,
         "[city]": city.CitySettings,
         "[device]": city.DeviceSettings,
+        "[[groups]]": city.Group,
         "[[workloads]]": city.Workload,
         "[virtual]": scenario.Virtual,
         "[chaos]": scenario.Chaos,
@@ -247,7 +248,11 @@ def configuration_page() -> Iterator[str]:
     }
     for name, kind in tables.items():
         yield f"### {name}"
-        yield "One table for each node, or none for a small city." if kind is scenario.Server else class_doc(kind)
+        yield (
+            "One table for each node, or none for a small city. A table with `file` stands for [many stations](../city.md#servers-from-a-file)."
+            if kind is scenario.Server
+            else class_doc(kind)
+        )
         yield fields_table(kind)
     yield "## Parameters of the consortium"
     yield "They are fixed in the genesis document, so a run folder or volume keeps those that it was made with."

@@ -142,11 +142,21 @@ class LiveRound(RoundView):
         self._fuel = fuel
         self._used = used[:, 0]
         self.deadline: Floats = (deadline - instance.now_ms) / 1000.0
-        self.time: Floats = self.time_ms / 1000.0
+        self._is_source, self._output_ms = is_source, output_ms
         self.size: Floats = (inputs + files).astype(np.float64)
         self.price: Floats = price / FINE_PER_WHOLE
         self.origin: Plan = self.home
         self.speed: Floats = speed[:, 0].astype(np.float64)
+
+    @cached_property
+    def time(self) -> Floats:
+        """The seconds that each pair takes (n,m): T_ij, and what only the surroundings know of the links."""
+        around = self.surroundings
+        seconds: Floats = (self.time_ms - self._output_ms * self._is_source * (not around.copies_results)) / 1000.0
+        if around.link_s is not None:
+            at_source = np.where(self.home == REJECTED, 0.0, around.link_s[self.home])
+            seconds += np.where(self._is_source, 0.0, around.link_s[:, None] + at_source)
+        return seconds
 
     @property
     def work(self) -> Floats:

@@ -70,6 +70,8 @@ class TaskOutcome(msgspec.Struct, kw_only=True, gc=False):
     """What the phone's own queue and computing took beyond all that."""
     compute_ms: float = 0.0
     """How long its executor computed."""
+    group: str = ""
+    """That of its phone."""
 
     @property
     def missed(self) -> bool:
@@ -97,6 +99,8 @@ class RunOutcome(msgspec.Struct, kw_only=True):
     """Of all servers together."""
     why: str = ""
     """If most tasks were missed: what stopped them, and the keys to change."""
+    groups: tuple[str, ...] = ()
+    """The names of the scenario's groups of phones."""
 
     @property
     def counted(self) -> list[TaskOutcome]:
@@ -131,6 +135,7 @@ class RunOutcome(msgspec.Struct, kw_only=True):
             "offloaded_share": _mean([task.offloaded for task in tasks]),
             "cost": _mean([task.cost for task in tasks]),
             **_graph_figures(tasks),
+            **_group_figures(tasks, self.groups),
             **self.more,
         }
 
@@ -150,6 +155,16 @@ class RunOutcome(msgspec.Struct, kw_only=True):
 
 def _mean(values: Sequence[float]) -> float | None:
     return math.fsum(values) / len(values) if values else None
+
+
+def _group_figures(tasks: Sequence[TaskOutcome], groups: Sequence[str]) -> dict[str, float | None]:
+    figures: dict[str, float | None] = {}
+    for group in groups:
+        own = [task for task in tasks if task.group == group]
+        figures[f"{group}.missed_share"] = _mean([task.missed for task in own])
+        figures[f"{group}.latency_mean_ms"] = _mean([task.latency_ms for task in own if task.latency_ms is not None])
+        figures[f"{group}.cost"] = _mean([task.cost for task in own])
+    return figures
 
 
 def _graph_figures(tasks: Sequence[TaskOutcome]) -> dict[str, float | None]:

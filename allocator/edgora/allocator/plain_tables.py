@@ -151,6 +151,8 @@ def _array(name: str, values: Any, limits: tuple[float, float], *shape: int) -> 
 
 def _by_tasks(document: _Document) -> tuple[Floats, Floats, Floats, Bools]:
     n, m = len(document.room), len(document.value)
+    if document.server is not None and len(set(document.server)) < len(document.server):
+        raise Refused(f"{_WHAT}: it has rows of pairs, and no column task", field="task", fix="call that column task")
     if not (n and m):
         raise Refused(f"{_WHAT}: it has {m} tasks and {n} servers", field="value", fix="give at least one of each")
 

@@ -3,6 +3,9 @@
 Where policies compete (`live.propose`), a plan is completed greedily, and a failure only costs the policy its turn.
 Neither may happen to a policy that is being measured. So a task that it rejects stays open for the next round, and a
 failure ends the run.
+
+A task that bids exactly the ask is worth 0, so a solver that maximises the sum has no reason ever to place it. That tie is
+broken in favour of the task, where room is left. A user's policy decides it, too.
 """
 
 import time
@@ -17,7 +20,7 @@ from edgora.allocator.live import LiveRound, Survey
 from edgora.allocator.policies import policy_runner
 from edgora.allocator.registry import PolicyError
 from edgora.allocator.solvers import Search
-from edgora.allocator.table import REJECTED, Plan, Table
+from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
@@ -63,7 +66,10 @@ class SolePolicy:
             raise self._failure(instance, _described(error)) from error
         if fault := _fault_of(found.plan, table):
             raise self._failure(instance, fault)
-        return live.allocation(found.plan, found.bound, self.name, int(1000 * (self._clock() - started)))
+        plan = found.plan
+        if self._runner.stoppable:  # a solver of ours, and not a user's policy
+            plan = fill_greedily(plan, live.worth, live.weight, table.left(plan), live.wanted & (table.value == 0))
+        return live.allocation(plan, found.bound, self.name, int(1000 * (self._clock() - started)))
 
     def warm_up(self, instance: RoundInstance) -> None:
         """Let a solver load its libraries before a round's time runs. A user's policy sees real rounds only."""

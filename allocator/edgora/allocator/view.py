@@ -25,6 +25,10 @@ class Surroundings(NamedTuple):
     battery: Floats
     joules_per_fuel: Floats
     """(n,) what computing costs each server."""
+    link_s: Floats | None = None
+    """(n,) the delays and the queue of each server's link. A task that is forwarded meets those of both ends."""
+    copies_results: bool = True
+    """Whether a server sends every output to others, even that of a task which it got from its own phone."""
 
     @classmethod
     def unknown(cls, n: int, m: int) -> "Surroundings":

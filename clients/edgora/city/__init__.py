@@ -4,10 +4,12 @@ Everything here is a function of the seed and the time, so a live run and one in
 model is a small class that a scenario can replace by `module:object` (city.md). A new model goes to the file of its kind,
 and into the table of names at that file's end.
 
-settings    the scenario's tables `[city]`, `[device]` and `[[workloads]]`
+settings    the scenario's tables `[city]`, `[device]`, `[[groups]]` and `[[workloads]]`
 models      makes a model from its name and settings
 city        `City`, which joins the models and steps them through time: the entry point
+groups      draws what each phone is, and when it comes and goes
 mobility    how people move
+ways        gives each phone its mobility
 tracks      reads files of positions
 channel     path loss, shadowing, fading and handover
 energy      the papers' formulas of energy, and batteries

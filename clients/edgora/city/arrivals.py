@@ -9,7 +9,7 @@ from typing import Protocol
 import numpy as np
 
 from edgora.allocator.formats.arrays import Count, NotNegative, Positive, StrictStruct
-from edgora.allocator.formats.traces import read_trace_or_list
+from edgora.allocator.formats.traces import plain_seconds, read_trace_or_list
 from edgora.city.columns import read_column
 from edgora.city.models import Kind
 from edgora.wire.errors import Refused
@@ -98,6 +98,8 @@ class Trace(StrictStruct, frozen=True):
     def times(self, seconds: float, ues: int, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
         if self.column is not None:  # all rows, in the file's order, so that each meets its sizes
             starts = read_column(self.file, self.column, self.unit)
+            if self.unit is None:
+                starts = np.array(list(map(plain_seconds, starts.tolist())))
             starts -= starts.min() * (starts.min() >= seconds)
             yield from zip(starts.tolist(), rng.integers(ues, size=len(starts)).tolist(), strict=True)
             return

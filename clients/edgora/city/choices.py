@@ -1,8 +1,11 @@
 """A device policy: what it sees of a task, what it may answer, and the baselines (city.md)."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Literal, Protocol
+from itertools import product
+from typing import Annotated, Literal, NamedTuple, Protocol
 
+import msgspec
 import numpy as np
 
 from edgora.allocator.formats.arrays import NotNegative, Share, StrictStruct
@@ -11,11 +14,23 @@ from edgora.city.models import Kind
 from edgora.city.settings import DeviceSettings
 from edgora.wire.errors import Refused
 
-__all__ = ["DEVICE_POLICIES", "Answer", "Anywhere", "DevicePolicy", "DeviceView", "Place"]
+__all__ = ["DEVICE_POLICIES", "Answer", "Anywhere", "Decision", "DevicePolicy", "DeviceView", "Place"]
 
 Place = Literal["here", "edge", "cloud", "any"] | int
 """The phone; the server that it is connected to; the nearest without a radio; the platform's choice; or a server."""
-Answer = Place | tuple[Place, float]
+_Levels = Annotated[tuple[Annotated[float, msgspec.Meta(gt=0, le=1)], ...], msgspec.Meta(min_length=1)]
+
+
+class Decision(NamedTuple):
+    """A device policy's answer that also sets the phone's clock, in Hz, and its transmit power. None is the full one."""
+
+    place: Place
+    share: float = 1.0
+    speed: float | None = None
+    power_w: float | None = None
+
+
+Answer = Place | tuple[Place, float] | Decision
 """A place, perhaps with the share of the task that goes there. The phone computes the rest meanwhile."""
 
 
@@ -47,6 +62,17 @@ class DeviceView:
     radio_j: float
     settings: DeviceSettings
     rng: np.random.Generator
+    group: str = ""
+    power_w: float = 0.0
+    down_bits_s: float | None = None
+    uplink_queue_ms: tuple[float, ...] = ()
+    retuned: "Callable[[float | None, float | None], DeviceView] | None" = None
+
+    def using(self, speed: float | None = None, power_w: float | None = None) -> "DeviceView":
+        """Return the view of the phone at this clock and transmit power, with its estimates. None is the full one."""
+        if self.retuned is None:
+            raise Refused("this view belongs to no run, so it knows no other clock or power", field="retuned")
+        return self.retuned(speed, power_w)
 
     def server(self, place: Place) -> int:
         """Return the number of the server at a place. `any` counts as `edge`."""
@@ -64,11 +90,14 @@ class DeviceView:
     def remote_ms(self, server: int, share: float = 1.0) -> float:
         """Return when a server's part would be back, by rates, speeds and queues alone."""
         site, cell = self.servers[server], self.servers[self.serving]
-        seconds = 8 * (self.input_bytes + self.output_bytes) / self.rate_bits_s + self.fuel / site.speed
+        seconds = 8 * self.input_bytes / self.rate_bits_s + self.fuel / site.speed
+        seconds += 8 * self.output_bytes / (self.down_bits_s or self.rate_bits_s)
         waiting_ms = self.radio_queue_ms + self.backlog_ms[server]
         if server != self.serving:
             seconds += self.input_bytes / cell.uplink + self.output_bytes / site.uplink
             waiting_ms += 2 * (site.delay_ms + cell.delay_ms)
+            if self.uplink_queue_ms:
+                waiting_ms += self.uplink_queue_ms[self.serving] + self.uplink_queue_ms[server]
         return waiting_ms + 1000 * share * seconds
 
     def estimate_ms(self, place: Place, share: float = 1.0) -> float:
@@ -91,7 +120,7 @@ class DeviceView:
 
 
 class DevicePolicy(Protocol):
-    """One object decides for all phones of a run."""
+    """One object decides for all phones of a run, or of a group that has its own."""
 
     def decide(self, task: DeviceView) -> Answer: ...
 
@@ -143,12 +172,20 @@ class Greedy(StrictStruct, frozen=True):
     """The least estimated cost of this task, whatever that does to later ones."""
 
     shares: tuple[Share, ...] = (1.0,)
+    speeds: _Levels = (1.0,)
+    """The clocks that it tries, as shares of the phone's full one."""
+    powers: _Levels = (1.0,)
+    """The same for its transmit power."""
 
     def decide(self, task: DeviceView) -> Answer:
         shares = self.shares if task.splittable else (1.0,)
         options: list[tuple[Place, float]] = [("here", 1.0)]
         options += [(server, share) for server in range(len(task.servers)) for share in shares]
-        return min(options, key=lambda option: task.estimate_cost(*option))
+        if self.speeds == self.powers == (1.0,):
+            return min(options, key=lambda option: task.estimate_cost(*option))
+        views = [task.using(speed * task.speed, power * task.power_w) for speed in self.speeds for power in self.powers]
+        view, option = min(product(views, options), key=lambda pair: pair[0].estimate_cost(*pair[1]))
+        return Decision(*option, view.speed, view.power_w)
 
 
 DEVICE_POLICIES = Kind(

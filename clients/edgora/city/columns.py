@@ -10,6 +10,7 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.formats.spreadsheets import detect_separator, with_decimal_point
+from edgora.city.tracks.headings import SECONDS, name_and_unit
 from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text
@@ -41,7 +42,7 @@ def read_column(file: str, column: str | int, unit: float | None) -> Floats:
     if len(rows) == above:
         raise Refused(f"{file} has no row of numbers", field=_FIELD, fix="give it a row for each task")
     first = rows[max(0, above - 1)][1]
-    if above and unit is None and _UNIT_IN_HEADING.search(first[index].strip()):
+    if above and unit is None and _has_unit(first[index].strip()):
         fix = 'say what 1 in it is, as unit = "1 kB" or "1 ms"'
         raise Refused(f"{file}: the column {first[index]!r} seems to have a unit", field=_FIELD, fix=fix)
     values = []
@@ -55,6 +56,10 @@ def read_column(file: str, column: str | int, unit: float | None) -> Floats:
             detail = f"{file}, line {line}: {cell!r:.40} in column {column!r} is no number of a task"
             raise Refused(detail, field=_FIELD, fix="write a number that is not negative, or remove the row")
     return np.array(values) * (unit or 1.0)
+
+
+def _has_unit(heading: str) -> bool:
+    return bool(_UNIT_IN_HEADING.search(heading)) or name_and_unit(heading)[1] in SECONDS
 
 
 def _find(file: str, head: list[list[str]], column: str | int, separator: str) -> tuple[int, int]:

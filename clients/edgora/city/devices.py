@@ -4,7 +4,9 @@ It has no clock. Ideal, virtual and live runs tell it the time, so a device poli
 A phone computes one task at a time, sends one at a time, and receives one at a time.
 """
 
+import math
 import traceback
+from functools import partial
 from numbers import Real
 from typing import Any, NamedTuple
 
@@ -12,13 +14,14 @@ import numpy as np
 
 from edgora.allocator.fleet.plan_messages import UeShare
 from edgora.allocator.registry import PolicyError
-from edgora.city.choices import DEVICE_POLICIES, Answer, Anywhere, DevicePolicy, DeviceView
+from edgora.city.choices import DEVICE_POLICIES, Answer, Anywhere, Decision, DevicePolicy, DeviceView
 from edgora.city.city import City
 from edgora.city.energy import Batteries
 from edgora.city.jobs import DecidedTask
 from edgora.city.models import make_model
 from edgora.city.settings import DeviceSettings
 from edgora.wire.errors import Refused
+from edgora.wire.market.uplinks import Uplinks
 
 __all__ = ["WHOLE", "Choice", "Devices"]
 
@@ -39,20 +42,29 @@ class Choice(NamedTuple):
     share: float
     expected_ms: float = 0.0
     """The time of the run at which the server's part should be back."""
+    speed: int | None = None
+    """The phone's clock for its own part; None for that of its plan, or else its full one."""
+    power_w: float | None = None
+    """The same for its transmit power."""
 
 
 WHOLE = Choice(None, 1.0)
 
 
 class Devices:
-    """Raises Refused for a policy that cannot be made."""
+    """The phones of one run. Raises Refused for a policy that cannot be made."""
 
-    def __init__(
-        self, city: City, batteries: Batteries, settings: DeviceSettings, speed: int, compute_w: float, seed: int
-    ) -> None:
+    def __init__(self, city: City, batteries: Batteries, uplinks: Uplinks, settings: DeviceSettings, seed: int) -> None:
         self._city, self._batteries, self._settings = city, batteries, settings
-        self._speed, self._compute_w = speed, compute_w
-        self._policy: DevicePolicy = make_model(DEVICE_POLICIES, settings.policy, "device.policy")
+        self._uplinks, self._profiles = uplinks, city.profiles
+        stated = {"": ("device.policy", settings.policy)} | {
+            group.name: (f"groups.{index}.policy", group.policy)
+            for index, group in enumerate(city.phones.groups)
+            if group.policy is not None
+        }
+        made = {name: (make_model(DEVICE_POLICIES, model, key), key, model) for name, (key, model) in stated.items()}
+        self._policies: list[tuple[DevicePolicy, str, object]] = [made.get(p.group, made[""]) for p in city.profiles]
+        """Each phone's policy, with the key and the value that name it."""
         self._rng = np.random.default_rng([seed, _STREAM])
         self._servers = tuple(site for site in city.sites if site.slots)
         self._cpu_free_ms, self._up_free_ms, self._down_free_ms = ([0.0] * city.ues for _ in range(3))
@@ -63,16 +75,30 @@ class Devices:
     def serving(self, ue: int, now_ms: float, plan: UeShare | None) -> int:
         return self._city.serving(ue, now_ms) if plan is None else plan.server
 
-    def speed(self, plan: UeShare | None) -> int:
-        return self._speed if plan is None else plan.local_speed
+    def speed(self, ue: int, plan: UeShare | None) -> int:
+        return self._profiles[ue].speed if plan is None else plan.local_speed
+
+    def power_w(self, ue: int, plan: UeShare | None) -> float:
+        return self._profiles[ue].power_w if plan is None else plan.power_up_uw / 1e6
 
     # ---- deciding
 
-    def view(self, job: DecidedTask, now_ms: float, plan: UeShare | None) -> DeviceView:
-        city, energy, ue = self._city, self._city.energy, job.ue
-        rate, power_w = (
-            (city.rate(ue, now_ms), city.phones.power_w) if plan is None else (plan.rate_up, plan.power_up_uw / 1e6)
-        )
+    def view(
+        self,
+        job: DecidedTask,
+        now_ms: float,
+        plan: UeShare | None,
+        speed: float | None = None,
+        power_w: float | None = None,
+    ) -> DeviceView:
+        """Return what the phone sees, at this clock and power or else its own. Raises Refused if it cannot have them."""
+        city, energy, ue, phone = self._city, self._city.energy, job.ue, self._profiles[job.ue]
+        planned = "the plan of fleet.allocation sets it" * (plan is not None)
+        fixed = "with city.rate_bits_s less power would cost no time" * bool(city.settings.rate_bits_s)
+        speed = math.ceil(_level("speed", speed, self.speed(ue, plan), planned))
+        power_w = _level("power_w", power_w, self.power_w(ue, plan), planned or fixed)
+        rate = city.rate(ue, now_ms, power_w) if plan is None else plan.rate_up
+        rate_down = city.rate(ue, now_ms) if plan is None else plan.rate_down
         return DeviceView(
             number=job.number,
             ue=ue,
@@ -85,9 +111,9 @@ class Devices:
             left_ms=job.at_ms + job.deadline_ms - now_ms,
             splittable=job.is_splittable,
             planned_share=plan.phi if plan is not None and job.is_splittable else 1.0,
-            speed=self.speed(plan),
+            speed=speed,
             queue_ms=max(0.0, self._cpu_free_ms[ue] - now_ms),
-            battery=self._batteries.left_j(ue, now_ms) / self._batteries.full_j,
+            battery=self._batteries.share(ue, now_ms),
             rate_bits_s=rate,
             radio_queue_ms=max(0.0, self._up_free_ms[ue] - now_ms),
             serving=self.serving(ue, now_ms, plan),
@@ -99,24 +125,31 @@ class Devices:
                 for site, tasks, fuel in zip(self._servers, self._sent_tasks, self._sent_fuel, strict=True)
             ),
             lag_ms=tuple(self._lag_ms),
-            local_j=energy.compute_j(job.fuel, self.speed(plan), self._speed, self._compute_w),
-            radio_j=energy.send_j(8 * job.input_bytes / rate, power_w) + energy.receive_j(8 * job.output_bytes / rate),
+            local_j=energy.compute_j(job.fuel, speed, phone.speed, phone.compute_w),
+            radio_j=energy.send_j(8 * job.input_bytes / rate, power_w)
+            + energy.receive_j(8 * job.output_bytes / rate_down),
             settings=self._settings,
             rng=self._rng,
+            group=phone.group,
+            power_w=power_w,
+            down_bits_s=rate_down,
+            uplink_queue_ms=tuple(self._uplinks.wait_ms(server, now_ms) for server in range(len(self._servers))),
+            retuned=partial(self.view, job, now_ms, plan),
         )
 
     def choose(self, job: DecidedTask, now_ms: float, plan: UeShare | None, answer: Answer | None = None) -> Choice:
         """Ask the policy, unless an agent has given the `answer`. Raises PolicyError."""
-        if answer is None and plan is None and not job.is_call and type(self._policy) is Anywhere:
+        policy, field, name = self._policies[job.ue]
+        if answer is None and plan is None and not job.is_call and type(policy) is Anywhere:
             return WHOLE  # a view would take a third of an ideal run's time
         view = self.view(job, now_ms, plan)
         self._lag_ms = [_LAG_KEPT * lag for lag in self._lag_ms]
         try:
-            return _checked(self._policy.decide(view) if answer is None else answer, job, view)
+            return _checked(policy.decide(view) if answer is None else answer, job, view)
         except Exception as error:  # a user's code may raise anything
             why = error.detail if isinstance(error, Refused) else f"{error!r}\n{traceback.format_exc().rstrip()}"
-            detail = f"device.policy {self._settings.policy} failed at task {job.number}: {why}"
-            raise PolicyError(detail, field="device.policy") from error
+            detail = f"{field} {name} failed at task {job.number}: {why}"
+            raise PolicyError(detail, field=field) from error
 
     def sent(self, part: DecidedTask, choice: Choice) -> None:
         """Note that a server's part is on its way. `ended` must follow."""
@@ -135,34 +168,71 @@ class Devices:
 
     # ---- queues
 
-    def compute(self, job: DecidedTask, fuel: float, now_ms: float, plan: UeShare | None) -> float | None:
-        """Queue the phone's own part, and return when it ends; None if that is too late to begin it."""
-        done_ms = max(now_ms, self._cpu_free_ms[job.ue]) + 1000 * fuel / self.speed(plan)
+    def compute(self, job: DecidedTask, fuel: float, now_ms: float, speed: int) -> tuple[float, str]:
+        """Queue the phone's own part. Return when it ends, and the reason if that is too late to begin it."""
+        done_ms = max(now_ms, self._cpu_free_ms[job.ue]) + 1000 * fuel / speed
         if job.is_firm and done_ms > job.at_ms + job.deadline_ms:
-            return None
+            return done_ms, "DEVICE_TOO_SLOW"
+        if done_ms > self._profiles[job.ue].leaves_ms:
+            return done_ms, "DEVICE_LEFT"
         self._cpu_free_ms[job.ue] = done_ms
-        return done_ms
+        return done_ms, ""
+
+    def wire_ms(self, sender: int, receiver: int, size: float, now_ms: float) -> float:
+        """Queue a transfer between two servers, and return how long it takes."""
+        if sender == receiver:
+            return 0.0
+        sending_ms = self._uplinks.send(sender, size, self._city.sites[sender].uplink, now_ms)
+        return self._city.delay_ms(sender, receiver) + sending_ms
+
+    def forward_ms(self, part: DecidedTask, cell: int, server: int, now_ms: float) -> float | None:
+        """Pass an input on to the chosen server. Return how long that takes; None if its turn would come too late."""
+        wait_ms = self._uplinks.wait_ms(cell, now_ms) * (cell != server)
+        if wait_ms and now_ms + wait_ms > part.at_ms + part.deadline_ms + _GIVE_UP_MS * (not part.is_firm):
+            return None
+        return self.wire_ms(cell, server, part.input_bytes, now_ms)
 
     def transmit(
-        self, job: DecidedTask, bits: float, now_ms: float, plan: UeShare | None, *, up: bool
-    ) -> tuple[float, float, bool]:
-        """Take the phone's link once it is free. Return the air time, when it ends, and whether all got through."""
+        self,
+        job: DecidedTask,
+        bits: float,
+        now_ms: float,
+        plan: UeShare | None,
+        *,
+        up: bool,
+        power_w: float | None = None,
+    ) -> tuple[float, float, str]:
+        """Take the phone's link once it is free. Return the air time, when it ends, and what stopped it, if anything."""
         free_ms, ue, due_ms = self._up_free_ms if up else self._down_free_ms, job.ue, job.at_ms + job.deadline_ms
         begins_ms = max(now_ms, free_ms[ue])
         if up and job.is_firm and begins_ms > due_ms:
-            return 0.0, max(now_ms, due_ms), False
+            return 0.0, max(now_ms, due_ms), "RADIO_TOO_SLOW"
         if plan is None:
-            air_ms = self._city.air_ms(ue, begins_ms, bits)
+            air_ms = self._city.air_ms(ue, begins_ms, bits, power_w)
         else:
             air_ms = 1000 * bits / (plan.rate_up if up else plan.rate_down)
-        left_ms = max(due_ms, now_ms) + _GIVE_UP_MS - begins_ms
-        if not (is_through := air_ms <= left_ms):
-            air_ms = max(0.0, left_ms)
+        leaves_ms = self._profiles[ue].leaves_ms if job.number >= 0 else math.inf  # a miner plays all its slots
+        last_ms, reason = min(leaves_ms, max(due_ms, now_ms) + _GIVE_UP_MS), ""
+        if begins_ms + air_ms > last_ms:
+            air_ms, reason = max(0.0, last_ms - begins_ms), "DEVICE_LEFT" if last_ms == leaves_ms else "RADIO_TOO_SLOW"
         free_ms[ue] = begins_ms + air_ms
-        return air_ms, free_ms[ue], is_through
+        return air_ms, free_ms[ue], reason
+
+
+def _level(name: str, chosen: float | None, most: float, why_fixed: str) -> float:
+    """Return the clock or the power that a policy has chosen, checked."""
+    if chosen is None:
+        return most
+    if not (issubclass(type(chosen), Real) and 0 < chosen <= most):
+        raise Refused(f"it chooses {name} = {chosen!r:.40}: choose a number above 0 and at most {most:,}")
+    if why_fixed and chosen != most:
+        raise Refused(f"it chooses {name} = {chosen:g}, but {why_fixed}: leave one of the two out")
+    return float(chosen)
 
 
 def _checked(answer: Any, job: DecidedTask, view: DeviceView) -> Choice:
+    if isinstance(answer, Decision):
+        answer, view = answer[:2], view.using(answer.speed, answer.power_w)
     place, share = answer if isinstance(answer, tuple) and len(answer) == 2 else (answer, 1.0)
     if not (issubclass(type(place), str | int | np.integer) and issubclass(type(share), Real) and 0 <= share <= 1):
         raise Refused(f"it answers {answer!r:.60}: return a place, or (place, share) with a share within 0..1")
@@ -170,8 +240,8 @@ def _checked(answer: Any, job: DecidedTask, view: DeviceView) -> Choice:
         why = "a share is what a server gets" if place == "here" else f"{job.workload} is not splittable"
         raise Refused(f"it answers {answer!r}, but {why}")
     if place == "here" or not share:
-        return Choice(None, 0.0)
+        return Choice(None, 0.0, speed=view.speed)
     if place == "any" and not job.is_call:
-        return Choice(None, float(share))
+        return Choice(None, float(share), speed=view.speed, power_w=view.power_w)
     server = view.server(place)
-    return Choice(server, float(share), view.now_ms + view.remote_ms(server, float(share)))
+    return Choice(server, float(share), view.now_ms + view.remote_ms(server, float(share)), view.speed, view.power_w)

@@ -1,10 +1,10 @@
 """The energy of sending and computing, by the formulas that the papers share, and the phones' batteries."""
 
+from collections.abc import Sequence
 from typing import Protocol
 
-import numpy as np
-
-from edgora.allocator.formats.arrays import Floats, NotNegative, StrictStruct
+from edgora.allocator.formats.arrays import NotNegative, StrictStruct
+from edgora.city.groups import Profile
 from edgora.city.models import Kind
 
 __all__ = ["ENERGY", "Batteries", "Cubic", "Energy"]
@@ -54,18 +54,28 @@ ENERGY = Kind({"cubic": Cubic}, ("send_j", "receive_j", "compute_j", "idle_j"))
 
 
 class Batteries:
-    """The batteries of all phones in one run."""
+    """The batteries of all phones in one run. None gives more than it has."""
 
-    def __init__(self, ues: int, full_j: float, energy: Energy) -> None:
-        self.full_j = full_j
-        self._energy = energy
-        self._drained_j = [0.0] * ues
+    def __init__(self, phones: Sequence[Profile], energy: Energy) -> None:
+        self._phones, self._energy = phones, energy
+        self._unspent_j = [phone.battery_j for phone in phones]
+        """What tasks have left of each charge. Being on takes from that."""
 
-    def drain(self, ue: int, joules: float) -> None:
-        self._drained_j[ue] += joules
+    def drain(self, ue: int, joules: float, until_ms: float) -> float:
+        """Take the energy of a step that ends then, or else all that is left. Return what was taken."""
+        taken_j = min(joules, self.left_j(ue, until_ms))
+        self._unspent_j[ue] -= taken_j
+        return taken_j
+
+    def idle_j(self, ue: int, at_ms: float) -> float:
+        """Return what being on has taken since the phone arrived."""
+        phone = self._phones[ue]
+        on_ms = max(0.0, min(at_ms, phone.leaves_ms) - phone.arrives_ms)
+        return min(self._unspent_j[ue], self._energy.idle_j(on_ms / 1000))
 
     def left_j(self, ue: int, at_ms: float) -> float:
-        return max(0.0, self.full_j - self._drained_j[ue] - self._energy.idle_j(at_ms / 1000))
+        return self._unspent_j[ue] - self.idle_j(ue, at_ms)
 
-    def all_left_j(self, at_ms: float) -> Floats:
-        return np.maximum(0.0, self.full_j - np.array(self._drained_j) - self._energy.idle_j(at_ms / 1000))
+    def share(self, ue: int, at_ms: float) -> float:
+        """Return the share of the phone's charge that is left."""
+        return self.left_j(ue, at_ms) / self._phones[ue].battery_j

@@ -8,9 +8,10 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.city.arrivals import ARRIVALS, Arrivals
+from edgora.city.groups import Profile
 from edgora.city.models import make_model
 from edgora.city.settings import DEFAULT_DEADLINE_MS, MAX_BYTES, Workload, span
-from edgora.city.sizes import SIZES, Sizes
+from edgora.city.sizes import draw_sizes
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
 
@@ -41,7 +42,7 @@ class DecidedTask(NamedTuple):
     fuel: int
     input_bytes: int
     output_bytes: int
-    deadline_ms: int
+    deadline_ms: float
     """Counted from its arrival."""
     desired_ms: int
     price: int
@@ -74,7 +75,7 @@ class _Times(NamedTuple):
 
 
 def draw_jobs(
-    workloads: Sequence[Workload], seconds: float, ues: int, seed: int, slowest: int = 1
+    workloads: Sequence[Workload], seconds: float, phones: Sequence[Profile], seed: int, slowest: int = 1
 ) -> list[DecidedTask]:
     """Draw all tasks of a run, in order of arrival. A change to one workload leaves the others' tasks as they are.
 
@@ -84,7 +85,7 @@ def draw_jobs(
     times: list[_Times] = []
     for index, workload in enumerate(workloads):
         rng = np.random.default_rng([seed, _STREAM, index, 0])
-        times.append(times[roots[index]] if workload.after else _draw_times(workload, index, seconds, ues, rng))
+        times.append(times[roots[index]] if workload.after else _draw_times(workload, index, seconds, phones, rng))
         _check_count(sum(len(drawn.rows) for drawn in times), index)
     if not times:
         return []
@@ -92,7 +93,7 @@ def draw_jobs(
     ends = np.cumsum([len(drawn.rows) for drawn in times])
     numbers = [part.tolist() for part in np.split(np.argsort(order), ends[:-1])]
     jobs: list[DecidedTask] = []
-    deadlines: list[tuple[Ints, bool]] = []
+    deadlines: list[tuple[Ints | Floats, bool]] = []
     for index, (workload, root, drawn) in enumerate(zip(workloads, roots, times, strict=True)):
         fuel, sent, returned, deadline_ms, price = _draw_terms(workload, index, drawn.rows, seed, slowest)
         is_firm = bool(workload.deadline_ms or workload.laxity_ms)
@@ -106,7 +107,9 @@ def draw_jobs(
             drawn.ues.tolist(),
             repeat(workload.name),
             *(column.tolist() for column in (fuel, sent, returned, deadline_ms)),
-            repeat(workload.desired_ms) if workload.desired_ms else np.maximum(1, deadline_ms // 2).tolist(),
+            repeat(workload.desired_ms)
+            if workload.desired_ms
+            else np.maximum(1, deadline_ms // 2).astype(np.int64).tolist(),
             price.tolist(),
             *map(repeat, (workload.splittable, is_firm, workload.channel)),
             numbers[root] if roots.count(root) > 1 else repeat(None),
@@ -140,9 +143,17 @@ def _check_count(tasks: int, index: int) -> None:
         raise Refused(detail, field=f"workloads.{index}.arrivals", fix="lower its rate, or city.seconds")
 
 
-def _draw_times(workload: Workload, index: int, seconds: float, ues: int, rng: np.random.Generator) -> _Times:
+def _draw_times(
+    workload: Workload, index: int, seconds: float, phones: Sequence[Profile], rng: np.random.Generator
+) -> _Times:
     field = f"workloads.{index}"
+    ues = len(phones)
     first, last = workload.ues or (0, ues - 1)
+    if workload.group:
+        own = [ue for ue, phone in enumerate(phones) if phone.group == workload.group]
+        if not own:
+            return _Times(np.zeros(0), np.zeros(0, np.int64), np.zeros(0, np.int64))
+        first, last = own[0], own[-1]
     if last >= ues:
         detail = f"{field}.ues ends at phone {last}, but fleet.ues is {ues}"
         raise Refused(detail, field=f"{field}.ues", fix=f"phones are numbered 0 to {ues - 1}")
@@ -157,10 +168,13 @@ def _draw_times(workload: Workload, index: int, seconds: float, ues: int, rng: n
             raise Refused(f"{field}.arrivals gives {arrival!r:.60}", field=f"{field}.arrivals", fix=fix)
     at_s, sender = np.array(times, dtype=np.float64).reshape(-1, 2).T
     rows = np.lexsort((sender, at_s))[: np.count_nonzero(at_s < seconds)]
-    return _Times(np.round(1000 * at_s[rows], 6), first + sender[rows].astype(np.int64), rows)
+    at_ms, owners = np.round(1000 * at_s[rows], 6), first + sender[rows].astype(np.int64)
+    arrives_ms, leaves_ms = np.array([(phone.arrives_ms, phone.leaves_ms) for phone in phones])[owners].T
+    is_there = (arrives_ms <= at_ms) & (at_ms < leaves_ms)
+    return _Times(at_ms[is_there], owners[is_there], rows[is_there])
 
 
-def _draw_terms(workload: Workload, index: int, rows: Ints, seed: int, slowest: int) -> list[Ints]:
+def _draw_terms(workload: Workload, index: int, rows: Ints, seed: int, slowest: int) -> list[Ints | Floats]:
     """Return a column for each key of `_RANGES`."""
 
     def rng(stream: int) -> np.random.Generator:
@@ -175,7 +189,10 @@ def _draw_terms(workload: Workload, index: int, rows: Ints, seed: int, slowest: 
             terms[name] = _draw_sizes(term, f"{field}.{name}", rows, rng(3 + column))
         else:
             least, most = span(DEFAULT_DEADLINE_MS if term is None else term)
-            terms[name] = np.floor(least + shares[:, column] * (most - least + 1))
+            if isinstance(least + most, int):
+                terms[name] = np.floor(least + shares[:, column] * (most - least + 1))
+            else:
+                terms[name] = least + shares[:, column] * (most - least)
     if isinstance(per_bit := workload.fuel_per_bit, dict):
         terms["fuel"] = 8 * terms["input_bytes"] * _draw_sizes(per_bit, f"{field}.fuel_per_bit", rows, rng(2))
     elif per_bit:
@@ -186,15 +203,13 @@ def _draw_terms(workload: Workload, index: int, rows: Ints, seed: int, slowest: 
         if (largest := terms[name].max(initial=0)) > most:
             detail = f"{field}.{name} is {largest:,.0f} for one task; the most is {most:,}"
             raise Refused(detail, field=f"{field}.{name}", fix="check its unit, or take a distribution with a bound")
-    return [np.maximum(least, np.rint(terms[name])).astype(np.int64) for name, (least, _) in _RANGES.items()]
+    columns: dict[str, Ints | Floats] = {
+        name: np.maximum(least, np.rint(terms[name])).astype(np.int64) for name, (least, _) in _RANGES.items()
+    }
+    if not isinstance(workload.laxity_ms, int) and (terms["deadline_ms"] % 1).any():
+        columns["deadline_ms"] = np.maximum(0.001, terms["deadline_ms"].round(3))
+    return list(columns.values())
 
 
 def _draw_sizes(model: dict[str, Any], field: str, rows: Ints, rng: np.random.Generator) -> Floats:
-    if not {"model", "file"} & model.keys():
-        raise Refused(f"{field} names no distribution", field=field, fix='add model = "exponential", or another')
-    sizes: Sizes = make_model(SIZES, model, field)
-    count = int(rows.max(initial=-1)) + 1
-    values = np.asarray(sizes.draw(count, rng))
-    if values.shape != (count,) or values.dtype.kind not in "iuf" or not (values >= 0).all():
-        raise Refused(f"{field} gives {values!r:.80}", field=field, fix=f"draw {count:,} numbers, none negative")
-    return values[rows].astype(np.float64)
+    return draw_sizes(model, field, int(rows.max(initial=-1)) + 1, rng)[rows]

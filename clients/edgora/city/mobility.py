@@ -1,7 +1,7 @@
 """How people move. A model gives each phone's waypoints; between two of them it moves straight and steadily."""
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import Literal, Protocol
@@ -9,10 +9,12 @@ from typing import Literal, Protocol
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats, NotNegative, Positive, Share, StrictStruct
+from edgora.allocator.radio import distances
 from edgora.city.models import Kind
 from edgora.city.settings import check_span, span
 from edgora.city.tracks import Tracks, read_tracks
 from edgora.city.tracks.headings import Role
+from edgora.city.tracks.points import Unit
 from edgora.wire.errors import Refused
 
 __all__ = ["MOBILITY", "Crowd", "Drive", "Follow", "Mobility", "Point", "Stand", "Walk", "Waypoint"]
@@ -128,21 +130,64 @@ class Follow(StrictStruct, frozen=True, dict=True):
     """How much of the file's time has passed when the run begins."""
     columns: dict[Role, str | int] | None = None
     """The heading or the number of each column that is not found by itself."""
-    unit: Literal["m", "km", "cm", "mm", "ft", "mi", "degrees"] | None = None
+    unit: Unit | None = None
     """That of x and y, if the file does not say."""
-
-    @property
-    def summary(self) -> str:
-        return self._tracks.summary
+    time_unit: Positive | None = None
+    """The seconds that 1 in a table's column of times stands for, if its heading does not say."""
+    present: Literal["always", "recorded"] | None = None
+    """Whether a phone is in the city only from its first position to its last. That is the default for SUMO."""
 
     @cached_property
-    def _tracks(self) -> Tracks:
-        return read_tracks(Path(self.file), self.origin, self.speed_m_s, self.columns, self.unit)
+    def _read(self) -> Tracks:
+        return read_tracks(Path(self.file), self.origin, self.speed_m_s, self.columns, self.unit, self.time_unit)
+
+    @cached_property
+    def _linger_s(self) -> float:
+        """How long a phone stays after its last position."""
+        comes_and_goes = self._read.lists_all_present if self.present is None else self.present == "recorded"
+        return self._read.period_s if comes_and_goes else math.inf
+
+    @cached_property
+    def _tracks(self) -> list[Floats]:
+        """Those of the people who have not left before the run begins."""
+        if tracks := [track for track in self._read.tracks if track[-1, 0] + self._linger_s > self.from_s]:
+            return tracks
+        detail = f"from_s is {self.from_s:g}, and by then everybody in {self.file} has left"
+        raise Refused(detail, field="city.mobility.from_s", fix="lower it; it counts from the file's first position")
+
+    @property
+    def is_centred(self) -> bool:
+        return self._read.is_centred
+
+    def describe(self, ues: int) -> str:
+        """Return a line on how the file was read, and one if so many phones leave some of its people out."""
+        parts, tracks = [self._read.summary], self._tracks
+        if self._linger_s < math.inf:
+            parts.append("each is present only while it is recorded")
+        elif self.present is None and any(track[0, 0] > self.from_s + self._read.period_s for track in tracks[:ues]):
+            parts.append('some send before their first position, unless present = "recorded"')
+        lines = ["; ".join(parts)]
+        if ues < len(tracks):
+            lines.append(
+                f"only the first {ues:,} of its {len(tracks):,} people have a phone; fleet.ues or a group's count adds more"
+            )
+        return "\n".join(lines)
+
+    def gap_m(self, ues: int, servers: Sequence[Point], area_m: float) -> float:
+        """Return the farthest that the track of one of so many phones begins from its nearest server."""
+        starts = np.reshape([track[0, 1:] for track in self._tracks[:ues]], (-1, 2)) + self.is_centred * area_m / 2
+        return float(distances(starts, servers).min(axis=1).max(initial=0))
+
+    def presence_s(self, ue: int) -> tuple[float, float]:
+        """Return the seconds of the run at which the phone arrives and leaves."""
+        if self._linger_s == math.inf:
+            return 0.0, math.inf
+        first_s, last_s = self._tracks[ue % len(self._tracks)][[0, -1], 0].tolist()
+        return first_s - self.from_s, last_s + self._linger_s - self.from_s
 
     def waypoints(self, ue: int, start: Point, area_m: float, rng: np.random.Generator) -> Iterator[Waypoint]:  # noqa: ARG002 - the Protocol's signature
-        tracks, is_centred, _ = self._tracks
-        shift_m = area_m / 2 if is_centred else 0.0
-        track = tracks[ue % len(tracks)]
+        shift_m = area_m / 2 if self.is_centred else 0.0
+        track = self._tracks[ue % len(self._tracks)]
         first = max(0, int(np.searchsorted(track[:, 0], self.from_s)) - 1)
         for at_s, x, y in track[first:]:
             yield at_s - self.from_s, x + shift_m, y + shift_m

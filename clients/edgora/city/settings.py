@@ -1,5 +1,7 @@
-"""The scenario's tables `[city]`, `[device]` and `[[workloads]]`. Every node reads them, so this imports no numpy."""
+"""The scenario's tables `[city]`, `[device]`, `[[groups]]` and `[[workloads]]`. Nodes read them, so without numpy."""
 
+from collections.abc import Sequence
+from itertools import accumulate
 from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
@@ -11,10 +13,15 @@ __all__ = [
     "MAX_BYTES",
     "MIN_FUEL",
     "CitySettings",
+    "Degrees",
     "DeviceSettings",
+    "Group",
+    "Kappa",
     "Model",
     "Workload",
     "check_span",
+    "members",
+    "model_name",
     "span",
 ]
 
@@ -33,6 +40,12 @@ _Bytes = Annotated[int, msgspec.Meta(ge=0, le=MAX_BYTES)]
 _Positive = Annotated[float, msgspec.Meta(gt=0, le=1e18)]
 _Weight = Annotated[float, msgspec.Meta(ge=0, le=1e18)]
 _Millis = Annotated[int, msgspec.Meta(ge=1, le=MAX_DEADLINE_MS)]
+_FineMillis = _Millis | Annotated[float, msgspec.Meta(ge=0.001, le=MAX_DEADLINE_MS)]
+Kappa = Annotated[float, msgspec.Meta(gt=0, le=1)]
+"""A chip's energy constant: one cycle at f Hz takes kappa f^2 joules."""
+Degrees = tuple[Annotated[float, msgspec.Meta(ge=-90, le=90)], Annotated[float, msgspec.Meta(ge=-180, le=180)]]
+"""A latitude and a longitude."""
+_NOISE_DBM_PER_HZ = -174.0
 _Price = Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
 _Index = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -54,22 +67,34 @@ class CitySettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, fro
     """`none`, `rayleigh` or `rician`, drawn anew in each step."""
     handover: Model = "strongest"
     """`strongest` or `never`."""
-    handover_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 50
+    handover_ms: Annotated[float, msgspec.Meta(ge=0, le=60_000)] = 50
     """How long a phone's radio is silent when it changes its server."""
     energy: Model = "cubic"
     """The formulas of energy."""
     battery_j: Annotated[float, msgspec.Meta(gt=0)] = 40_000.0
-    """The charge of each phone at the start, in joules. A phone with an empty battery sends nothing."""
+    """The charge of each phone at the start, in joules. A task that needs more than is left is missed."""
     warmup_s: _Weight = 0.0
     """Tasks that arrive in so many of the first `seconds` run, but count in no figure."""
     sharing: Literal["even", "none"] = "even"
     """`even`: the phones of a server divide its band, whether they send or not. `none`: each has all of it."""
     rate_bits_s: _Positive | None = None
     """The rate of a whole band, wherever a phone is. If unset, Shannon's formula gives it."""
+    noise_dbm_per_hz: Annotated[float, msgspec.Meta(ge=-270, le=-30)] = _NOISE_DBM_PER_HZ
+    """The density of the noise in that formula. The default is thermal noise; add a receiver's noise figure to it."""
+    noise_w: _Positive | None = None
+    """In place of `noise_dbm_per_hz`: the power of the noise on a link, however wide its band, such as "-100 dBm"."""
+    origin: Degrees | None = None
+    """The latitude and longitude of the point (0, 0), for all files in degrees. A file of stations sets it."""
 
     def __post_init__(self) -> None:
         if self.warmup_s >= self.seconds:
             raise ValueError(f"warmup_s is {self.warmup_s:g}; it must be less than seconds, {self.seconds:g}")
+        if self.noise_w and self.noise_dbm_per_hz != _NOISE_DBM_PER_HZ:
+            raise ValueError("noise_w replaces noise_dbm_per_hz; leave one of them out")
+
+    @property
+    def noise_w_per_hz(self) -> float:
+        return float(10.0 ** ((self.noise_dbm_per_hz - 30) / 10))
 
 
 class DeviceSettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
@@ -85,6 +110,51 @@ class DeviceSettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, f
     """What a missed task adds to the figure `cost`. One in time adds its latency as a share of its deadline."""
     joule_cost: _Weight = 0.0
     """What each joule from the battery adds to it."""
+    kappa: Kappa | None = None
+    """In place of `compute_w`: the chip's energy constant, such as 1e-27. A cycle takes kappa x speed^2 joules."""
+
+    def __post_init__(self) -> None:
+        if self.kappa and self.compute_w:
+            raise ValueError("kappa replaces compute_w; leave one of them out")
+
+
+class Group(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
+    """Phones of one kind. A pair [least, most] or a distribution's table is drawn once for each of them."""
+
+    name: Annotated[str, msgspec.Meta(pattern=r"^[\w-]{1,64}$")]
+    """By this a workload, a policy and the figures know it."""
+    count: Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
+    """Its phones. They are numbered after those of the groups above it."""
+    speed: _Positive | tuple[_Positive, ...] | dict[str, Any] | None = None
+    """If unset, `device.speed`."""
+    compute_w: _Positive | tuple[_Positive, ...] | dict[str, Any] | None = None
+    """The power at that speed. If unset, it follows from `kappa` or `device.kappa`, or is `device.compute_w`."""
+    kappa: Kappa | None = None
+    """In place of `compute_w`: the chip's energy constant."""
+    power_w: _Positive | tuple[_Positive, ...] | dict[str, Any] | None = None
+    """The transmit power. If unset, `fleet.power_w`."""
+    battery_j: _Positive | tuple[_Positive, ...] | dict[str, Any] | None = None
+    """If unset, `city.battery_j`."""
+    arrive_s: _Weight | tuple[_Weight, ...] | dict[str, Any] | None = None
+    """When a phone enters the city. If unset, it is there from the start."""
+    stay_s: _Weight | tuple[_Weight, ...] | dict[str, Any] | None = None
+    """How long it stays. If unset, it never leaves."""
+    mobility: Model | None = None
+    """If unset, `city.mobility`."""
+    policy: Model | None = None
+    """If unset, `device.policy`."""
+
+    def __post_init__(self) -> None:
+        for name in self.__struct_fields__:
+            check_span(name, getattr(self, name))
+        if self.kappa and self.compute_w:
+            raise ValueError("kappa replaces compute_w; leave one of them out")
+
+
+def members(groups: Sequence[Group]) -> dict[str, range]:
+    """Return the numbers of each group's phones, by its name."""
+    ends = accumulate(group.count for group in groups)
+    return {group.name: range(end - group.count, end) for group, end in zip(groups, ends, strict=True)}
 
 
 class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
@@ -99,7 +169,7 @@ class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     """The work of a task. One fuel stands for one cycle."""
     input_bytes: _Bytes | tuple[_Bytes, ...] | dict[str, Any] = 10_000
     output_bytes: _Bytes | tuple[_Bytes, ...] | dict[str, Any] = 8
-    deadline_ms: _Millis | tuple[_Millis, ...] | dict[str, Any] | None = None
+    deadline_ms: _FineMillis | tuple[_FineMillis, ...] | dict[str, Any] | None = None
     """The time from a task's arrival by which its phone needs the result. If unset, 10,000, but only a market or a
     `policy` then gives a task up. A phone always stops a transfer 30 s after the deadline.
     """
@@ -109,7 +179,7 @@ class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     """The bid, in gwei per Mfuel."""
     fuel_per_bit: _Positive | tuple[_Positive, ...] | dict[str, Any] | None = None
     """In place of `fuel`: the work for each bit of the input."""
-    laxity_ms: _Millis | None = None
+    laxity_ms: _FineMillis | None = None
     """In place of `deadline_ms`: the time that a task has beyond its run on the slowest server."""
     splittable: bool = True
     """Whether a phone can compute one part of a task while a server computes the rest."""
@@ -117,6 +187,8 @@ class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     """In place of `arrivals`: the earlier workloads whose results each of these tasks waits for."""
     channel: bool = False
     """Whether the tasks are calls in a channel, which go straight to their server."""
+    group: str = ""
+    """In place of `ues`: the group whose phones send these tasks."""
 
     def __post_init__(self) -> None:
         for name in ("ues", "fuel", "input_bytes", "output_bytes", "deadline_ms", "price", "fuel_per_bit"):
@@ -125,6 +197,8 @@ class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
             ("fuel_per_bit", "fuel", self.fuel != 1_000_000),
             ("laxity_ms", "deadline_ms", self.deadline_ms is not None),
             ("after", "arrivals", self.arrivals != "poisson"),
+            ("group", "ues", self.ues is not None),
+            ("after", "group", bool(self.group)),
             ("after", "ues", self.ues is not None),
         ):
             if getattr(self, name) and is_set:
@@ -140,8 +214,14 @@ class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         """The shortest possible deadline. A distribution may give any, unless it states its `least`."""
         if isinstance(self.deadline_ms, dict):
             least = self.deadline_ms.get("least")
-            return least if isinstance(least, int) and least > 0 else 1
-        return span(self.deadline_ms or self.laxity_ms or DEFAULT_DEADLINE_MS)[0]
+            return int(least) if isinstance(least, int | float) and 1 <= least <= MAX_DEADLINE_MS else 1
+        return int(span(self.deadline_ms or self.laxity_ms or DEFAULT_DEADLINE_MS)[0])
+
+
+def model_name(model: Model) -> str:
+    """Return a model's name or `module:object`; `file` for a file, and "" for a table that names none."""
+    name = model if isinstance(model, str) else str(model.get("model", "file" * ("file" in model)))
+    return "file" if "/" in name or ("." in name and ":" not in name) else name
 
 
 def check_span(name: str, value: object) -> None:

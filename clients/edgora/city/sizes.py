@@ -1,16 +1,17 @@
 """The distributions of a workload's fuel, bytes, deadlines and prices."""
 
 import math
-from typing import Protocol
+from typing import Any, Protocol
 
 import numpy as np
 from numpy.typing import ArrayLike
 
 from edgora.allocator.formats.arrays import Floats, NotNegative, Positive, StrictStruct
 from edgora.city.columns import read_column
-from edgora.city.models import Kind
+from edgora.city.models import Kind, make_model
+from edgora.wire.errors import Refused
 
-__all__ = ["SIZES", "Sizes"]
+__all__ = ["SIZES", "Sizes", "draw_sizes"]
 
 
 class Sizes(Protocol):
@@ -115,3 +116,14 @@ SIZES = Kind(
     },
     ("draw",),
 )
+
+
+def draw_sizes(model: dict[str, Any], field: str, count: int, rng: np.random.Generator) -> Floats:
+    """Return `count` values of the distribution that the key `field` describes. Raises Refused."""
+    if not {"model", "file"} & model.keys():
+        raise Refused(f"{field} names no distribution", field=field, fix='add model = "exponential", or another')
+    sizes: Sizes = make_model(SIZES, model, field)
+    values = np.asarray(sizes.draw(count, rng))
+    if values.shape != (count,) or values.dtype.kind not in "iuf" or not (values >= 0).all():
+        raise Refused(f"{field} gives {values!r:.80}", field=field, fix=f"draw {count:,} numbers, none negative")
+    return values.astype(np.float64)

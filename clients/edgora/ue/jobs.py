@@ -57,15 +57,15 @@ class JobRun:
         ready_ms = self._stage_began_ms  # not the clock: a phone does not wait for this process to get to it
         choice = devices.choose(job, ready_ms, plan)
         row.offloaded, row.chosen, local_fuel = choice.share, choice.server, job.fuel * (1 - choice.share)
-        done_ms = devices.compute(job, local_fuel, ready_ms, plan) if local_fuel else ready_ms
-        if done_ms is None:
-            return "DEVICE_TOO_SLOW"
+        done_ms, speed = ready_ms, choice.speed or devices.speed(job.ue, plan)
         if local_fuel:
-            self._books.computed_locally(row, local_fuel, devices.speed(plan))
+            done_ms, reason = devices.compute(job, local_fuel, ready_ms, speed)
+            if reason := reason or self._books.computed_locally(row, local_fuel, speed, done_ms):
+                return reason
         if plan is not None:
             self._note_plan(plan, choice.share, done_ms - ready_ms)
-        if choice.share and not await self._offload(remote, choice):
-            return "RADIO_TOO_SLOW"
+        if choice.share and (reason := await self._offload(remote, choice)):
+            return reason
         await roaming.sleep_until(done_ms)
         row.local_ms = max(0.0, done_ms - self._stage_began_ms)
         row.latency_ms = self._stage_began_ms + row.local_ms - job.at_ms
@@ -86,41 +86,47 @@ class JobRun:
             met_ms={"local": local_ms},
         )
 
-    async def _offload(self, remote: Remote, choice: Choice) -> bool:
-        """Return whether the radio got the part there and its result back."""
-        part, row, devices, city = self._job.part(choice.share), self._row, self._devices, self._roaming.city
-        row.source = devices.serving(part.ue, self._stage_began_ms, self._plan)
+    async def _offload(self, remote: Remote, choice: Choice) -> str:
+        """Return what stopped the part on its way there, or its result on the way back, if anything did."""
+        part, row, devices, plan = self._job.part(choice.share), self._row, self._devices, self._plan
+        row.source = devices.serving(part.ue, self._stage_began_ms, plan)
         source, back_ms = row.source if choice.server is None else choice.server, None
         devices.sent(part, choice)
         try:
-            row.upload_ms, is_sent = await self._transmit(
-                part.input_bytes, city.wire_ms(row.source, source, part.input_bytes), up=True
-            )
-            if not is_sent:
-                return False
+            power_w = choice.power_w or devices.power_w(part.ue, plan)
+            row.upload_ms, reason = await self._transmit(part.input_bytes, power_w, up=True)
+            if reason or (wire_ms := devices.forward_ms(part, row.source, source, self._stage_began_ms)) is None:
+                return reason or "RADIO_TOO_SLOW"
+            row.upload_ms += await self._wait(wire_ms)
             try:
                 await remote(part, source, choice.server is not None)
             finally:
                 row.certify_ms = self._lap()  # all the time at the platform, until the ledger's events divide it
-            cell = devices.serving(part.ue, self._stage_began_ms, self._plan)
+            cell = devices.serving(part.ue, self._stage_began_ms, plan)
             row.handed_over = cell != row.source
-            wire_ms = city.wire_ms(source, cell, part.output_bytes) * part.is_call  # servers relay the result of a task
-            row.download_ms, is_received = await self._transmit(part.output_bytes, wire_ms, up=False)
-            back_ms = self._stage_began_ms if is_received else None
-            return is_received
+            if part.is_call:  # servers relay the result of a task
+                row.download_ms = devices.wire_ms(source, cell, part.output_bytes, self._stage_began_ms)
+                await self._wait(row.download_ms)
+            down_w = None if plan is None else plan.power_down_uw / 1e6
+            radio_ms, reason = await self._transmit(part.output_bytes, down_w, up=False)
+            row.download_ms += radio_ms
+            back_ms = None if reason else self._stage_began_ms
+            return reason
         finally:
             devices.ended(part, choice, back_ms)
 
-    async def _transmit(self, size: int, wire_ms: float, *, up: bool) -> tuple[float, bool]:
-        """Wait for the radio and the wire. Return how long the two take, and whether all got through."""
-        job, plan, record, began_ms = self._job, self._plan, self._record, self._stage_began_ms
+    async def _transmit(self, size: int, power_w: float | None, *, up: bool) -> tuple[float, str]:
+        """Wait for the radio. Return how long that takes, and what stopped it, if anything did."""
+        job, record, began_ms = self._job, self._record, self._stage_began_ms
         bits = air_bits(size, is_call=job.is_call) / self._cell.fading
-        air_ms, end_ms, is_through = self._devices.transmit(job, bits, began_ms, plan, up=up)
-        power_w = None if plan is None else (plan.power_up_uw if up else plan.power_down_uw) / 1e6
-        self._roaming.on_air(record, air_ms, up, power_w)
+        air_ms, end_ms, reason = self._devices.transmit(job, bits, began_ms, self._plan, up=up, power_w=power_w)
+        reason = self._roaming.on_air(record, air_ms, up, power_w, end_ms) or reason
         record.air_ms["upload" if up else "download"] = air_ms
         if record.followed is not None:
             record.followed.met_ms |= record.air_ms
-        self._stage_began_ms = end_ms + wire_ms
+        return await self._wait(end_ms - began_ms), reason
+
+    async def _wait(self, wait_ms: float) -> float:
+        self._stage_began_ms += wait_ms
         await self._roaming.sleep_until(self._stage_began_ms)
-        return self._stage_began_ms - began_ms, is_through
+        return wait_ms

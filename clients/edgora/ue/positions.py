@@ -53,7 +53,7 @@ async def tell_positions(
             targets = [url for url, keep in zip(targets, try_again, strict=True) if keep]
             if once or not targets:
                 return
-            moves = roaming is not None and not roaming.is_measured and roaming.city.settings.mobility != "stand"
+            moves = roaming is not None and not roaming.is_measured and roaming.city.has_movement
             await asyncio.sleep(_MOVING_INTERVAL_S if moves else REPORT_INTERVAL_S)
 
 

@@ -25,11 +25,13 @@ from edgora.allocator.fleet.plan_messages import (
     PlanRequest,
     PlanServer,
     PlanUser,
+    RadioLink,
     RadioPlan,
     UeShare,
     split_policies,
 )
 from edgora.allocator.fleet.radio_plan import fallback_plan
+from edgora.city.city import City
 from edgora.client.split import splittable
 from edgora.outbound.clients import async_http_client, describe
 from edgora.ue.plan import Arrival, Fleet
@@ -62,6 +64,7 @@ class MovingUes(Protocol):
     """What a planner needs to know of a city: `roaming.Roaming`."""
 
     powers_w: Sequence[float | None]
+    city: City
     enforce: bool
 
     def for_planners(self) -> tuple[Sequence[tuple[float, float]], Sequence[Mapping[int, float]]]: ...
@@ -221,9 +224,11 @@ class Waves:
     async def build_request(self, number: int) -> PlanRequest | None:
         """Build the request for a plan from arrival `number` on. Return None if `_upcoming` finds no arrivals."""
         fleet, planning = self.fleet, self.fleet.planning
+        radio = RadioLink()
         powers_w: dict[int, float | None] = {}
         if self.roaming is not None:
             self.positions, self.fading = self.roaming.for_planners()
+            radio = RadioLink(noise_w_per_hz=self.roaming.city.settings.noise_w_per_hz)
             powers_w = dict(enumerate(self.roaming.powers_w))
         servers = tuple(
             PlanServer(
@@ -252,6 +257,7 @@ class Waves:
             policy=policies[self._attempts % len(policies)],
             users=tuple(users),
             servers=servers,
+            radio=radio,
             costs=Costs(w_t=planning.w_t, w_e=planning.w_e, omega_b=planning.block_fuel_per_bit),
             phi_min=min_offload,
             phi_max=max_offload,
@@ -279,6 +285,7 @@ class Waves:
         """Describe a UE to the planner by the mean of its `tasks`, which are arrival numbers."""
         drawn = [await self.works.get(i) for i in tasks]
         count, jobs = len(drawn), [self.arrivals[i].job for i in tasks]
+        own = None if self.roaming is None else self.roaming.city.profiles[ue]
         return PlanUser(
             ue=self.ues[ue],
             position_m=self.positions[ue],
@@ -286,9 +293,9 @@ class Waves:
             fuel=sum(task.order.fuel_limit for task in drawn) / count,
             output_bits=sum(air_bits(task.order.output_octets) for task in drawn) / count,
             splittable=any(splittable(task.kernel) for task in drawn) or any(job and job.is_splittable for job in jobs),
-            clock=self.fleet.planning.clock,
-            compute_w=self.fleet.planning.compute_w,
-            power_w=self.fleet.power_w,
+            clock=self.fleet.planning.clock if own is None else own.speed,
+            compute_w=self.fleet.planning.compute_w if own is None else own.compute_w,
+            power_w=self.fleet.power_w if own is None else own.power_w,
             fading=tuple(self.fading[ue][server] for server in servers) if self.fading else (),
         )
 

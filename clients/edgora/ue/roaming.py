@@ -33,9 +33,9 @@ class Books(Protocol):
     batteries: Batteries
     devices: Devices
 
-    def sent(self, task: TaskOutcome, air_ms: float, power_w: float | None) -> None: ...
-    def received(self, task: TaskOutcome, air_ms: float, power_w: float | None) -> None: ...
-    def computed_locally(self, task: TaskOutcome, fuel: float, speed: float) -> None: ...
+    def sent(self, task: TaskOutcome, air_ms: float, power_w: float | None, end_ms: float) -> str: ...
+    def received(self, task: TaskOutcome, air_ms: float, power_w: float | None, end_ms: float) -> str: ...
+    def computed_locally(self, task: TaskOutcome, fuel: float, speed: float, end_ms: float) -> str: ...
 
 
 class Roaming:
@@ -74,9 +74,9 @@ class Roaming:
         if (left_ms := at_ms - self.now_ms()) > 0:
             await asyncio.sleep(left_ms / 1000)
 
-    def on_air(self, record: TaskRecord, air_ms: float, up: bool, power_w: float | None) -> None:
-        """Book a transmission. `power_w` is that of a plan."""
-        (self.books.sent if up else self.books.received)(self.row(record), air_ms, power_w)
+    def on_air(self, record: TaskRecord, air_ms: float, up: bool, power_w: float | None, end_ms: float) -> str:
+        """Book a transmission at the sender's power. Return the reason if the battery does not last for it."""
+        return (self.books.sent if up else self.books.received)(self.row(record), air_ms, power_w, end_ms)
 
     def has_result(self, number: int) -> "asyncio.Future[bool]":
         """Return what tells, once this task of a graph has ended, whether its phone has the result."""
@@ -84,7 +84,7 @@ class Roaming:
 
     def battery(self, ue: int) -> float:
         """Return the share of the phone's charge that is left."""
-        return self._batteries.left_j(ue, self.now_ms()) / self._batteries.full_j
+        return self._batteries.share(ue, self.now_ms())
 
     def for_planners(self) -> tuple[list[tuple[float, float]], list[dict[int, float]]]:
         """Return where the phones are now, and the factor by which each link's gain differs from a planner's formula."""
@@ -122,7 +122,7 @@ class CellLink(httpx2.AsyncBaseTransport):
             else:
                 seconds = bits / self.fading / (share.rate_up if up else share.rate_down)
                 power_w = (share.power_up_uw if up else share.power_down_uw) / 1e6
-            self.roaming.on_air(record, 1000 * seconds, up, power_w)
+            self.roaming.on_air(record, 1000 * seconds, up, power_w, self.roaming.now_ms() + 1000 * seconds)
             await asyncio.sleep(seconds)
         return seconds
 

@@ -11,25 +11,34 @@ from edgora.city.devices import Devices
 from edgora.deploy.misses import Misses
 from edgora.deploy.scenario import Scenario
 from edgora.market.model.rules import GWEI
+from edgora.wire.market.uplinks import Uplinks
 from edgora.wire.units import ceil_div
 
 __all__ = ["Accounts"]
 
+_MARKET_ROUND_TRIPS = 3
+"""A far executor hears of its task and files the result, fetches the input, and has the result copied."""
+
 
 class Accounts:
-    """Books what each step of a task takes from its phone's battery and from the servers."""
+    """Books what each step of a task takes from its phone's battery and from the servers.
+
+    A step of the phone is booked when it begins, with the time at which it ends. It returns BATTERY_EMPTY if the charge
+    does not last for it, and else "".
+    """
 
     def __init__(self, scenario: Scenario, city: City) -> None:
         self._fleet, self._city = scenario.fleet, city
         self.batteries = city.batteries()
         self._scenario, self._misses, planning = scenario, Misses(scenario, city), scenario.fleet.planning
-        self.devices = Devices(city, self.batteries, scenario.device, planning.clock, planning.compute_w, scenario.seed)
+        self.uplinks = Uplinks()
+        self.devices = Devices(city, self.batteries, self.uplinks, scenario.device, scenario.seed)
         self._device_j = self._server_j = 0.0
         self._warmup_ms = 1000 * scenario.city.warmup_s
         self._speeds = [site.speed for site in city.sites]
         servers = self._servers = [scenario.server(index) for index in range(len(city.sites))]
         self._slot_w = [
-            (server.compute_w or planning.server_compute_w) / (site.slots or city.sites[0].slots)
+            (server.full_w or planning.server_compute_w) / (site.slots or city.sites[0].slots)
             for server, site in zip(servers, city.sites, strict=True)
         ]
         self.asks = [server.fine_ask for server in servers[: scenario.sellers]]
@@ -45,39 +54,49 @@ class Accounts:
     def can_send(self, ue: int, at_ms: float) -> bool:
         return self.batteries.left_j(ue, at_ms) > 0
 
-    def sent(self, task: TaskOutcome, air_ms: float, power_w: float | None = None) -> None:
-        """The phone has uploaded the input, at a plan's power or else at its full one."""
-        self._drain(task, self._city.energy.send_j(air_ms / 1000, power_w or self._fleet.power_w))
+    def sent(self, task: TaskOutcome, air_ms: float, power_w: float | None = None, end_ms: float = 0.0) -> str:
+        """The phone uploads the input, at this power or else at the fleet's."""
+        return self._drain(task, self._city.energy.send_j(air_ms / 1000, power_w or self._fleet.power_w), end_ms)
 
-    def received(self, task: TaskOutcome, air_ms: float, power_w: float | None = None) -> None:
-        """The phone has downloaded the result. Without a plan, a server sends at a phone's power."""
+    def received(self, task: TaskOutcome, air_ms: float, power_w: float | None = None, end_ms: float = 0.0) -> str:
+        """The phone downloads the result. Without a plan, a server sends at the fleet's power."""
         energy = self._city.energy
-        self._drain(task, energy.receive_j(air_ms / 1000))
         self._charge(task, energy.send_j(air_ms / 1000, power_w or self._fleet.power_w))
+        return self._drain(task, energy.receive_j(air_ms / 1000), end_ms)
 
     def computed(self, task: TaskOutcome, server: int, fuel: float, speed: float | None = None) -> None:
         """A server has run the task in one slot, at a plan's speed or else at its own."""
         self._charge(task, self._compute_j(server, fuel, speed))
 
-    def computed_locally(self, task: TaskOutcome, fuel: float, speed: float) -> None:
-        """The phone has computed its part of a split task."""
-        planning = self._fleet.planning
-        self._drain(task, self._city.energy.compute_j(fuel, speed, planning.clock, planning.compute_w))
+    def computed_locally(self, task: TaskOutcome, fuel: float, speed: float, end_ms: float = 0.0) -> str:
+        """The phone computes its own part."""
+        phone = self._city.profiles[task.user]
+        return self._drain(task, self._city.energy.compute_j(fuel, speed, phone.speed, phone.compute_w), end_ms)
 
     def surroundings(self, at_ms: float, servers: Sequence[int], ues: Sequence[int]) -> Surroundings:
         """Return the surroundings of a round with these servers, whose tasks come from these phones."""
-        sites = self._city.sites
+        sites, is_market = self._city.sites, self._scenario.platform == "market"
+        trips = (_MARKET_ROUND_TRIPS if is_market else 1) * self._scenario.enforce
+        link_ms = [2 * trips * sites[server].delay_ms + self.uplinks.wait_ms(server, at_ms) for server in servers]
         return Surroundings(
             now=at_ms / 1000,
             server_position=np.array([(sites[server].x_m, sites[server].y_m) for server in servers]),
             user_position=self._city.positions(at_ms)[list(ues)],
-            battery=self.batteries.all_left_j(at_ms)[list(ues)] / self.batteries.full_j,
+            battery=np.array([self.batteries.share(ue, at_ms) for ue in ues]),
             joules_per_fuel=np.array([self._compute_j(server, 1.0, None) for server in servers]),
+            link_s=np.array(link_ms) / 1000,
+            copies_results=is_market,
         )
 
     def judge(self, task: TaskOutcome) -> None:
         """Enter the reason and the cost of a task that has ended."""
-        weights = self._scenario.device
+        weights, phone = self._scenario.device, self._city.profiles[task.user]
+        task.group = phone.group
+        # A live kernel's task runs to its end in any case, so these two are found only here.
+        if task.reason == "BATTERY_EMPTY":
+            task.latency_ms = None
+        elif task.latency_ms is not None and task.latency_ms > phone.leaves_ms - task.arrival_ms:
+            task.latency_ms, task.reason = None, "DEVICE_LEFT"
         if task.latency_ms is None or task.missed:
             task.reason, task.cost = self._misses.reason(task), weights.miss_cost
         else:
@@ -92,7 +111,11 @@ class Accounts:
         outcome.until_ms = 1000 * city.settings.seconds if self._scenario.workloads else until_ms
         outcome.why = self._misses.explain(outcome.counted)
         outcome.handovers = city.handovers(until_ms) - city.handovers(warmup_ms)
-        outcome.device_energy_j = self._device_j + city.ues * city.energy.idle_j((until_ms - warmup_ms) / 1000)
+        idle_j = self.batteries.idle_j
+        outcome.device_energy_j = self._device_j + sum(
+            idle_j(ue, until_ms) - idle_j(ue, warmup_ms) for ue in range(city.ues)
+        )
+        outcome.groups = tuple(group.name for group in city.phones.groups)
         outcome.server_energy_j = self._server_j
         return outcome
 
@@ -100,12 +123,16 @@ class Accounts:
         full_speed = self._speeds[server]
         return self._city.energy.compute_j(fuel, min(speed or full_speed, full_speed), full_speed, self._slot_w[server])
 
-    def _drain(self, task: TaskOutcome, joules: float) -> None:
-        self.batteries.drain(task.user, joules)
+    def _drain(self, task: TaskOutcome, needed_j: float, end_ms: float) -> str:
+        joules = self.batteries.drain(task.user, needed_j, max(end_ms, task.arrival_ms))
         if task.arrival_ms >= self._warmup_ms or task.task < 0:
             self._device_j += joules
         task.device_energy_j += joules
         task.energy_j += joules
+        if joules < needed_j:
+            task.reason = "BATTERY_EMPTY"
+            return task.reason
+        return ""
 
     def _charge(self, task: TaskOutcome, joules: float) -> None:
         if task.arrival_ms >= self._warmup_ms or task.task < 0:

@@ -4,15 +4,17 @@ from msgspec.structs import replace
 
 from edgora.allocator.outcomes import TaskOutcome
 from edgora.allocator.view import Surroundings
+from edgora.city.city import City
 from edgora.city.settings import CitySettings
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
+from edgora.deploy.scenario.effects import unused_keys
 from edgora.ue.plan import Arrival, draw_arrivals, with_duration
 from edgora.ue.records import TaskRecord
 from edgora.ue.roaming import Roaming
 from edgora.wire.market.transactions import RoundInstance
 
-__all__ = ["Load", "uncounted"]
+__all__ = ["Load", "kernel_arrivals", "uncounted"]
 
 _LONGEST_S, _MOST_TASKS = 7_200.0, 300_000
 """All tasks of workloads are drawn in advance, and every step of a city is kept."""
@@ -22,20 +24,23 @@ class Load:
     """The tasks and phones of one run. Raises Refused for a model of the city that cannot be made."""
 
     def __init__(self, scenario: Scenario) -> None:
+        unused = unused_keys(scenario, "live")
         scenario = replace(scenario, platform="market")
         self.scenario, self.fleet = scenario, scenario.fleet
         city = scenario.build_city()
-        self.accounts, self.reading = Accounts(scenario, city), city.reading
+        self.accounts = Accounts(scenario, city)
+        self.notes = [*city.reading.splitlines(), *unused]
+        """What the user should read before the run: how files were read, and which keys have no effect."""
         if scenario.workloads:
             self.arrivals = [Arrival.of(job) for job in city.jobs]
         else:
-            self.arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
+            self.arrivals = kernel_arrivals(scenario, city)
         self._tasks: dict[int, TaskOutcome] = {}
         has_cloud = not all(site.radio for site in city.sites)
         self.roaming: Roaming | None = None
         """None if the scenario says nothing of a city: its phones then stand, and every request takes air time."""
         if scenario.is_study or has_cloud or scenario.city != CitySettings():
-            powers_w = [scenario.server(index).compute_w for index in range(len(city.sites))]
+            powers_w = [scenario.server(index).full_w for index in range(len(city.sites))]
             self.roaming = Roaming(
                 city, self.accounts, self.task, powers_w, enforce=scenario.enforce, fuel_scale=scenario.fuel_scale
             )
@@ -43,7 +48,10 @@ class Load:
     @classmethod
     def lasting(cls, scenario: Scenario, per_minute: float, minutes: float | None) -> "Load":
         """Return the scenario's load for so many minutes. Workloads keep their own rates, for two hours or 300,000 tasks."""
-        scenario = replace(scenario, fleet=with_duration(scenario.fleet, per_minute, minutes))
+        fleet = with_duration(scenario.fleet, per_minute, minutes)
+        # What the run does not use stays as the user wrote it, or `notes` would name it.
+        mining = fleet.mining if fleet.mining.policy else scenario.fleet.mining
+        scenario = replace(scenario, fleet=replace(scenario.fleet if scenario.workloads else fleet, mining=mining))
         if scenario.workloads and minutes is not None:
             task_s = scenario.city.seconds / max(1, len(scenario.build_city().jobs))
             seconds = min(60.0 * minutes, _LONGEST_S, _MOST_TASKS * task_s)
@@ -77,6 +85,12 @@ class Load:
                 graph=None if job is None else job.graph,
             )
         return self._tasks[record.number]
+
+
+def kernel_arrivals(scenario: Scenario, city: City) -> list[Arrival]:
+    """Return the tasks of a scenario without workloads, but for those whose phone is absent."""
+    drawn = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
+    return [arrival for arrival in drawn if city.profiles[arrival.ue].is_present(arrival.at_ms)]
 
 
 def uncounted(ue: int) -> TaskOutcome:

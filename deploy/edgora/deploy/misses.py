@@ -64,9 +64,11 @@ class Misses:
             largest * (server.slots or 1) > min(server.capacity or params.credit0, params.credit0) for server in servers
         )
         ideal = 'or set platform = "ideal"'
+        grouped = "; a group may state its own" * bool(scenario.groups)
         return {
-            "BATTERY_EMPTY": f"raise city.battery_j ({scenario.city.battery_j:g})",
-            "DEVICE_TOO_SLOW": f"raise device.speed ({scenario.fleet.planning.clock:,} Hz), or offload more by device.policy",
+            "DEVICE_LEFT": "their phone left before it had the result; raise groups.N.stay_s, or shorten the tasks",
+            "BATTERY_EMPTY": f"raise city.battery_j ({scenario.city.battery_j:g}){grouped}",
+            "DEVICE_TOO_SLOW": f"raise device.speed ({scenario.fleet.planning.clock:,} Hz{grouped}), or offload more by device.policy",
             "RADIO_TOO_SLOW": f"raise fleet.bandwidth_hz ({scenario.fleet.bandwidth_hz:,.0f}), fleet.power_w or "
             'city.rate_bits_s, or set city.sharing = "none"; for a far server, see its delay_ms and uplink',
             "SERVER_TOO_SLOW": f"raise servers.N.speed (at most {max(site.speed for site in self._city.sites):,} Hz) "

@@ -234,6 +234,7 @@ class ApiNode:
         )
         self._runs, self._drain = computing.runs, Drain(member, consensus, market.adverts)
         data.peer_answers.progress_of = self._runs.progress_of
+        self.share_uplinks = computing.pacing.share_uplinks
         self.paces: Mapping[bytes, Pace] = computing.pacing.paces
         """By offer id: the pace (throttled speed) of each task that this node ran, and the reason for it."""
         self.skipped: Mapping[int, Sequence[Skipped]] = market.rounds.skipped

@@ -79,7 +79,7 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     log_level: str = "INFO"
     history_bytes: int = HISTORY_BYTES
     """The API process's `limits.history_bytes`, of which the block store gets its share."""
-    delays_ms: tuple[int, ...] = ()
+    delays_ms: tuple[float, ...] = ()
     """For experiments: an added one-way delay to each validator, by index."""
 
 

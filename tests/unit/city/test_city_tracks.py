@@ -69,8 +69,7 @@ def test_an_id_that_counts_rows_makes_one_track_and_without_times_one_phone_each
 def test_scattered_places_are_not_taken_for_one_walk_unless_the_scenario_says_so(tmp_path: Path) -> None:
     draw = random.Random(1)
     places = "x,y\n" + "".join(f"{draw.uniform(0, 900)},{draw.uniform(0, 900)}\n" for _ in range(40))
-    with pytest.raises(Refused, match="40 scattered places"):
-        read(tmp_path, places.encode())
+    assert [len(track) for track in read(tmp_path, places.encode())] == 40 * [1]
     assert len(read_tracks(tmp_path / "positions", None, 2, {"who": ""}).tracks) == 1
     way = "x,y\n" + "".join(f"{20 * step},{draw.uniform(0, 30)}\n" for step in range(40))
     assert len(read(tmp_path, way.encode())) == 1

@@ -144,7 +144,7 @@ def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     # Every task and server was scaled by the same factors, so the first of each gives the ratio.
     time_scale = work[0] / fuel[0] * speed[0] / f[0]  # seconds of the slot per second of the round
     computing = work[:, None] / f
-    upload = np.maximum(time_scale * live.time_ms[:, tasks].T / 1000.0 - computing, _MIN_TIME_S)
+    upload = np.maximum(time_scale * live.time[:, tasks].T - computing, _MIN_TIME_S)
     upload[~fits[:, tasks].T] = _REFUSED_UPLOAD_FACTOR * max(float(computing.mean()), _MIN_TIME_S)
     desired = time_scale * np.array([task.desired_ms / 1000.0 for task in open_tasks])
     A, B = np.zeros((2, 1, len(f)))

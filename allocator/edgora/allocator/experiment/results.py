@@ -99,6 +99,20 @@ class Results:
         names = [name for name in swept if not all(map(_is_number, self._grid.swept[name]))]
         return next(iter([*(name for name in swept if name in _METHODS), *names[-1:], *swept[-1:]]), None)
 
+    def without_effect(self) -> list[str]:
+        """Return the swept settings of which all values gave the same figures, apart from the machine's own times."""
+        figures = [name for name in self.numeric_figures() if not name.endswith(("cpu_s", "wall_s"))]
+        found = []
+        for name in self._grid.swept:
+            rows: dict[str, list[object]] = {}
+            for piece in self._pieces:
+                others = json.dumps([piece.seed, *(piece.settings[key] for key in self._grid.swept if key != name)])
+                rows.setdefault(others, []).append([piece.figures.get(figure) for figure in figures])
+            is_whole = any(len(alike) == len(self._grid.swept[name]) > 1 for alike in rows.values())
+            if is_whole and all(row == alike[0] for alike in rows.values() for row in alike):
+                found.append(name)
+        return found
+
     def differences(self, shown: Sequence[str]) -> list[FigureMean]:
         """Return how each value of the `compared` setting differs from its first value, paired by seed.
 

@@ -1,5 +1,6 @@
 """A whole experiment, from its name to its files. `edgora experiment` and `sweep` both come here."""
 
+import logging
 import pkgutil
 import shlex
 import warnings
@@ -31,6 +32,7 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Experiment", "Finished", "Time", "sweep"]
 
+_log = logging.getLogger(__name__)
 Time = Literal["ideal", "virtual", "real"]
 _SCENARIO_WORK = "edgora.deploy.experiments.sweep:ScenarioWork"
 """Found by name, as a paper is: a platform stands above the allocators, and needs libraries that they do without."""
@@ -106,6 +108,8 @@ class Experiment:
         grid, out = self.grid, self._out
         outcome = run_pieces(self._work, grid, out, note, workers)
         results = Results(grid, outcome.pieces)
+        for name in results.without_effect():
+            _log.warning("%s has no effect here: all its values gave the same figures", name)
         metadata = {
             "name": self._name,
             **about,

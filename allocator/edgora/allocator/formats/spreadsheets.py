@@ -9,12 +9,13 @@ A list fills its column, and a scalar fills only the first row. A field of `para
 matrix takes several columns: `gain[0]`, `gain[1]` and so on. `edgora draw PROBLEM --out FILE.csv` writes an example.
 
 The reader accepts commas, semicolons or tabs as separators, decimal commas if the separator is not a comma, headings in
-any letter case, and title lines above the headings.
+any letter case, and title lines above the headings. A column of remarks is skipped with a warning.
 """
 
 import csv
 import difflib
 import io
+import logging
 import re
 from collections.abc import Collection, Mapping, Sequence
 from itertools import zip_longest
@@ -27,6 +28,8 @@ from edgora.wire.extras import install_command
 
 __all__ = ["detect_separator", "parquet_to_csv", "read_csv", "to_csv", "with_decimal_point"]
 
+_log = logging.getLogger(__name__)
+_REMARKS = re.compile(r"(note|remark|comment|description)s?", re.IGNORECASE)
 _IMPLIED_FIELDS = ("problem", "version")  # each has only one allowed value, so it needs no column
 _MAX_PARQUET_CELLS = 50_000_000
 """A small file can hold billions of equal cells. The largest instance has 20 million."""
@@ -82,6 +85,9 @@ def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
             continue
         if not heading:
             raise Refused(f"{where}: column {position + 1} has values and no name", field="$", fix="name it")
+        if _is_remarks(heading, [cell for _, cell in column], field_types):
+            _log.warning("%s: the column %.40r is no field, and is skipped as remarks", where, heading)
+            continue
         target = _parse_heading(heading, field_types, where)
         name, param, matrix_column = target
         if target in seen:
@@ -100,6 +106,15 @@ def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
         else:
             document[name] = values if _axes(field_types[name]) else values[0]
     return document
+
+
+def _is_remarks(heading: str, cells: Sequence[str], names: Collection[str]) -> bool:
+    """Whether a column is called so or holds words. Numbers, or a heading like a field's, may be a misspelt field."""
+    if _REMARKS.fullmatch(heading):
+        return _match_name(heading, names) is None
+    if difflib.get_close_matches(_field_name(heading).casefold(), [name.casefold() for name in names], 1, cutoff=0.75):
+        return False
+    return not any(re.fullmatch(r"[-+.,]*\d[-+\d.,eE ]*", cell) for cell in cells)
 
 
 def _parse_heading(

@@ -13,6 +13,7 @@ import re
 import zlib
 from array import array
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from itertools import chain, islice
@@ -27,7 +28,17 @@ from edgora.allocator.formats.spreadsheets import detect_separator, with_decimal
 from edgora.user_files import open_text
 from edgora.wire.errors import Refused
 
-__all__ = ["LAYOUTS", "MAX_ROWS", "Layout", "Trace", "TraceKind", "TraceSource", "read_trace", "read_trace_or_list"]
+__all__ = [
+    "LAYOUTS",
+    "MAX_ROWS",
+    "Layout",
+    "Trace",
+    "TraceKind",
+    "TraceSource",
+    "plain_seconds",
+    "read_trace",
+    "read_trace_or_list",
+]
 
 TraceKind = Literal["stations", "users", "arrivals"]
 
@@ -38,10 +49,20 @@ _MAX_LINE_LENGTH = 65_536
 """The most characters read as one line, so that a file without line breaks cannot exhaust memory."""
 
 
-def _parse_time(text: str) -> float:
+def plain_seconds(value: float) -> float:
+    """Return the seconds of a time that may count milli- to nanoseconds since 1970, or be written as 20240517143005."""
+    if value > _MOST_SECONDS and (digits := _COMPACT_DATE.fullmatch(f"{value:.0f}")):
+        with suppress(ValueError):
+            return datetime.fromisoformat(f"{digits[1]}T{digits[2]}Z").timestamp()
+    while math.inf > value > _MOST_SECONDS:
+        value /= 1000
+    return value
+
+
+def _parse_time(text: str, per_second: int = 1) -> float:
     """Parse a number of seconds or an ISO 8601 date into seconds. A date without a time zone is taken as UTC."""
     try:
-        return float(text)
+        return plain_seconds(float(text) / per_second)
     except ValueError:
         moment = datetime.fromisoformat(text)
         return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
@@ -85,6 +106,8 @@ _TIME_HEADING = re.compile(r"(t|at|(arrival|submit|start|date)?time(stamp)?|arri
 _ONE_TIME = re.compile(r'\s*+[-+\d.:eETZ"]*+( \d+:\S++)?\s*')
 _MOST_SECONDS = 1e11
 """A larger time would be beyond the year 5000, so it counts milli-, micro- or nanoseconds."""
+_COMPACT_DATE = re.compile(r"(20\d{6})(\d{4}|\d{6})")
+"""As a count since 1970, such a number would lie in the 1970s."""
 _SYNONYMS = {
     "lat": "latitude",
     "context_tokens": "contexttokens",
@@ -183,17 +206,10 @@ def _list_of_times(head: Sequence[str]) -> tuple[Layout, int] | None:
     for index, line in enumerate(head):
         heading = _TIME_HEADING.fullmatch(re.sub(r'[ _"()\[\]\r\n]', "", line.casefold()))
         if heading and _ONE_TIME.fullmatch("".join(head[index + 1 :]).strip().partition("\n")[0].replace(",", ".")):
-            read = partial(_parse_listed, per_second=1000 if heading["unit"] == "ms" else 1)
+            read = partial(_parse_time, per_second=1000 if heading["unit"] == "ms" else 1)
             return Layout("arrivals", (_Column("the time", read),)), index + 1
     is_bare = all(map(_ONE_TIME.fullmatch, head))
-    return (Layout("arrivals", (_Column("the time", _parse_listed),)), 0) if is_bare else None
-
-
-def _parse_listed(text: str, per_second: int = 1) -> float:
-    value = _parse_time(text) / per_second
-    while math.inf > value > _MOST_SECONDS:
-        value /= 1000
-    return value
+    return (Layout("arrivals", (_Column("the time", _parse_time),)), 0) if is_bare else None
 
 
 def _detect_layout(

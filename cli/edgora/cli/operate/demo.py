@@ -61,6 +61,7 @@ def demo(
     """
     from edgora.allocator import papers
     from edgora.deploy.demo import SERVED_PER_MINUTE, run_demo, run_serving
+    from edgora.deploy.scenario import load
 
     papers.add_cwd_to_path()  # a scenario may name a policy in the user's own module
     lan_host = lan_address(lan, address)
@@ -69,13 +70,15 @@ def demo(
     for option, value in (("out", out), ("repeats", repeats)):
         if value is not None and (paper is None or serve):
             raise Refused(f"--{option} needs --paper without --serve", field=option)
+    if rate is not None and not serve:
+        progress.out("--rate has no effect without --serve; set fleet.rate_per_s instead", highlight=False)
+    is_rate_given = rate is not None
     if paper is not None:
         if scenario is not None:
             raise Refused("--paper brings its own scenario", field="scenario", fix="change it with --set")
         if not serve:
             return _run_paper(paper, settings or [], keep, out or _PLOTS, repeats or _REPEATS, verbose=verbose)
         from edgora.deploy.demo.one_paper import scenario_of
-        from edgora.deploy.scenario import load
 
         scenario = scenario_of(paper)
         rate = 60 * load(scenario, settings or []).fleet.rate_per_s if rate is None else rate
@@ -86,6 +89,8 @@ def demo(
         report = run_demo(scenario, settings or [], keep, progress, verbose=verbose)
         parts = format_report(report) if verbose else format_summary(report)
         return CommandResult({**msgspec.structs.asdict(report), "good": report.good}, *parts, success=report.good)
+    if is_rate_given and load(scenario, settings or []).workloads:
+        progress.out("--rate has no effect: [[workloads]] keep their own rates", highlight=False)
     tasks_per_minute = SERVED_PER_MINUTE if rate is None else rate
     run = run_serving(scenario, settings or [], keep, progress, tasks_per_minute, lan_host)
     states = Counter(record.state for record in run.records)

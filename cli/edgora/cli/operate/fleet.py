@@ -75,6 +75,10 @@ def fleet(
         config = load(scenario, settings or [])
         per_minute = 60 * config.fleet.rate_per_s if rate is None else rate
         planned = Load(config) if rate is None and minutes is None else Load.lasting(config, per_minute, minutes)
+        for note in planned.notes:
+            progress.out(note, highlight=False)
+        if rate is not None and config.workloads:
+            progress.out("--rate has no effect: [[workloads]] keep their own rates", highlight=False)
         urls = dict(enumerate(nodes_or_local(node)))  # by server number
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
             positions = await retry_until_available(partial(fetch_positions, client))

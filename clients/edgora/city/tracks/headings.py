@@ -20,8 +20,8 @@ HEAD_LINES = 20
 SECONDS = {"s": 1.0, "ms": 1e-3, "us": 1e-6, "ns": 1e-9, "min": 60.0, "h": 3600.0, "d": 86_400.0}
 _SPELLINGS = {
     "m": "meter metre", "km": "kilometer kilometre", "ft": "feet", "mi": "mile", DEGREES: "deg degree °",
-    "s": "sec second", "ms": "msec milli millisecond", "us": "μs microsecond", "ns": "nanosecond", "min": "minute",
-    "h": "hr hour", "d": "day",
+    "s": "sec second", "ms": "msec milli millisecond", "us": "μs usec micro microsecond",
+    "ns": "nsec nano nanosecond", "min": "min minute", "h": "hr hour", "d": "day",
 }  # fmt: skip
 _UNITS = {word + plural: unit for unit, words in _SPELLINGS.items() for word in words.split() for plural in ("", "s")}
 _UNITS |= {unit: unit for unit in (*METRES, *SECONDS)}
@@ -55,12 +55,15 @@ class Table(NamedTuple):
 
 
 def name_and_unit(heading: str) -> tuple[str, str]:
-    """Split `Time (ms)`, `x [km]` or `time_min`."""
+    """Split `Time (ms)`, `x [km]`, `time_min` or `elapsedMillis`."""
+    heading = re.sub(r"(?<=[a-z])(?=[A-Z][a-z])", " ", heading)
     before, _, inside = heading.casefold().replace("[", "(").partition("(")
     words, unit = re.findall(r"[^\W_]+", before), inside.strip(" )]")
     if not unit and len(words) > 1 and words[-1] in _UNITS:
         unit = words.pop()
     name = "".join(words)
+    if not unit and len(name) > 2 and _UNITS.get(name) in SECONDS.keys() - {"s"}:  # such as `minutes`
+        unit = name
     return ("time", "ms") if name in _IN_MS else (name, _UNITS.get(unit, unit))
 
 

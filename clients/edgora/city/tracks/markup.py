@@ -60,7 +60,7 @@ class _Sumo:
         """All is in the attributes."""
 
     def found(self, text: str) -> Found:
-        return Found(self._rows, self.name, DEGREES if _SUMO_IN_DEGREES.search(text) else None)
+        return Found(self._rows, self.name, DEGREES if _SUMO_IN_DEGREES.search(text) else None, lists_all_present=True)
 
 
 def read_xml(text: str, file: str) -> Found:

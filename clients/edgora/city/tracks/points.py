@@ -4,17 +4,17 @@ import math
 import re
 from array import array
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
+from edgora.allocator.formats.traces import plain_seconds
 from edgora.wire.errors import Refused
 
-__all__ = ["CLOCK", "DEGREES", "FIELD", "METRES", "Found", "Rows", "number", "seconds"]
+__all__ = ["CLOCK", "DEGREES", "FIELD", "METRES", "Found", "Rows", "Unit", "number", "seconds"]
 
 FIELD = "city.mobility"
 DEGREES = "degrees"
 METRES = {"m": 1.0, "km": 1e3, "cm": 1e-2, "mm": 1e-3, "ft": 0.3048, "mi": 1609.344}
-_MOST_SECONDS = 1e11
-"""A larger time would be beyond the year 5000, so it counts milli-, micro- or nanoseconds."""
+Unit = Literal["m", "km", "cm", "mm", "ft", "mi", "degrees"]
 CLOCK = re.compile(r"(\d{1,2}):(\d\d)(?::(\d\d(?:\.\d+)?))?")
 _DOTTED_DATE = re.compile(r"(\d{1,2})\.(\d{1,2})\.(\d{4})")
 _YEAR_FIRST_DATE = re.compile(r"(\d{4})/(\d\d)/(\d\d)")
@@ -34,6 +34,8 @@ class Found(NamedTuple):
     """The rows without a position."""
     unread: tuple[str, ...] = ()
     """The headings of the other columns."""
+    lists_all_present: bool = False
+    """Whether somebody who has no position at a time is not there, as in the output of SUMO."""
 
 
 def number(text: str, name: str, where: str) -> float:
@@ -55,9 +57,7 @@ def seconds(text: str, where: str) -> float:
     try:
         value = float(text)
         if math.isfinite(value):
-            while value > _MOST_SECONDS:
-                value /= 1000
-            return value
+            return plain_seconds(value)
     except ValueError:
         pass
     if clock := CLOCK.fullmatch(text):

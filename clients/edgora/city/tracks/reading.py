@@ -19,7 +19,7 @@ from edgora.city.tracks.tables import read_table
 from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text, three_digits
 
-__all__ = ["MAX_BYTES", "Tracks", "read_tracks"]
+__all__ = ["MAX_BYTES", "Tracks", "project", "read_places", "read_tracks"]
 
 MAX_BYTES = 128 * 2**20
 """The largest file or folder, after decompression: some three million positions."""
@@ -28,6 +28,8 @@ _SLOWEST_M_S = 0.005
 """Nobody walks so slowly, and in degrees it is faster than an airliner."""
 _FASTEST_M_S = 10_000
 """More than a satellite."""
+_USUAL_M_S = 0.05, 60
+"""A car is slower if milliseconds are read as seconds, and a walker faster if minutes are."""
 _DAYS_OF_SPREADSHEETS = 25_000, 75_000
 """From about 1970 to 2100."""
 _SAME_PLACE_M = 100
@@ -43,6 +45,10 @@ class Tracks(NamedTuple):
     """Whether (0, 0) is the middle of all tracks, because the file has degrees and no origin was given."""
     summary: str
     """One line that says how the file was read."""
+    lists_all_present: bool
+    """As `Found.lists_all_present`."""
+    period_s: float
+    """The usual time between two positions; infinite if all have one time."""
 
 
 def read_tracks(
@@ -51,13 +57,17 @@ def read_tracks(
     speed_m_s: float,
     columns: Columns | None = None,
     unit: str | None = None,
+    time_unit_s: float | None = None,
 ) -> Tracks:
     """Raises Refused, naming line and value.
 
     `origin` is the latitude and longitude of (0, 0). A track without times is followed at `speed_m_s`. `unit` is that of
-    x and y, where the file does not say.
+    x and y, and `time_unit_s` that of a table's times, where the file does not say.
     """
-    found = _read_folder(path, columns or {}) if path.is_dir() else _read_file(path, _read_text(path), columns or {})
+    if path.is_dir():
+        found = _read_folder(path, columns or {}, time_unit_s)
+    else:
+        found = _read_file(path, _read_text(path), columns or {}, time_unit_s)
     tracks = [np.array(values).reshape(-1, 3) for values in found.rows.values()]
     if not tracks:
         raise Refused(f"{path} has no positions", field=FIELD, fix="name a file with at least one")
@@ -79,27 +89,52 @@ def read_tracks(
         detail = f"{path} has places far apart at the same time, and no column that says who is where"
         raise Refused(detail, field=f"{FIELD}.columns", fix='add a column `user`, or give columns = { who = "" }')
     if not starts and list(found.rows) == [""] and "who" not in (columns or ()) and _is_scattered(tracks[0], metres):
-        detail = f"{path} has {len(tracks[0]):,} scattered places without times, and no column that says who is where"
-        fix = 'add a column `user` that numbers the rows; or give columns = { who = "" }, if one person visits them all'
-        raise Refused(detail, field=f"{FIELD}.columns", fix=fix)
+        tracks = list((tracks[0] * (0, 1, 1))[:, None])
+        found = found._replace(layout="a list of people who stand")
     is_like_days = zero_s is not None and _DAYS_OF_SPREADSHEETS[0] < zero_s < _DAYS_OF_SPREADSHEETS[1]
     if is_like_days and metres.sum() > _FASTEST_M_S * took_s.sum() > 0:
         detail = f"{path}: times such as {zero_s:g} seem to be a spreadsheet's days, since nobody is so fast"
         raise Refused(detail, field=FIELD, fix="write the heading as `time (days)`")
     found = found._replace(unit=unit, skipped=found.skipped + count - sum(map(len, tracks)))
-    return Tracks(tracks, unit == DEGREES and origin is None, _summary(path, found, tracks, has_times=bool(starts)))
+    summary = _summary(path, found, tracks, has_times=bool(starts))
+    gaps_s = _steps(tracks)[0]
+    if not gaps_s.any():  # each was seen once
+        gaps_s = np.diff(np.sort([track[0, 0] for track in tracks]))
+    period_s = float(np.median(gaps_s[gaps_s > 0])) if gaps_s.any() else math.inf
+    return Tracks(tracks, unit == DEGREES and origin is None, summary, found.lists_all_present, period_s)
 
 
-def _read_file(path: Path, text: str, columns: Columns) -> Found:
+def read_places(path: Path, columns: Columns, unit: str | None) -> tuple[Floats, bool]:
+    """Return a table's distinct places, east and north (k,2), and whether they are degrees or metres. Raises Refused."""
+    found = read_table(_read_text(path), str(path), {"who": "", "time": "", "date": "", **columns})
+    rows = [np.array(values).reshape(-1, 3) for values in found.rows.values()]
+    if not rows:
+        raise Refused(f"{path} has no positions", field=FIELD, fix="name a file with at least one")
+    unit = _unit_of(path, found.unit, unit, rows)
+    places = np.concatenate(_with_a_fix(rows) if unit == DEGREES else rows)[:, 1:] * METRES.get(unit, 1.0)
+    return places[np.sort(np.unique(places, axis=0, return_index=True)[1])], unit == DEGREES
+
+
+def project(places: Floats, origin: tuple[float, float]) -> Floats:
+    """Return longitudes and latitudes (k,2) as the metres that tracks with this origin have."""
+    track = np.insert(places, 0, 0.0, axis=1)
+    _to_metres([track], origin)
+    return track[:, 1:]
+
+
+def _read_file(path: Path, text: str, columns: Columns, time_unit_s: float | None) -> Found:
     is_xml, is_bonnmotion = text.lstrip().startswith("<"), ".movements" in path.name.lower()
     if not (is_xml or is_bonnmotion or is_ns2(text)):
-        return read_table(text, str(path), columns)
+        return read_table(text, str(path), columns, time_unit_s)
+    if time_unit_s:
+        detail = f"time_unit is {time_unit_s:g} s, but the format of {path} fixes the unit"
+        raise Refused(detail, field=f"{FIELD}.time_unit", fix="leave it out")
     if columns:
         raise Refused(f"{path} is no table, so it has no columns", field=f"{FIELD}.columns", fix="leave them out")
     return (read_xml if is_xml else read_ns2 if is_ns2(text) else read_bonnmotion)(text, str(path))
 
 
-def _read_folder(folder: Path, columns: Columns) -> Found:
+def _read_folder(folder: Path, columns: Columns, time_unit_s: float | None) -> Found:
     """Geolife has a file for each outing, beside lists of labels. T-Drive has one for each taxi, and some are empty."""
     files = sorted(path for path in folder.rglob("[!.]*") if path.is_file() and path.stat().st_size)
     files = [path for path in files if path.suffix.lower() == ".plt"] or files
@@ -111,7 +146,7 @@ def _read_folder(folder: Path, columns: Columns) -> Found:
             raise Refused(
                 f"{folder} has more than {MAX_BYTES >> 20} MiB", field=FIELD, fix="keep the files that you need"
             )
-        found = _read_file(path, text, columns)
+        found = _read_file(path, text, columns, time_unit_s)
         if whole.layout and (found.layout, found.unit) != (whole.layout, whole.unit):
             raise Refused(
                 f"{path} has another layout or unit than {files[0]}", field=FIELD, fix="move one of them away"
@@ -162,11 +197,14 @@ def _with_a_fix(tracks: Sequence[Floats]) -> list[Floats]:
 def _summary(path: Path, found: Found, tracks: Sequence[Floats], *, has_times: bool) -> str:
     took_s, metres = _steps(tracks)
     duration, width, height = map(three_digits, np.ptp(np.concatenate(tracks), axis=0))
-    top = three_digits(np.max(metres[took_s > 0] / took_s[took_s > 0], initial=0))
+    speeds = metres[took_s > 0] / took_s[took_s > 0]
+    top = three_digits(speeds.max(initial=0))
+    is_odd = has_times and speeds.any() and not _USUAL_M_S[0] < np.median(speeds[speeds > 0]) < _USUAL_M_S[1]
     people = "1 person" if len(tracks) == 1 else f"{len(tracks):,} people"
     parts = (
         f"{path} is read as {found.layout} in {found.unit}: {people}, {duration} s, {width} x {height} m, up to {top} m/s",
         "it has no times" * (not has_times),
+        'such speeds are unusual: if its times are not seconds, give time_unit, such as "ms"' * bool(is_odd),
         f"rows without a position: {found.skipped:,}" * bool(found.skipped),
         f"columns not read: {', '.join(map(repr, found.unread)):.200}" * bool(found.unread),
     )

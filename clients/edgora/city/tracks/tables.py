@@ -34,13 +34,17 @@ _JUMP_FACTOR = 3
 """A column tells people apart if the steps within each of its values are so many times shorter."""
 
 
-def read_table(text: str, file: str, columns: Columns) -> Found:
+def read_table(text: str, file: str, columns: Columns, time_unit_s: float | None = None) -> Found:
     """Raises Refused, also if a column that would be left out looks like that of the people or of the times."""
     lines = io.StringIO(text, newline="")
     head = list(islice(lines, HEAD_LINES))
     try:
         table = find_table(head, columns, file)
-        reader = _Reader(table)
+        said = table.unit_of("time")
+        if time_unit_s and SECONDS.get(said, time_unit_s) != time_unit_s:
+            detail = f"time_unit is {time_unit_s:g} s, but {file} gives its times in {said}"
+            raise Refused(detail, field=f"{FIELD}.time_unit", fix="leave it out")
+        reader = _Reader(table, time_unit_s)
         rows = csv.reader(chain(head[table.lines_above :], lines), delimiter=table.separator, skipinitialspace=True)
         for cells in rows:
             reader.add(cells, f"{file}, line {table.lines_above + rows.line_num}")
@@ -67,7 +71,8 @@ def read_table(text: str, file: str, columns: Columns) -> Found:
         if said.startswith("rad") or (axis in {"x", "y"} and (said != unit or said not in {"", DEGREES, *METRES})):
             detail = f"{file} gives {axis} in {said or 'no unit'!r}"
             raise Refused(detail, field=FIELD, fix=f"give both axes in one of {', '.join((*METRES, DEGREES))}")
-    return Found(tracks, table.layout, unit or None, table.layout != "Geolife", reader.skipped, unread)
+    is_sumo = "timestep_time" in table.headings
+    return Found(tracks, table.layout, unit or None, table.layout != "Geolife", reader.skipped, unread, is_sumo)
 
 
 def _question(file: str, heading: str, role: Role, why: str) -> Refused:
@@ -102,7 +107,8 @@ def _tells_apart(heading: str, labels: Floats, points: Floats) -> bool:
 
 
 class _Reader:
-    def __init__(self, table: Table) -> None:
+    def __init__(self, table: Table, time_unit_s: float | None) -> None:
+        self._time_unit_s = time_unit_s
         self._table, self._time_unit, self._first_s = table, table.unit_of("time"), math.nan
         self.axes: tuple[Role, Role] = ("x", "y") if "x" in table.groups[0] else ("longitude", "latitude")
         read = {index for group in table.groups for index in group.values()}
@@ -148,6 +154,11 @@ class _Reader:
 
     def _time_of(self, row: Mapping[Role, str], where: str, previous_s: float) -> float:
         text = with_decimal_point(row.get("time", ""), self._table.separator)
+        if self._time_unit_s and (text or "time" not in row):
+            if not _NUMBER.fullmatch(text):
+                detail = f"{where}: the time is {text[:40]!r}, and time_unit scales only numbers"
+                raise Refused(detail, field=f"{FIELD}.time_unit", fix="leave it out, or name the column of times")
+            return float(text) * self._time_unit_s
         if self._time_unit not in _SINCE_1970 and _NUMBER.fullmatch(text):
             if self._time_unit not in SECONDS:
                 detail = f"{where}: the time is in {self._time_unit!r}"

@@ -21,6 +21,7 @@ from edgora.deploy.chaos.programs import ProgramLoad, ProgramTally, find_plainte
 from edgora.deploy.chaos.schedule import describe_fault, replay_toml, with_explicit_faults
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
+from edgora.deploy.scenario.effects import unused_keys
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals, with_duration
 from edgora.ue.records import TaskRecord
@@ -73,6 +74,8 @@ def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> Cha
     """
     if folder is not None and _is_occupied(folder):
         raise Refused(f"{folder} is there already, and not empty", field="folder", fix="name a new folder")
+    for note in unused_keys(scenario, "chaos"):
+        progress.out(note, highlight=False)
     free_ports = replace(scenario.ports, api=0, links=0, chain=0, board=0)
     scenario = with_explicit_faults(replace(scenario, ports=free_ports, faults=replace(scenario.faults, allowed=True)))
     keep_folder = folder is not None

@@ -135,6 +135,9 @@ async def _run_load(cluster: Cluster, tasks: Load, on_change: Callable[[TaskReco
     """Send the tasks. Raises PolicyError as soon as the scenario's sole policy fails."""
     if cluster.policy is not None:
         cluster.policy.survey = tasks.survey
+    if tasks.roaming is not None:
+        for node in cluster.nodes:
+            node.api.share_uplinks(tasks.accounts.uplinks, tasks.roaming.now_ms)
     sending = run_fleet(
         tasks.fleet,
         tasks.arrivals,
@@ -209,8 +212,8 @@ async def run_scenario(
     """
     began = time.monotonic()
     tasks = Load(scenario)
-    if tasks.reading:
-        progress.out(tasks.reading, highlight=False)
+    for note in tasks.notes:
+        progress.out(note, highlight=False)
     if tasks.roaming is not None:
         tasks.roaming.is_measured = bool(scenario.workloads)
     async with Cluster(scenario, keep) as cluster:
@@ -297,8 +300,8 @@ async def serve(
     interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)
     tasks = Load.lasting(scenario, per_minute, MAX_MINUTES)
-    if tasks.reading:
-        progress.out(tasks.reading, highlight=False)
+    for note in tasks.notes:
+        progress.out(note, highlight=False)
     rivals: tuple[Rival, ...] = ()
     if scenario.policy and scenario.workloads:
         from edgora.deploy.virtual.rivals import compare_rivals  # it loads the solvers

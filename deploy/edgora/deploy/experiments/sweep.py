@@ -6,6 +6,7 @@ time, or live as by `edgora demo`.
 
 import asyncio
 import json
+import re
 import statistics
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
@@ -18,11 +19,11 @@ from edgora.allocator.experiment.pieces import Cell, Detailed, Settings
 from edgora.allocator.experiment.sweeps import Time
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.allocator.policies import policy_runner
-from edgora.city.choices import DEVICE_POLICIES
-from edgora.city.models import make_model
+from edgora.deploy.accounts import Accounts
 from edgora.deploy.demo import load_demo_scenario, run_scenario
 from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import Scenario
+from edgora.deploy.scenario.effects import unused_keys
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["DEMO_SCENARIO", "ScenarioWork", "report_metrics"]
@@ -47,15 +48,19 @@ class ScenarioWork:
         scenario = self._scenario({}, seed=0)
         is_study = scenario.is_study or {"policy", "platform", "time"} & {*keys} or time is not None
         self.default_figures: tuple[str, ...] = _STUDY_FIGURES if is_study else _PLATFORM_FIGURES
-        if scenario.device.policy != "any" or any(key.startswith("device.policy") for key in keys):
+        if scenario.phones_decide or any(re.match(r"(device|groups\.\d+)\.policy", key) for key in keys):
             self.default_figures = _DEVICE_FIGURES
         self._compares = bool({"platform", "time"} & {*keys})
 
     def checked_inputs(self, settings: Settings) -> object:
         """Return the complete scenario that `settings` result in, with a fixed seed, and how it is run."""
         scenario, time = self._run_of(settings, seed=0)
-        self._say(scenario.build_city().reading)
-        make_model(DEVICE_POLICIES, scenario.device.policy, "device.policy")
+        city = scenario.build_city()
+        for note in (*city.reading.splitlines(), *unused_keys(scenario, "live" if time == "real" else "simulated")):
+            self._say(note)
+        if settings.get("enforce") is False and scenario.enforce:
+            self._say("enforce = false has no effect: the ideal platform and comparisons of times turn it on")
+        Accounts(scenario, city)  # it refuses a device policy that cannot be made
         if scenario.workloads and scenario.is_paced and not scenario.enforce:
             self._say("without enforce = true, the market's servers and links are faster than the scenario states")
         if scenario.policy:

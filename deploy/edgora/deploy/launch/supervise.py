@@ -94,7 +94,7 @@ class LaunchConfig:
     environment: Mapping[str, str] = field(default_factory=dict)
     faults: bool = False
     """Whether the node can be made to lie: to act as a Byzantine node on request (`node.lies`)."""
-    delays_ms: Sequence[int] = ()
+    delays_ms: Sequence[float] = ()
     """The one-way delay that the node keeps to each validator."""
 
 

@@ -6,8 +6,10 @@ secrets. An unknown key or a value of the wrong type is refused, and the error n
 tables      the tables that describe the platform
 model       `Scenario`, and what follows from it
 quantities  numbers with units
+stations    servers from a file
 parsing     builds and checks a scenario
 files       reads one, and applies `--set`
+effects     names the keys that a run does not use
 """
 
 from edgora.deploy.scenario.files import load, override

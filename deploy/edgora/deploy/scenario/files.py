@@ -1,6 +1,7 @@
 """Finds and reads a scenario's file, and applies the settings of `--set` to it."""
 
 import os
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -53,6 +54,8 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
         if isinstance(table, list):
             raise Refused(f"--set {setting}: {parents[-1]} is not a table", field=path, fix=f"{parents[-1]}.0.{leaf}")
         table[leaf] = value
+        if re.fullmatch(r"(device|(groups|servers)\.\d+)\.(kappa|compute_w)", path):  # each replaces the other
+            table.pop("compute_w" if leaf == "kappa" else "kappa", None)
         for key, older in SAME_KEYS.items():  # a setting replaces the file's value under either name
             with suppress(KeyError, TypeError):
                 if path == f"device.{key}":

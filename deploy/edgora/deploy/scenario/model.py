@@ -5,9 +5,10 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
 
 import msgspec
 
-from edgora.city.settings import CitySettings, DeviceSettings, Workload
+from edgora.city.settings import CitySettings, DeviceSettings, Group, Workload, model_name
 from edgora.deploy.scenario.tables import (
     CITY_SERVERS,
+    MAX_NODES,
     MAX_STAKE_GWEI,
     MAX_U64,
     MIN_NODES,
@@ -88,10 +89,14 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     device: DeviceSettings = DeviceSettings()  # each phone's processor and policy
     policy_grants: bool = False
     """Lets `policy`, one of baas, also grant the hash power of work rounds. It sets `work.prefer` and server 0's policy."""
+    groups: tuple[Group, ...] = ()
+    """Kinds of phones that differ, arrive and leave. Unless `fleet.ues` asks for more, there are no other phones."""
 
     def __post_init__(self) -> None:
         planning, replace = self.fleet.planning, msgspec.structs.replace
         clock, compute_w = self.device.speed or planning.clock, self.device.compute_w or planning.compute_w
+        if self.device.kappa:
+            compute_w = self.device.kappa * clock**3
         planning = replace(planning, clock=clock, compute_w=compute_w)
         msgspec.structs.force_setattr(self, "fleet", replace(self.fleet, planning=planning))
         msgspec.structs.force_setattr(self, "enforce", self.enforce or self.platform == "ideal")
@@ -125,14 +130,23 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         paced = CITY_SERVERS[index % len(CITY_SERVERS)]
         return paced if self.is_paced else paced.unpaced()
 
+    def check_sellers(self, *, as_nodes: bool = False) -> None:
+        """Refuse more servers than a consortium can have, unless they only need to be ideal."""
+        if self.sellers > MAX_NODES and (as_nodes or self.platform != "ideal" or self.fleet.allocation):
+            detail = f"there are {self.sellers:,} servers, and a market or a fleet.allocation has at most {MAX_NODES}"
+            fix = f'take fewer, as by count = {MAX_NODES} beside a file; or write platform = "ideal" and run it so'
+            raise Refused(detail, field="servers", fix=fix)
+
     def build_city(self) -> "City":
         """Return the city of this scenario and seed. Raises Refused for a model that cannot be made."""
         import numpy as np  # a node reads a scenario too, and needs none of these
 
         from edgora.city.city import City, Phones, Site
+        from edgora.city.groups import Profile, draw_profiles
         from edgora.ue.radio import draw_fading
 
-        fleet, ids = self.fleet, range(self.consortium.nodes)
+        self.check_sellers()
+        fleet, ids = self.fleet, range(max(self.consortium.nodes, self.sellers))
         sites = [
             Site(
                 server.x_m,
@@ -147,7 +161,17 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         ]
         fading = [list(factors.values()) for factors in draw_fading(fleet, self.seed, ids)]
         starts = draw_positions(fleet, self.seed)
-        phones = Phones(starts, fleet.area_m, fleet.bandwidth_hz, fleet.power_w, np.array(fading) if fading else None)
+        usual = Profile(fleet.planning.clock, fleet.planning.compute_w, fleet.power_w, self.city.battery_j)
+        profiles = draw_profiles(self.groups, usual, self.device.kappa, fleet.ues, self.seed)
+        phones = Phones(
+            starts,
+            fleet.area_m,
+            fleet.bandwidth_hz,
+            fleet.power_w,
+            profiles,
+            self.groups,
+            np.array(fading) if fading else None,
+        )
         return City(self.city, self.workloads, sites, phones, self.seed)
 
     def advert_settings(self, index: int) -> dict[str, Any]:
@@ -160,7 +184,7 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         scale = {"EDGORA_ADVERT__FUEL_SCALE": str(self.fuel_scale)} if self.fuel_scale > 1 else {}
         return self.server(index).environment() | ({"EDGORA_ADVERT__ENFORCE": "true"} if self.enforce else {}) | scale
 
-    def delays_ms(self, index: int) -> tuple[int, ...]:
+    def delays_ms(self, index: int) -> tuple[float, ...]:
         """Return the one-way delay that a live node keeps to each founder; () without `enforce`."""
         founders = range(self.consortium.nodes if self.enforce else 0)
         return tuple((self.server(index).delay_ms + self.server(peer).delay_ms) * (peer != index) for peer in founders)
@@ -169,6 +193,16 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     def is_study(self) -> bool:
         """Whether the scenario measures something, so that a missed deadline is a result and not a fault."""
         return bool(self.policy or self.workloads or self.enforce)
+
+    @property
+    def phones_decide(self) -> bool:
+        """Whether any phone chooses where its tasks run."""
+        return self.device.policy != "any" or any((group.policy or "any") != "any" for group in self.groups)
+
+    @property
+    def follows_files(self) -> bool:
+        """Whether any phone takes its positions from a file."""
+        return "file" in map(model_name, (self.city.mobility, *(group.mobility or "" for group in self.groups)))
 
     def unpaced(self) -> "Scenario":
         """Return the scenario in which every server sells its processor."""
@@ -228,6 +262,7 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         return max(params.credit0, min(DEFAULT_CREDIT, covered))
 
     def consensus_params(self) -> ConsensusParams:
+        self.check_sellers(as_nodes=True)
         gap_ms = min(ConsensusParams().block_gap_ms, self._least_deadline_ms // 40)  # a task waits for four blocks
         return _with_changes(ConsensusParams, {"block_gap_ms": gap_ms, **self.consensus}, "consensus")
 

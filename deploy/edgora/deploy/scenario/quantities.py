@@ -40,10 +40,11 @@ _KEYS: tuple[tuple[str, _Units, str], ...] = (
     (".*_bytes|.*_octets", _BYTES, "1.5 MB"),
     ("uplink", _BYTES_PER_S, "100 Mbit/s"),
     (".*_bits_s", _scaled(_BYTES_PER_S, 8), "100 Mbit/s"),
+    ("noise_dbm_per_hz", {"dBm/Hz": 1}, "-174 dBm/Hz"),
     (".*_hz|.*per_s", {**_prefixed("Hz"), "/s": 1, "fps": 1, "/min": Fraction(1, 60)}, "60 Hz"),
     (".*_m_s", {"m/s": 1, "km/h": Fraction(5, 18)}, "50 km/h"),
     (".*_ms", _scaled(_SECONDS, 1000), "20 ms"),
-    (".*_s|seconds", _SECONDS, "30 s"),
+    (".*_s|seconds|time_unit", _SECONDS, "30 s"),
     (".*_w", {**_prefixed("W"), "mW": _MILLI}, "200 mW"),
     (".*_j", {**_prefixed("J"), "mJ": _MILLI, "Wh": 3600}, "15 Wh"),
     (".*_m", {"m": 1, "km": 1000}, "400 m"),
@@ -78,7 +79,11 @@ def plain_numbers(value: Any, key: str = "", path: str = "") -> Any:
 
 
 def _number(text: str, units: _Units, example: str, path: str) -> int | float:
-    found = _QUANTITY.fullmatch(f"1 {text}" if path.endswith(".unit") and text in units else text)
+    found = _QUANTITY.fullmatch(f"1 {text}" if path.endswith("unit") and text in units else text)
+    if found and found[2] == "dBm" and "W" in units and abs(float(found[1])) < 300:
+        if path.endswith((".sd", ".scale", ".unit")):
+            raise Refused(f"{path} is {text!r}, but dBm cannot scale a power", field=path, fix="write it in W or mW")
+        return float(10 ** (float(found[1]) / 10 - 3))
     if found is None or (found[2] and found[2] not in units):
         fix = f'write a number, or a quantity such as "{example}"; docs/city.md lists the units'
         raise Refused(f"{path} is {text!r:.60}, which is no quantity of its kind", field=path, fix=fix)

@@ -4,11 +4,14 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
+from edgora.city.settings import Kappa
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div, fine_price, whole_price
 from edgora.wire.urls import shown_url
 
 __all__ = [
     "CITY_SERVERS",
+    "MAX_IDEAL_SERVERS",
+    "MAX_NODES",
     "MAX_STAKE_GWEI",
     "MAX_U64",
     "MIN_NODES",
@@ -23,7 +26,9 @@ __all__ = [
     "Virtual",
 ]
 
-MIN_NODES = 4
+MIN_NODES, MAX_NODES = 4, 64
+MAX_IDEAL_SERVERS = 1_000
+"""An ideal platform has no consensus, which is what limits the nodes."""
 
 _DEFAULTS = {"ask": 0.02}
 """The stake follows the asks, so a scenario fixes them. A node finds the other terms from its machine."""
@@ -44,7 +49,7 @@ Seconds = Annotated[float, msgspec.Meta(gt=0, le=86_400)]
 
 class Consortium(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
     id: Positive = 1
-    nodes: Annotated[int, msgspec.Meta(ge=4, le=64)] = 4
+    nodes: Annotated[int, msgspec.Meta(ge=MIN_NODES, le=MAX_NODES)] = 4
     """If unset, as many as there are `[[servers]]`. With workloads, 1 to 3 are filled up by nodes that only validate."""
 
 
@@ -147,16 +152,25 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     y_m: float = 0.0
     radio: bool = True
     """Whether phones connect to it. A cloud has no radio, and gets its tasks from other servers."""
-    delay_ms: Annotated[int, msgspec.Meta(ge=0, le=10_000)] = 0
+    delay_ms: Annotated[int, msgspec.Meta(ge=0, le=10_000)] | Annotated[float, msgspec.Meta(ge=0, le=10_000)] = 0
     """Its one-way delay to the other servers' network. The link between two servers has the sum of theirs."""
     compute_w: Annotated[float, msgspec.Meta(gt=0)] | None = None
     """Its power with all slots busy, in watts. If unset, `fleet.planning.server_compute_w`."""
     policy: str = "greedy-global"  # how its allocator assigns tasks to servers
+    kappa: Kappa | None = None
+    """In place of `compute_w`: its chips' energy constant. A cycle takes kappa x speed^2 joules."""
 
     def __post_init__(self) -> None:
+        if self.kappa and (self.compute_w or not self.speed):
+            raise ValueError("kappa needs a speed, and replaces compute_w; state just speed and kappa")
         for name, default in (_DEFAULTS if self.speed is None else _PACED_DEFAULTS).items():
             if getattr(self, name) is None:
                 msgspec.structs.force_setattr(self, name, default)
+
+    @property
+    def full_w(self) -> float | None:
+        """Its power with all slots busy, if it states that or `kappa`."""
+        return self.kappa * self.speed**3 * (self.slots or 1) if self.kappa and self.speed else self.compute_w
 
     @property
     def fine_ask(self) -> int:
@@ -168,7 +182,9 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
         if self.speed is None:
             return self
         ask, forward = whole_price(self.fine_ask) / FINE_PER_WHOLE, ceil_div(self.forward or 0, FINE_PER_WHOLE)
-        return msgspec.structs.replace(self, speed=None, capacity=None, slots=None, ask=ask, forward=forward)
+        return msgspec.structs.replace(
+            self, speed=None, capacity=None, slots=None, ask=ask, forward=forward, kappa=None, compute_w=self.full_w
+        )
 
     def advert_settings(self) -> dict[str, Any]:
         """Return the keyword arguments for `node.host.settings.AdvertSettings`."""

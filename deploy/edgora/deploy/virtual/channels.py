@@ -117,9 +117,8 @@ class _Channel:
         shared, now_ms, self._answering = self.shared, self._timeline.now_ms, None
         cell = shared.accounts.devices.serving(trip.part.ue, now_ms, trip.share)
         trip.outcome.run_ms, trip.outcome.handed_over = trip.lap(now_ms), cell != trip.outcome.source
-        self._timeline.after(
-            shared.city.wire_ms(self.server, cell, trip.part.output_bytes), shared.platform.on_result, trip
-        )
+        wire_ms = shared.accounts.devices.wire_ms(self.server, cell, trip.part.output_bytes, now_ms)
+        self._timeline.after(wire_ms, shared.platform.on_result, trip)
         if has_many_bytes := 4 * pack.call_bytes > 3 * pack.limits.output_bytes:
             self._bytes = MAX_PACK_BYTES
         if pack is not self._current:

@@ -17,7 +17,7 @@ from edgora.allocator.formats.arrays import Floats32
 from edgora.city.choices import DeviceView, Place
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.env import scenario_with
-from edgora.deploy.virtual.run import VirtualRun
+from edgora.deploy.virtual.run import VirtualRun, warn_of_unused_keys
 from edgora.wire.errors import Refused
 
 __all__ = ["DeviceAgent", "DeviceEnv"]
@@ -74,6 +74,7 @@ class DeviceEnv(gymnasium.Env[Floats32, np.int64]):
             raise Refused("a phone decides the tasks of workloads", field="scenario", fix="add [[workloads]]")
         if not (shares and all(0 < share <= 1 for share in shares)):
             raise Refused(f"shares is {shares}; each must be above 0 and at most 1", field="shares")
+        warn_of_unused_keys(replace(self._scenario, device=replace(self._scenario.device, policy="agent")))
         self._shape = (1 + self._scenario.sellers * len(shares), _FEATURES)
         self.action_space = spaces.Discrete(self._shape[0])
         self.observation_space = spaces.Box(0.0, _MOST, self._shape, np.float32)

@@ -18,7 +18,7 @@ from edgora.allocator.formats.arrays import Bools, Floats32
 from edgora.allocator.live import LiveRound
 from edgora.allocator.table import Plan
 from edgora.deploy.scenario import Scenario, load
-from edgora.deploy.virtual.run import VirtualRun
+from edgora.deploy.virtual.run import VirtualRun, warn_of_unused_keys
 from edgora.wire.errors import Refused
 
 __all__ = ["AgentPolicy", "CityEnv", "scenario_with"]
@@ -116,6 +116,7 @@ class CityEnv(gymnasium.Env[Floats32, np.int64]):
     ) -> None:
         """`settings` change keys of a scenario's file, as `--set` does. A missed task costs `miss_penalty` gwei."""
         scenario = scenario_with(scenario, settings)
+        warn_of_unused_keys(replace(scenario, policy="agent"))
         self._scenario = msgspec.structs.replace(scenario, policy=_AGENT)
         self._miss_penalty, self._servers = miss_penalty, scenario.consortium.nodes
         self.action_space = spaces.Discrete(self._servers + 1)

@@ -8,9 +8,10 @@ from edgora.city.city import City
 from edgora.city.jobs import MAX_JOBS, DecidedTask
 from edgora.client import Order
 from edgora.client.split import splittable
+from edgora.deploy.load import kernel_arrivals
 from edgora.deploy.scenario import Scenario
 from edgora.kernels import load
-from edgora.ue.plan import Arrival, Fate, draw_arrivals
+from edgora.ue.plan import Arrival, Fate
 from edgora.ue.workload import draw_task
 from edgora.wire.errors import Refused
 from edgora.wire.units import FINE_PER_WHOLE, Fuel, Millis, Octets
@@ -50,7 +51,7 @@ def errands_of(scenario: Scenario, city: City) -> list[CountedTask]:
         raise Refused(f"fleet.tasks is {scenario.fleet.tasks:,}; the most is {MAX_JOBS:,}", field="fleet.tasks")
     samples: dict[tuple[str, bool], list[CountedTask]] = {}
     errands = []
-    for number, arrival in enumerate(draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)):
+    for number, arrival in enumerate(kernel_arrivals(scenario, city)):
         known = samples.setdefault((arrival.kernel, arrival.is_long), [])
         if is_new := len(known) < (1 if arrival.is_long else _SAMPLES):
             order = draw_task(arrival.kernel, arrival.seed, is_long=arrival.is_long).order

@@ -98,7 +98,10 @@ class IdealPlatform(Platform):
         return last_ms
 
     def _can_start(self, trip: Trip, bid: int, server: int) -> bool:
-        return self._asks[server] <= bid and self._timeline.now_ms <= self._last_start_ms(trip, server)
+        start_ms = self._timeline.now_ms
+        if server != trip.source:
+            start_ms += self._accounts.uplinks.wait_ms(trip.source, start_ms)
+        return self._asks[server] <= bid and start_ms <= self._last_start_ms(trip, server)
 
     def _expire(self, trip: Trip) -> None:
         if self._queues[trip.only_server].pop(trip, None) is not None:
@@ -112,7 +115,8 @@ class IdealPlatform(Platform):
         outcome.executor, outcome.queue_ms, outcome.compute_ms = server, trip.lap(now_ms), 1000 * trip.fuel_used / speed
         outcome.value_gwei = self._accounts.value_gwei(part.fuel, part.input_bytes, bid, trip.source, server)
         self._accounts.computed(outcome, server, trip.fuel_used, speed)
-        done_ms = now_ms + self._city.wire_ms(trip.source, server, part.input_bytes) + outcome.compute_ms
+        there_ms = now_ms + self._accounts.devices.wire_ms(trip.source, server, part.input_bytes, now_ms)
+        done_ms = there_ms + outcome.compute_ms
         self._timeline.at(done_ms, self._finish, trip, server)
 
     def _finish(self, trip: Trip, server: int) -> None:
@@ -123,7 +127,8 @@ class IdealPlatform(Platform):
         if cell == server:
             self.on_result(trip)
         else:
-            self._timeline.at(now_ms + self._city.wire_ms(server, cell, trip.part.output_bytes), self.on_result, trip)
+            wire_ms = self._accounts.devices.wire_ms(server, cell, trip.part.output_bytes, now_ms)
+            self._timeline.after(wire_ms, self.on_result, trip)
         own, shared = self._queues[server], self._queues[None]
         for waiting in merge(own, shared, key=_QUEUED_AT) if own and shared else own or shared:
             queue = self._queues[waiting.only_server]
@@ -175,7 +180,7 @@ class IdealPlatform(Platform):
             input_octets=part.input_bytes,
             output_octets=part.output_bytes,
             desired_ms=part.desired_ms,
-            deadline_ms=START_MS + math.ceil(part.at_ms) + part.deadline_ms,
+            deadline_ms=START_MS + math.ceil(part.at_ms + part.deadline_ms),
             excluded=excluded,
             fine_price=bid,
             run_ms=0,

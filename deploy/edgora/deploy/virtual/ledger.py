@@ -67,13 +67,13 @@ class Ledger:
         own_ms = np.array([server.delay_ms * scenario.enforce for server in servers])
         delays = np.add.outer(own_ms, own_ms)
         np.fill_diagonal(delays, 0)
-        self.link_ms: list[list[int]] = delays.tolist()
+        self.link_ms: list[list[float]] = delays.tolist()
         """The one-way delay between each two servers."""
         phase_ms = delays[_PRIMARY]  # when each server has the proposal
         for _ in ("prepare", "commit"):  # a server ends a phase once it has the votes of a quorum
             votes_ms = np.sort(phase_ms[:, None] + delays, axis=0)[quorum(len(delays)) - 1]
             phase_ms = np.maximum(phase_ms, votes_ms)
-        self.commit_ms: list[int] = (phase_ms + scenario.virtual.commit_ms).tolist()
+        self.commit_ms: list[float] = (phase_ms + scenario.virtual.commit_ms).tolist()
         """For each server, the time from a block's proposal until it has executed it."""
         self._consensus = self.genesis.consensus
         self._gap_ms: float = max(1, self._consensus.block_gap_ms, self.commit_ms[_PRIMARY] / self._consensus.window)

@@ -54,7 +54,7 @@ class MarketPlatform(Platform):
         ledger = self.ledger = Ledger(replace(scenario, policy=self._policy), timeline)
         self._offers = Offers(city, ledger, addresses)
         tasks = len(city.jobs) or scenario.fleet.tasks
-        self.servers = Servers(scenario, ledger, timeline, self._offers.by_id, tasks)
+        self.servers = Servers(scenario, ledger, timeline, self._offers.by_id, tasks, accounts.uplinks)
         self._channels = Channels(self, scenario.virtual, city, accounts, timeline, ledger, self._offers, self.servers)
         work = scenario.work_params()
         self._races = None if work is None else Races(scenario, work, ledger, timeline)

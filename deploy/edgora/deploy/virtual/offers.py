@@ -1,6 +1,7 @@
 """Puts the phones' offers on the ledger, and tells each what becomes of it. An offer is made once."""
 
 import logging
+import math
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial
@@ -80,7 +81,7 @@ class Offers:
             fuel_limit=max(MIN_FUEL, job.fuel),
             price=whole_price(fine_price),
             desired_ms=job.desired_ms,
-            deadline_ms=START_MS + int(job.at_ms) + job.deadline_ms,
+            deadline_ms=START_MS + int(job.at_ms) + math.ceil(job.deadline_ms),
             result_key=_NO_DIGEST,
             key_commit=_NO_DIGEST,
             source=source,

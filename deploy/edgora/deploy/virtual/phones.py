@@ -27,7 +27,7 @@ class Phones:
         platform: Platform,
         on_idle: Callable[[], None],
     ) -> None:
-        self._city, self._accounts, self._devices, self._timeline = city, accounts, accounts.devices, timeline
+        self._accounts, self._devices, self._timeline = accounts, accounts.devices, timeline
         self._plans, self._platform, self._on_idle = plans, platform, on_idle
         platform.on_result, platform.on_failure = self._download, self._fail
         self.fading = [1.0] * city.ues
@@ -89,11 +89,11 @@ class Phones:
             trip.only_server = trip.share.server
         if choice.share < 1:
             local_fuel = trip.fuel_used * (1 - choice.share)
-            done_ms = devices.compute(job, local_fuel, now_ms, trip.share)
-            if done_ms is None:
-                self._end(trip, "DEVICE_TOO_SLOW")
+            speed = choice.speed or devices.speed(job.ue, trip.share)
+            done_ms, reason = devices.compute(job, local_fuel, now_ms, speed)
+            if reason := reason or self._accounts.computed_locally(outcome, local_fuel, speed, done_ms):
+                self._end(trip, reason)
                 return
-            self._accounts.computed_locally(outcome, local_fuel, devices.speed(trip.share))
             trip.local_done_ms = done_ms
             trip.part, trip.fuel_used = job.part(choice.share), max(1, round(trip.fuel_used * choice.share))
         if choice.share:
@@ -104,23 +104,37 @@ class Phones:
     def _upload(self, trip: Trip) -> None:
         part, share, devices, now_ms = trip.part, trip.share, self._devices, self._timeline.now_ms
         bits = self._platform.air_bits(part, part.input_bytes) / self.fading[part.ue]
-        trip.upload_air_ms, there_ms, is_sent = devices.transmit(part, bits, now_ms, share, up=True)
-        self._accounts.sent(trip.outcome, trip.upload_air_ms, None if share is None else share.power_up_uw / 1e6)
-        trip.source = trip.outcome.source = devices.serving(part.ue, now_ms, share)
-        if (server := trip.choice.server) is not None:
-            devices.sent(part, trip.choice)
-            there_ms += self._city.wire_ms(trip.source, server, part.input_bytes)
-            trip.source = server
-        trip.outcome.upload_ms = trip.lap(there_ms)
-        self._timeline.at(there_ms, self._platform.take if is_sent else self._fail, trip)
+        outcome, power_w = trip.outcome, trip.choice.power_w or devices.power_w(part.ue, share)
+        trip.upload_air_ms, there_ms, reason = devices.transmit(part, bits, now_ms, share, up=True, power_w=power_w)
+        outcome.reason = self._accounts.sent(outcome, trip.upload_air_ms, power_w, there_ms) or reason
+        trip.source = outcome.source = devices.serving(part.ue, now_ms, share)
+        devices.sent(part, trip.choice)
+        outcome.upload_ms = trip.lap(there_ms)
+        if outcome.reason:
+            self._timeline.at(there_ms, self._fail, trip)
+        elif trip.choice.server is None or trip.choice.server == trip.source:
+            self._timeline.at(there_ms, self._platform.take, trip)
+        else:
+            self._timeline.at(there_ms, self._forward, trip, trip.choice.server)
+
+    def _forward(self, trip: Trip, server: int) -> None:
+        now_ms = self._timeline.now_ms
+        if (wire_ms := self._devices.forward_ms(trip.part, trip.source, server, now_ms)) is None:
+            trip.outcome.reason = "RADIO_TOO_SLOW"
+            self._fail(trip)
+            return
+        trip.source = server
+        trip.outcome.upload_ms += trip.lap(now_ms + wire_ms)
+        self._timeline.after(wire_ms, self._platform.take, trip)
 
     def _download(self, trip: Trip) -> None:
         part, share = trip.part, trip.share
         bits = self._platform.air_bits(part, part.output_bytes) / self.fading[part.ue]
-        air_ms, back_ms, is_received = self._devices.transmit(part, bits, self._timeline.now_ms, share, up=False)
-        self._accounts.received(trip.outcome, air_ms, None if share is None else share.power_down_uw / 1e6)
+        air_ms, back_ms, reason = self._devices.transmit(part, bits, self._timeline.now_ms, share, up=False)
+        power_w = None if share is None else share.power_down_uw / 1e6
+        trip.outcome.reason = self._accounts.received(trip.outcome, air_ms, power_w, back_ms) or reason
         trip.outcome.download_ms = trip.lap(back_ms)
-        if not is_received:
+        if trip.outcome.reason:
             self._timeline.at(back_ms, self._fail, trip)
             return
         self._devices.ended(part, trip.choice, back_ms)

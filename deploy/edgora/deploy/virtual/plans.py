@@ -13,6 +13,7 @@ from edgora.allocator.fleet.plan_messages import (
     PlanRequest,
     PlanServer,
     PlanUser,
+    RadioLink,
     RadioPlan,
     UeShare,
     split_policies,
@@ -155,6 +156,7 @@ class Plans:
             policy=self._policies[len(self._waves) % len(self._policies)],
             users=tuple(self._user(ue, errands, ids) for ue, errands in sorted(upcoming.items())),
             servers=tuple(servers),
+            radio=RadioLink(noise_w_per_hz=self._city.settings.noise_w_per_hz),
             costs=Costs(w_t=planning.w_t, w_e=planning.w_e, omega_b=planning.block_fuel_per_bit),
             phi_min=planning.offload[0],
             phi_max=planning.offload[1],
@@ -175,7 +177,7 @@ class Plans:
             uplink=site.uplink,
             bandwidth_hz=self._scenario.fleet.bandwidth_hz,
             power_w=self._planning.server_power_w,
-            compute_w=settings.compute_w or self._planning.server_compute_w,
+            compute_w=settings.full_w or self._planning.server_compute_w,
             score=HISTORY * punctuality,
         )
 
@@ -191,9 +193,9 @@ class Plans:
             fuel=statistics.fmean(errand.job.fuel for errand in errands),
             output_bits=statistics.fmean(air_bits(errand.job, errand.job.output_bytes) for errand in errands),
             splittable=any(errand.job.is_splittable for errand in errands),
-            clock=self._planning.clock,
-            compute_w=self._planning.compute_w,
-            power_w=self._scenario.fleet.power_w,
+            clock=city.profiles[ue].speed,
+            compute_w=city.profiles[ue].compute_w,
+            power_w=city.profiles[ue].power_w,
             fading=tuple((city.gains(now_ms)[ue, servers] / assumed).tolist()),
         )
 

@@ -9,6 +9,7 @@ from edgora.allocator.view import Surroundings
 from edgora.city.choices import Answer, DeviceView
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
+from edgora.deploy.scenario.effects import unused_keys
 from edgora.deploy.virtual.allocators import Allocators
 from edgora.deploy.virtual.errands import errands_of
 from edgora.deploy.virtual.ideal import IdealPlatform
@@ -22,7 +23,7 @@ from edgora.deploy.virtual.trips import Platform
 from edgora.market.machine import Market
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
-__all__ = ["VirtualRun", "run_virtual"]
+__all__ = ["VirtualRun", "run_virtual", "warn_of_unused_keys"]
 
 _log = logging.getLogger(__name__)
 _SETUP_MS = 120_000
@@ -34,10 +35,16 @@ def run_virtual(scenario: Scenario) -> RunOutcome:
 
     Raises Refused or NotFound for a model or a policy that cannot be made, and PolicyError if a policy fails.
     """
+    warn_of_unused_keys(scenario)
     outcome = VirtualRun(scenario).finish()
     if outcome.why:
         _log.warning("%s", outcome.why)
     return outcome
+
+
+def warn_of_unused_keys(scenario: Scenario) -> None:
+    for line in unused_keys(scenario, "simulated"):
+        _log.warning("%s", line)
 
 
 class VirtualRun:

@@ -22,6 +22,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import AuditDrawn, ResultFiled, ServerNotLive, TaskAssigned
 from edgora.wire.market.terms import WHOLE_CORE, LongAdvert, Terms, default_capacity
 from edgora.wire.market.transactions import Advert, Draw, HeldPart, ResultCode, ResultHash, TaskState, audit_digest
+from edgora.wire.market.uplinks import Uplinks
 from edgora.wire.tasks.runtimes import CLASSIC, WASI
 from edgora.wire.units import whole_price
 
@@ -84,10 +85,16 @@ class Servers:
     """All servers of a run. `works` has the work of each offer."""
 
     def __init__(
-        self, scenario: Scenario, ledger: Ledger, timeline: Timeline, works: Mapping[bytes, TaskFacts], tasks: int
+        self,
+        scenario: Scenario,
+        ledger: Ledger,
+        timeline: Timeline,
+        works: Mapping[bytes, TaskFacts],
+        tasks: int,
+        uplinks: Uplinks,
     ) -> None:
         self._ledger, self._timeline, self._market = ledger, timeline, ledger.market
-        self._works = works
+        self._works, self._uplinks = works, uplinks
         self._model, self._enforces = scenario.virtual, scenario.enforce
         self._draws = _SPARE_DRAWS + _DRAW_SPREAD * tasks // len(ledger.signers)
         self._machines = [self._machine(index, scenario.server(index)) for index in range(len(ledger.signers))]
@@ -112,13 +119,14 @@ class Servers:
         self._timeline.after(self._ledger.commit_ms[server], action, server)
 
     def fetch_ms(self, server: int, holder: int, size: int) -> float:
-        """Return how long a server needs to ask another for `size` bytes and get them."""
+        """Have a server ask another for `size` bytes now, and return how long it waits for them."""
         if server == holder:
             return 0.0
         return self._model.request_ms + 2 * self._ledger.link_ms[server][holder] + self._sending_ms(holder, size)
 
     def _sending_ms(self, server: int, size: int) -> float:
-        return 1000 * size / self._machines[server].advert.uplink if self._enforces else 0.0
+        uplink = self._machines[server].advert.uplink
+        return self._uplinks.send(server, size, uplink, self._timeline.now_ms) if self._enforces else 0.0
 
     # ---- adverts
 
@@ -173,9 +181,12 @@ class Servers:
 
     def file(self, server: int, offer_id: bytes, work: TaskFacts, ends_ms: float) -> None:
         """Copy and file the result of a run that ends then."""
+        self._timeline.at(ends_ms, self._copy, server, offer_id, work)
+
+    def _copy(self, server: int, offer_id: bytes, work: TaskFacts) -> None:
         farthest_ms = self._ledger.link_ms[server][self._machines[server].nearest[-1]]
-        held_ms = ends_ms + self._sending_ms(server, work.output_bytes) + self._model.request_ms + 2 * farthest_ms
-        self._timeline.at(held_ms, self._file_result, server, offer_id, work.fuel_used, farthest_ms)
+        held_ms = self._sending_ms(server, work.output_bytes) + self._model.request_ms + 2 * farthest_ms
+        self._timeline.after(held_ms, self._file_result, server, offer_id, work.fuel_used, int(farthest_ms))
 
     def _file_result(self, server: int, offer_id: bytes, fuel_used: int, confirmed_ms: int) -> None:
         ledger = self._ledger

@@ -14,7 +14,7 @@ __all__ = ["DelayedLinks"]
 class DelayedLinks:
     """A `Transport` around another one."""
 
-    def __init__(self, inner: Transport, delays_ms: Sequence[int]) -> None:
+    def __init__(self, inner: Transport, delays_ms: Sequence[float]) -> None:
         """`delays_ms` has the one-way delay to each peer, by its id. A server that joins later has none."""
         self._inner = inner
         self._delays_s = {peer: ms / 1000 for peer, ms in enumerate(delays_ms) if ms}

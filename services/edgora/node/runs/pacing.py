@@ -13,6 +13,7 @@ the speed of a running task and the reason for that speed.
 
 import asyncio
 import logging
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from edgora.market.duties import RunDuty
@@ -23,6 +24,7 @@ from edgora.ports.bus import Bus, Shares, shares_topic
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import Reason
+from edgora.wire.market.uplinks import Uplinks
 
 __all__ = ["FILE_LEAD_MS", "Pace", "Pacing", "pace"]
 
@@ -73,6 +75,7 @@ class Pacing:
     def __init__(self, member: Member, bus: Bus, default_speed: int, *, enforces: bool = False, scale: int = 1) -> None:
         """`default_speed` is used while this server has no advert on the ledger."""
         self._enforces, self._scale = enforces, scale
+        self.share_uplinks(Uplinks(), lambda: 1000 * asyncio.get_running_loop().time())
         self._member, self._bus, self._default_speed = member, bus, default_speed
         self.says = "no shares received: every task runs " + ("as advertised" if enforces else "as fast as it can")
         """The status line of this duty in /v1/status."""
@@ -105,11 +108,15 @@ class Pacing:
         chosen = self.paces[duty.offer_id] = Pace(chosen.speed, chosen.reason, self._scale)
         return chosen
 
+    def share_uplinks(self, uplinks: Uplinks, now_ms: Callable[[], float]) -> None:
+        """Queue transfers there, by that clock. Nodes in one process so wait for each other's transfers, too."""
+        self._uplinks, self._now_ms = uplinks, now_ms
+
     async def transfer(self, sender: int, size: int) -> None:
-        """If adverts are enforced, wait as long as `sender` needs for `size` bytes. Transfers do not slow each other."""
+        """If adverts are enforced, wait as long as `sender` needs for `size` bytes, after its earlier transfers."""
         server = self._member.market.server(sender) if self._enforces else None
         if server is not None and server.advert is not None:
-            await asyncio.sleep(size / server.advert.uplink)
+            await asyncio.sleep(self._uplinks.send(sender, size, server.advert.uplink, self._now_ms()) / 1000)
 
     async def run(self) -> None:
         """Receive shares from the bus, until cancelled."""

@@ -94,7 +94,7 @@ def test_a_result_finds_the_phone_at_its_new_server(tmp_path: Path) -> None:
 
 def test_a_phone_with_an_empty_battery_sends_nothing() -> None:
     outcome = run_virtual(small(2, city={"seconds": 2, "battery_j": 1e-9}))
-    assert [(task.source, task.missed) for task in outcome.tasks] == [(0, False), (None, True)]
+    assert [(task.source, task.missed) for task in outcome.tasks] == [(0, True), (None, True)]
 
 
 def test_a_phone_out_of_coverage_gives_up() -> None:

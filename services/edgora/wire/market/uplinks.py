@@ -1,0 +1,22 @@
+"""What the advertised uplinks mean where a study enforces them: a server sends one transfer at a time."""
+
+import math
+
+__all__ = ["Uplinks"]
+
+
+class Uplinks:
+    """The queues at the servers' uplinks. Transfers leave in the order in which they come. It has no clock."""
+
+    def __init__(self) -> None:
+        self._free_ms: dict[int, float] = {}
+
+    def wait_ms(self, sender: int, now_ms: float) -> float:
+        """Return how long a transfer would wait for earlier ones."""
+        return max(0.0, self._free_ms.get(sender, -math.inf) - now_ms)
+
+    def send(self, sender: int, size: float, bytes_per_s: int, now_ms: float) -> float:
+        """Queue `size` bytes, and return the milliseconds until the last has left."""
+        took_ms = self.wait_ms(sender, now_ms) + 1000 * size / bytes_per_s
+        self._free_ms[sender] = now_ms + took_ms
+        return took_ms
