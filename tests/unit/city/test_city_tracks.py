@@ -66,11 +66,18 @@ def test_an_id_that_counts_rows_makes_one_track_and_without_times_one_phone_each
     assert read(tmp_path, b"id,x,y\n1,0,0\n2,1,1\n") == [[[0, 0, 0]], [[0, 1, 1]]]
 
 
+def test_a_spreadsheets_error_is_no_comment(tmp_path: Path) -> None:
+    with pytest.raises(Refused, match="line 2: x is '#DIV/0!'"):
+        read(tmp_path, b"x,y\n#DIV/0!,5\n300,400\n")
+
+
 def test_scattered_places_are_not_taken_for_one_walk_unless_the_scenario_says_so(tmp_path: Path) -> None:
     draw = random.Random(1)
     places = "x,y\n" + "".join(f"{draw.uniform(0, 900)},{draw.uniform(0, 900)}\n" for _ in range(40))
     assert [len(track) for track in read(tmp_path, places.encode())] == 40 * [1]
     assert len(read_tracks(tmp_path / "positions", None, 2, {"who": ""}).tracks) == 1
+    towns = "x,y\n90000,90000\n" + "".join(f"{9_000 * (n % 2)},{n}\n" for n in range(199))
+    assert len(read(tmp_path, towns.encode())) == 200
     way = "x,y\n" + "".join(f"{20 * step},{draw.uniform(0, 30)}\n" for step in range(40))
     assert len(read(tmp_path, way.encode())) == 1
 

@@ -80,8 +80,8 @@ def find_table(head: Sequence[str], columns: Columns, file: str) -> Table:
                 if re.fullmatch(r"[-+\d.,eE ]+", cells[group.get("x", group.get("longitude", 0))]):
                     return Table("a table", separator, above, (), [group])
                 return Table("a table", separator, above + 1, cells, [group, *_further_groups(cells, group)])
-    if columns:
-        detail = f"{file} has no line with a position and the columns {', '.join(map(repr, columns.values()))}"
+    if named := [column for column in columns.values() if column != ""]:
+        detail = f"{file} has no line with a position and the columns {', '.join(map(repr, named))}"
         raise Refused(detail, field=f"{FIELD}.columns", fix=f"it begins with {''.join(head[:1]).strip()[:100]!r}")
     fix = "begin it with a line such as `user,time,x,y`, or give columns = { who = 1, time = 2, latitude = 3, longitude = 4 }"
     raise Refused(f"{file} has no line that names columns of positions", field=FIELD, fix=fix)

@@ -90,7 +90,7 @@ def read_tracks(
         raise Refused(detail, field=f"{FIELD}.columns", fix='add a column `user`, or give columns = { who = "" }')
     if not starts and list(found.rows) == [""] and "who" not in (columns or ()) and _is_scattered(tracks[0], metres):
         tracks = list((tracks[0] * (0, 1, 1))[:, None])
-        found = found._replace(layout="a list of people who stand")
+        found = found._replace(layout="a list of places")
     is_like_days = zero_s is not None and _DAYS_OF_SPREADSHEETS[0] < zero_s < _DAYS_OF_SPREADSHEETS[1]
     if is_like_days and metres.sum() > _FASTEST_M_S * took_s.sum() > 0:
         detail = f"{path}: times such as {zero_s:g} seem to be a spreadsheet's days, since nobody is so fast"
@@ -164,8 +164,11 @@ def _steps(tracks: Sequence[Floats]) -> tuple[Floats, Floats]:
 
 
 def _is_scattered(track: Floats, steps_m: Floats) -> bool:
-    """Whether it is a list of places rather than a way. Random places in a square are a third of its diagonal apart."""
-    return len(track) > _MOST_CORNERS and bool(5 * steps_m.mean() > np.hypot(*np.ptp(track[:, 1:], axis=0)))
+    """Whether it is a list of places rather than a way: its steps are about as long as the places are spread."""
+    places = track[:, 1:]
+    # Random places in a square are a third of its diagonal apart. Those of a country crowd in a few towns.
+    long_m = min(np.hypot(*np.ptp(places, axis=0)) / 5, np.hypot(*places.std(axis=0)) / 2)
+    return len(track) > _MOST_CORNERS and bool(steps_m.mean() > long_m)
 
 
 def _unit_of(path: Path, stated: str | None, given: str | None, tracks: Sequence[Floats]) -> str:
@@ -204,6 +207,7 @@ def _summary(path: Path, found: Found, tracks: Sequence[Floats], *, has_times: b
     parts = (
         f"{path} is read as {found.layout} in {found.unit}: {people}, {duration} s, {width} x {height} m, up to {top} m/s",
         "it has no times" * (not has_times),
+        "if each row is a person, add a column `user`" * (not has_times and len(tracks) == 1 and len(metres) > 0),
         'such speeds are unusual: if its times are not seconds, give time_unit, such as "ms"' * bool(is_odd),
         f"rows without a position: {found.skipped:,}" * bool(found.skipped),
         f"columns not read: {', '.join(map(repr, found.unread)):.200}" * bool(found.unread),

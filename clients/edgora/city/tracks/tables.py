@@ -28,6 +28,8 @@ _LIKE_A_TIME = re.compile(r".*(time|date|zeit|epoch|step|frame|tick|slot|second|
 _LIKE_A_NAME = re.compile(
     r"(user|person|agent|subject|participant|individual|driver|car|taxi|bus|veh|ped|traj|trip|object).*"
 )
+_ERROR_CELL = re.compile(r"#([A-Z/0]+[!?]|N/A)")
+"""What a spreadsheet writes for a formula that failed. It begins like a comment."""
 _SINCE_1970 = frozenset(("", "utc", "unix", "epoch"))
 _SUMS = frozenset(("total", "grand total", "sum", "average", "mean"))
 _JUMP_FACTOR = 3
@@ -126,7 +128,7 @@ class _Reader:
         headings = self._table.headings
         if (
             not any(map(str.strip, cells))
-            or cells[0].startswith("#")
+            or (cells[0].startswith("#") and not _ERROR_CELL.fullmatch(cells[0]))
             or [c.lstrip("\ufeff") for c in cells] == headings
         ):
             return  # the headings come again where files were joined

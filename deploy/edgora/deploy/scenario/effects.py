@@ -93,9 +93,11 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     )
     yield (
         is_ideal,
-        "market.[!s]* market.slack_ms consensus.* work work.* policy_grants fleet.deposit_gwei *.desired_ms "
-        "chain.* consortium.id "
-        "virtual.think_ms virtual.commit_ms virtual.request_ms virtual.start_ms virtual.call_ms",
+        (
+            "market.[!s]* market.slack_ms consensus.* work work.* policy_grants fleet.deposit_gwei *.desired_ms "
+            "chain.* consortium.id "
+            "virtual.think_ms virtual.commit_ms virtual.request_ms virtual.start_ms virtual.call_ms"
+        ),
         "the ideal platform has no ledger, and takes no time of its own",
     )
     yield is_ideal, "servers.*.capacity", "only slots limit an ideal server"
@@ -105,9 +107,11 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     yield is_ideal and not solves, "virtual.thinking virtual.steps", "there is no `policy` or fleet.allocation"
     yield (
         is_simulated,
-        "consensus.block_octets consensus.seal_delay_ms consensus.timeout* consensus.checkpoint_every "
-        "consensus.valid_blocks consensus.clock_skew_ms chain.* consortium.id "
-        "market.audit_pay market.keep_ms market.lambda_bps work.*_gwei",
+        (
+            "consensus.block_octets consensus.seal_delay_ms consensus.timeout* consensus.checkpoint_every "
+            "consensus.valid_blocks consensus.clock_skew_ms chain.* consortium.id "
+            "market.audit_pay market.keep_ms market.lambda_bps work.*_gwei"
+        ),
         "virtual time has no faults, storage, chain or payouts, so another value at most draws other tasks for audits",
     )
     policies = (scenario.policy, *(server.policy for server in scenario.servers))
@@ -160,8 +164,10 @@ def _of_phones(scenario: Scenario) -> Iterator[_Rule]:
     city, fleet, groups = scenario.city, scenario.fleet, scenario.groups
     yield (
         not (scenario.phones_decide or fleet.allocation),
-        "device.speed device.compute_w device.kappa fleet.planning.clock fleet.planning.compute_w *.splittable "
-        "groups.*.speed groups.*.compute_w groups.*.kappa",
+        (
+            "device.speed device.compute_w device.kappa fleet.planning.clock fleet.planning.compute_w *.splittable "
+            "groups.*.speed groups.*.compute_w groups.*.kappa"
+        ),
         "phones compute nothing without a device.policy or a fleet.allocation",
     )
     has_unplanned = fleet.mining.policy or (not scenario.workloads and scenario.plan.cancelled + scenario.plan.expired)

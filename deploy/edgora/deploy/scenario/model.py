@@ -134,7 +134,7 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         """Refuse more servers than a consortium can have, unless they only need to be ideal."""
         if self.sellers > MAX_NODES and (as_nodes or self.platform != "ideal" or self.fleet.allocation):
             detail = f"there are {self.sellers:,} servers, and a market or a fleet.allocation has at most {MAX_NODES}"
-            fix = f'take fewer, as by count = {MAX_NODES} beside a file; or write platform = "ideal" and run it so'
+            fix = f'take fewer, as by count = {MAX_NODES} beside a file; or write platform = "ideal", with no other --time'
             raise Refused(detail, field="servers", fix=fix)
 
     def build_city(self) -> "City":

@@ -13,6 +13,7 @@ import gymnasium
 import msgspec
 import numpy as np
 from gymnasium import spaces
+from msgspec.structs import replace
 
 from edgora.allocator.formats.arrays import Bools, Floats32
 from edgora.allocator.live import LiveRound

@@ -50,6 +50,14 @@ ROWS = (
 )
 
 
+@pytest.mark.parametrize(("heading", "cell"), [("Notes", "12"), ("checked by", "3rd shift")])
+def test_a_column_of_remarks_is_named_and_skipped(heading: str, cell: str, caplog: pytest.LogCaptureFixture) -> None:
+    headings, row = ROWS.splitlines()
+    instance = registry.problem("mta").load_instance(f"{heading},{headings}\n,{row}\n{cell},5,10,2,0\n".encode())
+    assert instance.price.tolist() == [9.0, 5.0]
+    assert heading in caplog.text
+
+
 def test_a_table_by_hand_needs_the_lists_only() -> None:
     instance = registry.problem("mta").load_instance((ROWS + "5,10,2,0\n").encode())
     assert (instance.n, instance.m, instance.price.tolist()) == (1, 2, [9.0, 5.0])

@@ -73,7 +73,10 @@ BOUNDS = {
 """These act only if a task is missed or audited, a solver needs its time, or a limit is met. Only a sweep can name them."""
 IN_GENESIS = ("market.", "consensus.", "work.", "chain.", "consortium.")
 """The digest of the genesis document draws a market's audits, as the message about such a key says."""
-SERVERS = [{"speed": 2e6 + 5e5 * i, "slots": 1, "ask": 17 + i, "x_m": 200 + 60 * i, "y_m": 200} for i in range(4)]
+SERVERS = [
+    {"speed": 2e6 + 5e5 * i, "slots": 1, "ask": 18 - i if i < 2 else 20, "x_m": 200 + 60 * i, "y_m": 200}
+    for i in range(4)
+]
 PLAIN = {
     "enforce": True,
     "servers": SERVERS,
@@ -95,7 +98,14 @@ RICH = {
 PLANNED = {
     "enforce": True,
     "servers": SERVERS,
-    "fleet": {"ues": 3, "tasks": 8, "kernels": {"matmul": 1}, "allocation": "tcr:gucaa", "planning": {"tasks": 4}},
+    "fleet": {
+        "ues": 3,
+        "tasks": 14,
+        "rate_per_s": 4,
+        "kernels": {"matmul": 1},
+        "allocation": "tcr:gucaa",
+        "planning": {"tasks": 6},
+    },
 }
 
 
