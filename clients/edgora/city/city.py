@@ -140,7 +140,9 @@ class City:
 
     def rate(self, ue: int, at_ms: float, power_w: float | None = None) -> float:
         """Return the bit/s between the phone and its server, if the sender has this power or else the fleet's."""
-        step = self._step(at_ms)
+        return self._rate(self._step(at_ms), ue, power_w)
+
+    def _rate(self, step: _Step, ue: int, power_w: float | None) -> float:
         rate = step.rate.item(ue)
         if power_w is None or power_w == self.phones.power_w or self.settings.rate_bits_s:
             return rate
@@ -169,7 +171,7 @@ class City:
             if now_ms < began_ms + self.settings.handover_ms and step.changed[ue]:
                 now_ms = began_ms + self.settings.handover_ms
                 continue
-            per_ms = self.rate(ue, now_ms, power_w) / 1000
+            per_ms = self._rate(step, ue, power_w) / 1000
             if left <= per_ms * (began_ms + step_ms - now_ms):
                 return now_ms + left / per_ms - at_ms
             left -= per_ms * (began_ms + step_ms - now_ms)

@@ -60,6 +60,7 @@ class Batteries:
         self._phones, self._energy = phones, energy
         self._unspent_j = [phone.battery_j for phone in phones]
         """What tasks have left of each charge. Being on takes from that."""
+        self._idles_free = isinstance(energy, Cubic) and not energy.idle_w
 
     def drain(self, ue: int, joules: float, until_ms: float) -> float:
         """Take the energy of a step that ends then, or else all that is left. Return what was taken."""
@@ -74,6 +75,8 @@ class Batteries:
         return min(self._unspent_j[ue], self._energy.idle_j(on_ms / 1000))
 
     def left_j(self, ue: int, at_ms: float) -> float:
+        if self._idles_free:  # the usual case, and every step of every task asks
+            return self._unspent_j[ue]
         return self._unspent_j[ue] - self.idle_j(ue, at_ms)
 
     def share(self, ue: int, at_ms: float) -> float:

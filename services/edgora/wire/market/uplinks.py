@@ -1,7 +1,5 @@
 """What the advertised uplinks mean where a study enforces them: a server sends one transfer at a time."""
 
-import math
-
 __all__ = ["Uplinks"]
 
 
@@ -13,7 +11,8 @@ class Uplinks:
 
     def wait_ms(self, sender: int, now_ms: float) -> float:
         """Return how long a transfer would wait for earlier ones."""
-        return max(0.0, self._free_ms.get(sender, -math.inf) - now_ms)
+        free_ms = self._free_ms.get(sender, now_ms)
+        return free_ms - now_ms if free_ms > now_ms else 0.0
 
     def send(self, sender: int, size: float, bytes_per_s: int, now_ms: float) -> float:
         """Queue `size` bytes, and return the milliseconds until the last has left."""
