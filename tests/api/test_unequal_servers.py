@@ -28,6 +28,8 @@ def test_a_slow_server_gets_the_work_of_those_who_ask_for_the_lowest_price() -> 
         assert (list(soon.servers), list(cheap.servers)) == ([0], [1])
         assert cheap.cost < soon.cost
         assert list(thrifty.run(program, thrifty.plan(program)).servers) == [1]
+        with pytest.raises(Refused, match="beyond this client's max_price"):
+            thrifty.run(program, edge.plan(program))
         with pytest.raises(Refused, match="both a number and"):
             thrifty.limited(max_price=1)
 

@@ -51,6 +51,11 @@ MUTANTS = {
         "honest-shared/neighbour:busy",
         "pay",
     ),
+    "a ban keeps all users' tasks from a server": Mutant(
+        Edit("edgora.market.model.execution", "() if self.rules.contained_failures else ", ""),
+        "honest-shared/neighbour:unrunnable",
+        "turn",
+    ),
     "sampled audits are not paid": Mutant(
         Edit("edgora.market.audits.verdicts", "audit_pay.book_debt(execution, task, auditors)", "pass"),
         "honest/",

@@ -108,7 +108,7 @@ class Limits:
     def require_plan(self, agreed: Plan) -> None:
         """Raise Refused for a plan that another client has made, and that goes beyond these limits."""
         planned = {"seconds": agreed.seconds, "memory": agreed.memory, "max_cost": agreed.maximum}
-        if self.max_price != LOWEST:  # which was the lowest when the plan was made is not known
+        if not (self.max_price == LOWEST and agreed.has_lowest_price):
             planned["max_price"] = agreed.price
         for name, value in planned.items():
             limit = self._least(name, None)

@@ -16,7 +16,7 @@ class Limits(BaseModel):
 
     verify: bool = Field(default=False, description="Answer only after several servers have computed the same.")
     max_cost: str | None = Field(default=None, description="The most to pay, such as `5000gwei`.")
-    max_price: str | None = Field(default=None, description="The highest price, in gwei per Mfuel.")
+    max_price: str | None = Field(default=None, description="The highest price, in gwei per Mfuel, or `lowest`.")
     seconds: _Seconds | None = Field(default=None, description="The most processor time.")
     deadline: _Seconds | None = Field(
         default=None,

@@ -122,7 +122,7 @@ SENTENCES = {
     "WALL": "failed: server {0} ran out of wall time",
     "BAD_INPUT": "failed: server {0} could not open the input",
     "BAD_MODULE": "failed: server {0} could not load the module",
-    "UNAVAILABLE": "failed: server {0} could not fetch input or module",
+    "UNAVAILABLE": "failed: server {0} could not fetch input or module, or run that module",
     # why a server did not get the task
     "EXCLUDED": "server {0} would end later than another, failed this task before, cannot fetch from its source, lacks its runtime or size, or may not verify",
     "FINE_ASK_ABOVE_PRICE": "its ask of {0:price} is above the price of {1:price} gwei/Mfuel",

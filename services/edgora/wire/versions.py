@@ -101,7 +101,9 @@ class RuleSet:
     hand_backs: bool = False
     """A crowded executor may stop the call of a pack unasked, and is paid for the pack."""
     soonest_servers: bool = False
-    """A task goes to one of the servers on which it would end about soonest, and last to one that validators do not reach."""
+    """A task goes to one of the servers on which it would end about soonest."""
+    contained_failures: bool = False
+    """A task that cannot be run leaves its server live. A ban only counts as a delay, and only for that task's user."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -187,9 +189,11 @@ _FIFTH = replace(
     changes="Auditors of sampled results are paid out of their executors' earnings. "
     "The packs of channels are placed in turns, and leave room for tasks that wait. "
     "A crowded server can give a channel's call back, and is paid for the answers before it. "
-    "Within its price, a task goes to a quick and idle server before a slow, busy or unreachable one.",
+    "Within its price, a task goes to a quick and idle server before a slow, busy or unreachable one. "
+    "A task that cannot be run keeps no other user's tasks from a server.",
     last_kind=Kind.UNREACHED,
     soonest_servers=True,
+    contained_failures=True,
     paid_audits=True,
     packs_give_way=True,
     hand_backs=True,

@@ -45,6 +45,12 @@ def test_tail_calls_take_no_stack(call, runtime):
     assert ending(call, 10**6, runtime) == (ResultCode.OK, "")
 
 
+@both
+def test_a_module_that_the_rewriting_takes_beyond_a_limit_is_bad_and_no_fault_of_the_server(runtime):
+    crowded = f"(func (local {'i32 ' * 50_000}))"
+    assert ending("", 0, runtime, more=crowded)[0] is ResultCode.BAD_MODULE
+
+
 def test_an_exception_gives_back_the_stack_that_it_unwinds():
     throws = f"(tag $t) (func $g (param i32) (if (i32.eqz (local.get 0)) (then (throw $t))) (call $g {LESS}))"
     body = f"(loop (block (try_table (catch_all 0) (call $g (i32.const 100000)))) (br_if 0 (local.tee 0 {LESS})))"

@@ -408,11 +408,11 @@ def _choose_price(
     counted = auditors_among(live, validators)
     voters = counted if any(s.id in costs for s in counted) else live
     wanted = sorted(costs[s.id] for s in voters if s.id in costs)[: max_faulty(len(validators)) + 1]
-    if order.max_price == LOWEST and wanted:
-        ceiling = costs.get(source.id, wanted[0]) if order.at_source else wanted[0]
-    elif order.max_price is None or order.max_price == LOWEST:
+    if order.max_price is None or order.max_price == LOWEST:
         asks, forwards = [s.terms.fine_ask for s in voters], [int(s.advert.forward) for s in voters]
         ceiling = _MAX_PRICE_FACTOR * total_price(median_low(asks), median_low(forwards))
+        if order.max_price == LOWEST and wanted:
+            ceiling = min(ceiling, costs.get(source.id, wanted[0]) if order.at_source else wanted[0])
     else:
         ceiling = exact_price(order.max_price, "max_price")
         ceiling = ceiling // step * step or ceiling  # below one step, the refusal quotes it as it was given

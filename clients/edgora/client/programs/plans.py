@@ -5,7 +5,7 @@ from copy import copy
 from dataclasses import dataclass, field, replace
 
 from edgora.client.account.budget import require_budget
-from edgora.client.account.orders import LEDGER_MS, Order, Quote, compute_quote, draft_offer, exact_price
+from edgora.client.account.orders import LEDGER_MS, LOWEST, Order, Quote, compute_quote, draft_offer, exact_price
 from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable, source_url
 from edgora.client.amounts import format_bytes
@@ -65,6 +65,8 @@ class Plan:
     """For a native program, the class of the environment in which it runs."""
     may_be_verified: bool = field(default=False, repr=False)
     """Whether the client makes spot checks. All its native runs must then be repeatable, or those would stand out."""
+    has_lowest_price: bool = field(default=False, repr=False)
+    """Whether it was made with `max_price="lowest"`."""
 
     @property
     def late_cost(self) -> Wei:
@@ -153,6 +155,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     return Plan(
         maximum=Wei(maximum if program.max_cost is None else min(maximum, program.max_cost)),
         price=quote.price,
+        has_lowest_price=program.price is None and program.max_price == LOWEST,
         expected_cost=expected_cost,
         expected_ms=expected_ms,
         seconds=(signed_ms(ladder.top.fuel) if wanted else times.budget_ms(ladder.top.fuel, run_ms, ladder.speed))
@@ -282,6 +285,7 @@ def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow
     return Plan(
         maximum=quote.maximum,
         price=quote.price,
+        has_lowest_price=program.price is None and program.max_price == LOWEST,
         expected_cost=None,
         expected_ms=quote.expected_ms,
         seconds=None,

@@ -57,7 +57,7 @@ class Program:
     seconds: The most processor time. None allows what the servers allow.
     memory: The most memory, in bytes or as "1GB". None raises it as needed, up to what the servers allow.
     max_cost: The most to pay for all attempts together, in wei or as "0.001 ether".
-    max_price: The highest price to offer, in gwei per Mfuel. None means twice the median ask.
+    max_price: The highest price to offer, in gwei per Mfuel, or "lowest". None means twice the median ask.
     price: The price to offer. None picks the lowest that f + 1 servers accept.
     verify: Whether to deliver the result only after f + 1 servers computed the same. Each of them is paid.
     deadline: Stop an attempt after this many seconds. It is free if its server was late. If it has had its processor time by

@@ -224,11 +224,11 @@ function choosePrice(order, { price, maxPrice }, live, inTime, source, minTakers
     step * ceilDiv(ask + ceilDiv(forward * ceilDiv(order.plaintext.length + fileBytes(order), 1024), order.fuelLimit), step);
   const candidates = inTime.filter((seller) => !seller.objection(order));
   const costs = candidates.map(({ id, terms }) => totalPrice(terms.fineAsk, id === source.id ? 0 : Number(source.advert.forward)));
-  if (limit === "lowest" && costs.length) return { fine: Math.min(...costs), maxFine: Math.min(...costs) };
   const maxFine = limit === undefined || limit === "lowest"
     ? MAX_PRICE_FACTOR * totalPrice(median(live.map(({ terms }) => terms.fineAsk)), median(live.map(({ advert }) => Number(advert.forward))))
     : step * Math.floor(finePrice(limit) / step);
   if (price !== undefined) return { fine: maxFine, maxFine };
+  if (limit === "lowest") return { fine: Math.min(maxFine, ...costs), maxFine: Math.min(maxFine, ...costs) };
   const wanted = [...costs.sort((a, b) => a - b).slice(0, minTakers), ...(order.isChannel ? [source.terms.fineAsk] : [])];
   return { fine: wanted.sort((a, b) => a - b).filter((cost) => cost <= maxFine).at(-1) ?? maxFine, maxFine };
 }

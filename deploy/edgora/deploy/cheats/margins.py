@@ -62,6 +62,11 @@ def _told_by_friend(_: Scene, outcome: Outcome) -> int:
     return paid * (outcome.executor in FAULTY)
 
 
+def _crowded_out(scene: Scene, outcome: Outcome) -> int:
+    moved = sum(outcome.run_pay[server] for server in FAULTY - {scene.executor})
+    return (moved + _of_faulty(outcome.audit_pay)) * outcome.was_crowded
+
+
 def _stalled_audit(_: Scene, outcome: Outcome) -> int:
     return _of_faulty(outcome.audit_pay) * (outcome.was_drawn_again and outcome.executor in outcome.deviants)
 
@@ -97,11 +102,7 @@ MARGINS = (
         lambda scene, outcome: _moved_to_faulty(outcome) * scene.channel,
     ),
     Margin("a user ends a pack, and signs a lower price at another server", Fraction(1, 20), _moved_pack),
-    Margin(
-        "other users fill a server, and a run or an audit goes to a faulty one",
-        Fraction(1),
-        lambda _, outcome: _of_faulty(outcome.run_pay + outcome.audit_pay) * outcome.was_crowded,
-    ),
+    Margin("other users fill a server, and a run or an audit goes to a faulty one", Fraction(1), _crowded_out),
 )
 
 

@@ -9,13 +9,14 @@ from typing import NamedTuple
 from edgora.client.account.orders import Order, Quote
 from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.channels.packs import Packs
-from edgora.deploy.cheats.program import bare_program
+from edgora.deploy.cheats.program import UNRUNNABLE, bare_program
 from edgora.deploy.cheats.scenes import SERVERS
 from edgora.deploy.cheats.script import Actor, Step, Turn
 from edgora.deploy.simulated.client import SimulatedClient
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError
+from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.packs import ChannelInput
 from edgora.wire.tasks.runtimes import PAGE, WASI
 
@@ -40,6 +41,7 @@ class Neighbours(NamedTuple):
     """Their clients, all of which are nearest to the scene's source."""
 
     clients: Sequence[SimulatedClient]
+    source: int
 
 
 async def _hold_idle_packs(turn: Turn[Neighbours, None]) -> None:
@@ -99,8 +101,33 @@ async def _sign_near_deadlines(turn: Turn[Neighbours, None]) -> None:
     await _call_in_turn(turn.message.clients[0], "long", packs=_HastyPacks)
 
 
+async def _send_what_nobody_can_run(turn: Turn[Neighbours, None]) -> None:
+    async def send(client: SimulatedClient) -> None:
+        with suppress(EdgoraError):
+            await client.submit(order)
+
+    order = Order(
+        module=bare_program().module,
+        plaintext=ProgramInput(("program", UNRUNNABLE)).pack(),
+        fuel_limit=_FUEL,
+        run_ms=1000 * _SHORT_S,
+        output_octets=1024,
+        memory_pages=_PACK_BYTES // PAGE,
+        runtime=WASI,
+        price=_BID,
+        source=turn.message.source,
+    )
+    await asyncio.gather(*(send(client) for client in turn.message.clients for _ in range(3)))
+
+
 NEIGHBOUR = Step[Neighbours, None](
     "neighbour",
     Actor.FAULTY_USER,
-    {"idle": _hold_idle_packs, "trickle": _trickle, "busy": _crowd_the_cores, "near-deadline": _sign_near_deadlines},
+    {
+        "idle": _hold_idle_packs,
+        "trickle": _trickle,
+        "busy": _crowd_the_cores,
+        "near-deadline": _sign_near_deadlines,
+        "unrunnable": _send_what_nobody_can_run,
+    },
 )

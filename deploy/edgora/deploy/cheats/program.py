@@ -26,6 +26,7 @@ __all__ = [
     "KINDS",
     "NATIVE_ENGINES",
     "RIGHT_STDOUT",
+    "UNRUNNABLE",
     "ProgramRunner",
     "bare_program",
     "program",
@@ -65,6 +66,8 @@ KINDS: Mapping[str, _Behaviour] = {
     "tiny": _Behaviour(1_000, 1),
     "long": _Behaviour(40 * SPIN_SPEED // 4, 40_000),
 }
+UNRUNNABLE = "unrunnable"
+"""The kind of a valid program that no server can run."""
 
 
 def program(
@@ -126,6 +129,8 @@ class ProgramRunner(EchoRunner):
 
     async def run(self, job: Job) -> RunResult:
         await self._has_cores.wait()
+        if ProgramInput.unpack(job.plaintext).argv[-1] == UNRUNNABLE:
+            return RunResult(ResultCode.UNAVAILABLE, reason="the module does not compile on this machine")
         whole, limits, loop = true_result(job), job.limits, asyncio.get_running_loop()
         whole_ms = whole.cpu_ms * self._slowness // 100
         end_fuel = min(whole.fuel_used, whole.fuel_used if limits.stop_fuel is None else limits.stop_fuel)

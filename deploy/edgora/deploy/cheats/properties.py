@@ -82,6 +82,8 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
         yield "gain", f"a function has its runs for {format_money(outcome.bill)}"
     if dict(case).keys() == {NEIGHBOUR.name} and outcome.longest_wait_ms > _LONGEST_WAIT_MS:
         yield "turn", f"the user waits {outcome.longest_wait_ms // 1000} s for a server"
+    elif dict(case).keys() == {NEIGHBOUR.name} and outcome.got == "nothing":
+        yield "turn", "the user gets no result"
     if case == _without(case, Actor.ACCIDENT) and (wrong := _wrong_to_server(outcome)):
         yield "pay", wrong
     for server, price in sorted(outcome.sampled_price.items()):

@@ -145,7 +145,9 @@ class Trials:
                 self._script.position = position
                 await self._use(outcome)
 
-        await asyncio.gather(self._script.take(NEIGHBOUR, USER, Neighbours(self._neighbours), do_nothing), use())
+        await asyncio.gather(
+            self._script.take(NEIGHBOUR, USER, Neighbours(self._neighbours, self.scene.source), do_nothing), use()
+        )
 
     async def _use(self, outcome: Outcome) -> None:
         script, scene, user = self._script, self.scene, self._user

@@ -171,6 +171,8 @@ def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: R
         pass  # a ban would keep it from its own users
     elif reason == "UNAVAILABLE":  # the executor could not fetch the input, and gets no tasks from this source
         execution.state.put_ban(task.offer.source, executor, execution.now_ms + BAN_MS)
+        if execution.rules.contained_failures:  # a module that no server can run causes this too, at no cost
+            execution.state.add_ban_cause(task.offer.source, executor, task.offer.ue)
     elif code in _BAD_TASK_CODES and execution.now_ms > task.offer.deadline_ms:
         lifecycle.free_room(execution, executor, task.weight)
         late_by_ms = execution.now_ms - task.offer.deadline_ms

@@ -289,7 +289,8 @@ class Execution:
     def as_open(self, task: Task, *, long: bool = False) -> OpenTask:
         """The task as a round sees it. Servers that are banned from its source or cannot run it count as excluded."""
         offer = task.offer
-        excluded = {executor for source, executor in self.state.bans.ordered() if source == offer.source}
+        bans = () if self.rules.contained_failures else self.state.bans.ordered()  # `soonest` then weighs them
+        excluded = {executor for source, executor in bans if source == offer.source}
         excluded.update(task.excluded)
         leading = (
             task.offer_id,

@@ -27,6 +27,7 @@ __all__ = [
     "AuditDebts",
     "Auditor",
     "Ban",
+    "BanCauses",
     "BatchRecord",
     "Conviction",
     "DisputeRecord",
@@ -127,6 +128,12 @@ class DroppedEngines(_Record, frozen=True):
 
     engines: tuple[str, ...]
     until_ms: U48
+
+
+class BanCauses(_Record, frozen=True):
+    """The latest UEs whose tasks have led to a ban. Since version 5 it holds only for their tasks."""
+
+    ues: tuple[bytes, ...] = ()
 
 
 class Ban(_Record, frozen=True):

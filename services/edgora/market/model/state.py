@@ -57,6 +57,13 @@ def _awaited_witness(task: records.Task | None) -> int | None:
     return task.audit.witness
 
 
+_MAX_BAN_CAUSES = 32
+
+
+def _pair_key(pair: tuple[int, int]) -> bytes:
+    return pair[0].to_bytes(2, "big") + pair[1].to_bytes(2, "big")
+
+
 class State:
     """All tables and indexes. The callback `due` returns the time of a task's next timeout."""
 
@@ -68,7 +75,7 @@ class State:
         self.heads = int_keyed_table("h", 2, records.HeadSeen)
         self.bans: Table[tuple[int, int], records.Ban] = Table(
             "x",
-            lambda pair: pair[0].to_bytes(2, "big") + pair[1].to_bytes(2, "big"),
+            _pair_key,
             lambda data: (int.from_bytes(data[:2], "big"), int.from_bytes(data[2:], "big")),
             encode,
             lambda data: decode(data, records.Ban),
@@ -112,6 +119,7 @@ class State:
         self.audit_debts = int_keyed_table("O", 2, records.AuditDebts)
         self.repayments = bytes_keyed_table("R", records.Repayment)
         self.unreached = int_keyed_table("U", 2, records.Absence)
+        self._ban_causes = bytes_keyed_table("X", records.BanCauses)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -286,8 +294,17 @@ class State:
     def put_ban(self, source: int, executor: int, until_ms: int) -> None:
         self.bans.put((source, executor), records.Ban(until_ms))
 
+    def ban_causes(self, source: int, executor: int) -> tuple[bytes, ...]:
+        return (self._ban_causes.get(_pair_key((source, executor))) or records.BanCauses()).ues
+
+    def add_ban_cause(self, source: int, executor: int, ue: bytes) -> None:
+        ues = tuple(dict.fromkeys((ue, *self.ban_causes(source, executor))))
+        self._ban_causes.put(_pair_key((source, executor)), records.BanCauses(ues[:_MAX_BAN_CAUSES]))
+
     def delete_ban(self, pair: tuple[int, int]) -> None:
         self.bans.delete(pair)
+        if self.ban_causes(*pair):
+            self._ban_causes.delete(_pair_key(pair))
         self.placement_dirty = True
 
     def put_fact(self, place: bytes, fact: records.FactRecord) -> None:

@@ -283,15 +283,17 @@ def can_reassign(execution: Execution, task: Task, without: int) -> bool:
 
 
 def reopen(execution: Execution, task: Task, reason: str, *, accused: bool = False) -> None:
-    """ASSIGNED -> OPEN, at most once per task. The executor is excluded from the task and stops being live.
+    """ASSIGNED -> OPEN, at most once per task. The executor is excluded from the task.
 
+    It also stops being live, unless the task's UE can have caused the failure, which would cost that UE nothing.
     `accused` means that the executor blamed the task's input or module.
     """
     executor = task.executor
     assert executor is not None
     excluded = tuple(sorted((*task.excluded, executor)))
     take_back(execution, replace(task, reopened=True, excluded=excluded, accused=executor if accused else None), reason)
-    mark_not_live(execution, executor, "REOPENED", task.offer_id.hex())
+    if not (execution.rules.contained_failures and (accused or reason == "UNAVAILABLE")):
+        mark_not_live(execution, executor, "REOPENED", task.offer_id.hex())
 
 
 def can_fetch_again(execution: Execution, task: Task) -> bool:

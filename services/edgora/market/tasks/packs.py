@@ -130,7 +130,9 @@ def in_turns(
     for task in queue.packs():
         takers = [seller for seller in queue.takers(task) if lightest[seller.id] <= queue.rooms[seller.id].free]
         pack, source = queue.as_open(task), by_id.get(task.offer.source)
-        takers.sort(key=lambda s: (s is not source, is_unreached(execution, s.id), -rules.pair_value(pack, s, source)))
+        takers.sort(
+            key=lambda s: (s is not source, _is_troubled(execution, pack, s.id), -rules.pair_value(pack, s, source))
+        )
         for seller in takers:
             room, weight = queue.rooms[seller.id], rules.pair_weight(pack, seller)
             if room.takes_pack(weight):
@@ -138,6 +140,10 @@ def in_turns(
                 chosen[task.offer_id] = replace(pack, excluded=tuple(sorted({*pack.excluded, *by_id} - {seller.id})))
                 break
     return chosen
+
+
+def _is_troubled(execution: Execution, pack: OpenTask, server: int) -> bool:
+    return pack.ue in execution.state.ban_causes(pack.source, server) or is_unreached(execution, server)
 
 
 class WantedRoom(NamedTuple):

@@ -20,23 +20,32 @@ __all__ = ["narrowed"]
 
 _SPREAD_PERCENT, _SPREAD_MS = 150, 20
 """So much later still counts as equally soon. Alike hosts measure speeds that differ by a quarter."""
+_TROUBLE_FACTOR, _TROUBLE_MS = 2, 5_000
+"""What is assumed of a server that is not reached, or has just failed a task of this user from this source."""
 
 
 def narrowed(execution: Execution, tasks: Sequence[OpenTask], sellers: Sequence[LiveServer]) -> list[OpenTask]:
     """Return the tasks with the later servers excluded. A task that some server could take keeps at least one."""
-    if not execution.rules.soonest_servers or execution.params.prefer or not all(seller.cores for seller in sellers):
+    if not execution.rules.soonest_servers:
         return list(tasks)
-    loads = _Loads(execution, sellers)
+    with_cores = [seller for seller in sellers if seller.cores and execution.counts(seller.id)]
+    if execution.params.prefer or len(with_cores) <= execution.f:
+        if not len(execution.state.bans):
+            return list(tasks)
+        with_cores = []
+    loads = _Loads(execution, sellers, with_cores)
     return [task if execution.state.tasks[task.offer_id].offer.is_channel else loads.place(task) for task in tasks]
 
 
 class _Loads:
     """The runs and the room of each server, with the round's earlier tasks where greedy would put them."""
 
-    def __init__(self, execution: Execution, sellers: Sequence[LiveServer]) -> None:
+    def __init__(self, execution: Execution, sellers: Sequence[LiveServer], measure: Sequence[LiveServer]) -> None:
+        """The others' adverts are believed as far as those of `measure` go. Without any, only bans count."""
+        self._ban_causes = execution.state.ban_causes
         self._sellers = {seller.id: seller for seller in sellers}
-        self._believed = _believed(execution, sellers)
-        self._unreached = {seller.id for seller in sellers if is_unreached(execution, seller.id)}
+        self._believed = _believed(execution, sellers, measure) if measure else {}
+        self._unreached = {seller.id for seller in sellers if measure and is_unreached(execution, seller.id)}
         self._rooms = {seller.id: rules.room_of(seller) for seller in sellers}
         self._runs = _runs_under_way(execution)
         self._closes_ms, self._slack_ms = execution.now_ms + execution.params.proposal_ms, execution.params.slack_ms
@@ -50,8 +59,11 @@ class _Loads:
         }
         if not values:
             return task
-        reached = [server for server in values if server == task.source or server not in self._unreached]
-        ends_ms = {server: self._end_ms(task, server) for server in reached or values}
+        ends_ms = {server: self._end_ms(task, server) if self._believed else 0 for server in values}
+        for server in values:
+            is_banned = task.ue in self._ban_causes(task.source, server)
+            if is_banned or (server in self._unreached and server != task.source):
+                ends_ms[server] = _TROUBLE_FACTOR * ends_ms[server] + _TROUBLE_MS
         latest_ms = min(ends_ms.values()) * _SPREAD_PERCENT // 100 + _SPREAD_MS
         soon = [server for server, end_ms in ends_ms.items() if end_ms <= latest_ms]
         chosen = max(soon, key=values.__getitem__)
@@ -67,19 +79,28 @@ class _Loads:
         """The time of the pair, if the run shares the server's cores with the others."""
         seller = self._believed[server]
         alone_ms = times.promised_ms(task.fuel_limit, task.run_ms, seller.speed, seller.cores)
-        shared_ms = alone_ms * (self._runs[server] + 1) * WHOLE_CORE // seller.cores
+        shared_ms = alone_ms * (self._runs[server] + 1) * WHOLE_CORE // (seller.cores or WHOLE_CORE)
         return rules.pair_ms(task, seller, self._believed.get(task.source)) + max(0, shared_ms - alone_ms)
 
 
-def _believed(execution: Execution, sellers: Sequence[LiveServer]) -> dict[int, LiveServer]:
-    """The sellers with no more speed and uplink than f + 1 of those that count advertise, so that boasting wins no work."""
-    counted = [seller for seller in sellers if execution.counts(seller.id)] or sellers
-    place = min(execution.f + 1, len(counted))
-    speed, uplink = sorted(s.speed for s in counted)[-place], sorted(s.uplink for s in counted)[-place]
-    believed = {s.id: replace(s, speed=min(s.speed, speed), uplink=min(s.uplink, uplink)) for s in sellers}
-    if (cores := sorted(s.cores for s in counted)[-place]) < WHOLE_CORE:  # a larger part of a core is more speed, too
-        return {server: replace(s, cores=min(s.cores, cores)) for server, s in believed.items()}
-    return believed
+def _believed(
+    execution: Execution, sellers: Sequence[LiveServer], measure: Sequence[LiveServer]
+) -> dict[int, LiveServer]:
+    """The sellers with no more than f + 1 of `measure` advertise, so that one's boasting wins no work from idle ones.
+
+    A member's whole cores are believed, or one large host would stay idle beside small busy ones.
+    """
+    columns = zip(*((seller.speed, seller.uplink, seller.cores) for seller in measure), strict=True)
+    speed, uplink, cores = (sorted(column)[-execution.f - 1] for column in columns)
+    return {
+        seller.id: replace(
+            seller,
+            speed=min(seller.speed, speed),
+            uplink=min(seller.uplink, uplink),
+            cores=seller.cores if cores >= WHOLE_CORE and execution.counts(seller.id) else min(seller.cores, cores),
+        )
+        for seller in sellers
+    }
 
 
 def _runs_under_way(execution: Execution) -> Counter[int | None]:

@@ -295,7 +295,8 @@ def test_who_calls_a_good_task_bad_is_late(world, result):
     assert world.server(first).credit == 10**9
 
 
-def test_unavailable_is_nobodys_fault_but_bans_the_pair_for_ten_minutes(world):
+def test_under_version_4_unavailable_is_nobodys_fault_but_bans_the_pair_for_ten_minutes(world):
+    world.version = 4
     only(world, 0)
     offer_id = plain(world)
     assert world.file(offer_id, code=ResultCode.UNAVAILABLE, fuel_used=0).code == 0

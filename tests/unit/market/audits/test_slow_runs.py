@@ -222,6 +222,7 @@ def test_before_version_4_an_auditor_that_gave_up_pays_if_the_run_was_within_its
 def test_the_auditors_of_a_paced_executor_get_as_much_time_as_it_had():
     w = Cores(replace(CORES_PARAMS, audit_bps=10_000))
     w.sell(0, cores=0, speed=2 * M)
+    w.sell(1, 2, 3, fine_ask=101)  # or a quicker one would get the task
     w.start(fuel_limit=10 * M, run_ms=600_000)
     w.ends()
     w.draw(w.id)

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.transactions import Absent, code_name
+from edgora.wire.market.transactions import Absent, ResultCode, ResultHash, TaskState, code_name
 from unit.market.cores import CORES_PARAMS, Cores
 
 
@@ -29,12 +29,40 @@ def executor(w, **fields):
         ({"speed": 5 * 10**8}, 100, 0),
         ({"speed": 5 * 10**8}, 45, 1),
         ({"speed": 5 * 10**8, "version": 4}, 100, 1),
-        ({"speed": 5 * 10**8, "cores": 0}, 100, 1),
+        ({"speed": 5 * 10**8, "cores": 0}, 100, 0),
         ({"speed": 5 * 10**8, "params": replace(CORES_PARAMS, prefer="exact")}, 100, 1),
     ],
 )
 def test_a_slow_server_loses_unless_price_or_study_asks_for_it(how, price, server):
     assert executor(market(**how), fine_price=price) == server
+
+
+def test_paced_servers_compete_by_price_alone():
+    w = market(speed=10**8, cores=0)
+    w.sell(0, 2, 3, cores=0)
+    assert executor(w) == 1
+
+
+@pytest.mark.parametrize(("version", "state"), [(4, TaskState.OPEN), (5, TaskState.ASSIGNED)])
+def test_tasks_that_no_server_can_run_keep_no_other_user_out(version, state):
+    w, failed_on = market(version=version), set()
+    for _ in range(2):
+        task = w.assigned(w.ue)
+        while w.task(task).state == TaskState.ASSIGNED:
+            failed_on.add(server := w.task(task).executor)
+            w.accepted(w.seller(server).key, Kind.RESULT_HASH, ResultHash(task, ResultCode.UNAVAILABLE, bytes(32), 0))
+            w.sell()
+    assert (len(failed_on), w.task(w.submit(w.funded_ue())).state) == (4, state)
+
+
+def test_a_server_that_could_not_run_a_task_comes_last_for_that_user_and_ten_minutes():
+    w = market(cores=16_000)
+    w.accepted(w.seller(1).key, Kind.RESULT_HASH, ResultHash(w.assigned(w.ue), ResultCode.UNAVAILABLE, bytes(32), 0))
+    assert (executor(w), w.task(w.assigned(w.funded_ue())).executor) == (0, 1)
+    w.run(700_000)
+    w.sell()
+    w.sell(1, fine_ask=40)
+    assert executor(w) == 1
 
 
 @pytest.mark.parametrize("cores", [500, 1000])

@@ -55,10 +55,12 @@ def compile_here(wasm: bytes, target: Path) -> None:
     validate(wasm)  # before it is rewritten, so that it cannot name what is added
     if portable := target.stem.endswith(PORTABLE_MARK):
         wasm = made_portable(wasm, COUNTED_STACK_BYTES)
+    rewritten = instrument(wasm, imports)
     try:
         engine = new_engine(parallel=len(wasm) >= LARGE_MODULE_BYTES, portable=portable)
-        code = wasmtime.Module(engine, instrument(wasm, imports)).serialize()
+        code = wasmtime.Module(engine, rewritten).serialize()
     except wasmtime.WasmtimeError as error:
+        validate(rewritten)  # a function at the limit of its size or locals has now passed it, on every server
         raise Unavailable(f"the module could not be compiled: {first_line(error)}") from None
     try:
         with target.open("wb") as file:
