@@ -29,6 +29,9 @@ def summarize_papers(
         # `followed` is the plan that a task followed, and `phi_met` the share of the task that went to the server.
         split_count = sum(r.followed is not None and r.followed.phi_met < 1 for r in planned)
         text = f"{len(planned)} tasks planned, {split_count} split"
+        if plans := [wave.plan for wave in waves if wave.number in wave_numbers]:
+            text += f", by {plans[-1].policy:.80}"
+            text += "" if plans[-1].objective is None else f"; its last objective is {plans[-1].objective:.4g}"
         summaries.append(rest.PaperPart(paper=paper, says=text, task=_newest_task([r.task for r in planned])))
     puzzles = [slot for slot in mined if slot.puzzle_kb > 0]  # the time slots that had a puzzle
     if puzzles:

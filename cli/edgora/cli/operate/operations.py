@@ -21,7 +21,7 @@ from edgora.cli.options import (
     lan_address,
 )
 from edgora.cli.output import CommandResult, announce_server, cli_command, progress
-from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.urls import with_scheme
 
 if TYPE_CHECKING:
@@ -40,11 +40,27 @@ Homes = Annotated[
     Path | None,
     typer.Option("--homes", help="Folder with the secret keys, in node<i>/ and deployer/. Default: --folder."),
 ]
+
+
+def _unless_silent(context: typer.Context, rpc: str) -> str:
+    """Return "" for a chain that only the variable names and that does not answer: these verbs work without one."""
+    source = context.get_parameter_source("rpc")
+    if not rpc or source is None or source.name != "ENVIRONMENT":
+        return rpc
+    try:
+        _on_chain(rpc, bytes(20), lambda chain: chain.chain_id(), timeout_s=0)
+    except (EdgoraError, ImportError):
+        progress.out("the chain of ETH_RPC_URL does not answer, so its id and rules are not checked", highlight=False)
+        return ""
+    return rpc
+
+
 CheckedRpc = Annotated[
     str,
     typer.Option(
         "--rpc",
         envvar="ETH_RPC_URL",
+        callback=_unless_silent,
         help="JSON-RPC URL of the chain, whose id, rules and price of gas are read first. Default: no chain is asked.",
     ),
 ]
@@ -123,8 +139,13 @@ def _genesis_from_members(
 
     if homes is None:
         raise Refused("the deployer's key needs a folder of its own, since all members get --folder", field="homes")
-    if home is not None:
-        read_member(home / "member.json")  # a wrong folder is refused before anything is written
+    # A wrong folder is refused before anything is written. Standard input can be read only once.
+    if (
+        home is not None
+        and Path("-") not in members
+        and read_member(home / "member.json") not in map(read_member, members)
+    ):
+        raise Refused(f"the keys in {home} are none of these members'", field="sign", fix="add its member.json")
     founded = found_consortium(scenario, members, folder, homes, time.time_ns() // 1_000_000)
     if home is not None:
         sign_genesis(home, folder)
@@ -173,14 +194,16 @@ def check_and_list_needs(rpc: str, founded: "Genesis") -> "list[Need]":
     return _on_chain(rpc, founded.market_address, read) if rpc else []
 
 
-def _on_chain(rpc: str, market: bytes, work: "Callable[[RpcChain], Awaitable[T]]") -> T:
+def _on_chain(
+    rpc: str, market: bytes, work: "Callable[[RpcChain], Awaitable[T]]", timeout_s: float = _STARTUP_WAIT_S
+) -> T:
     """Wait until the chain answers, and return the result of `work` on it."""
     from edgora.adapters.chain.rpc_chain import RpcChain
 
     async def run() -> T:
         chain = RpcChain(with_scheme(rpc), market)
         try:
-            await retry_until_available(chain.latest)
+            await retry_until_available(chain.latest, timeout_s)
             return await work(chain)
         finally:
             await chain.close()

@@ -61,8 +61,6 @@ class ScenarioWork:
         if settings.get("enforce") is False and scenario.enforce:
             self._say("enforce = false has no effect: the ideal platform and comparisons of times turn it on")
         Accounts(scenario, city)  # it refuses a device policy that cannot be made
-        if scenario.workloads and scenario.is_paced and not scenario.enforce:
-            self._say("without enforce = true, the market's servers and links are faster than the scenario states")
         if scenario.policy:
             try:
                 policy_runner(scenario.policy, 0, {})

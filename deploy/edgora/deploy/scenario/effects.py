@@ -33,6 +33,8 @@ def unused_keys(scenario: Scenario, run: Run) -> list[str]:
             keys = [key for key in keys if key not in unused]
             names = _shortened(unused)
             lines.append(f"{', '.join(names)} {'has' if len(names) == 1 else 'have'} no effect: {why}")
+    if scenario.workloads and scenario.is_paced and not scenario.enforce and run != "chaos":
+        lines.append("without enforce = true, the market's servers and links are faster than the scenario states")
     return lines
 
 
@@ -162,14 +164,17 @@ def _of_servers(scenario: Scenario, run: Run) -> Iterator[_Rule]:
 
 def _of_phones(scenario: Scenario) -> Iterator[_Rule]:
     city, fleet, groups = scenario.city, scenario.fleet, scenario.groups
+    policies = [group.policy or scenario.device.policy for group in groups]
+    policies += [scenario.device.policy] * (sum(group.count for group in groups) < fleet.ues)
+    sends_all = [not fleet.allocation and policy in ("any", "edge", "cloud") for policy in policies]
+    why = "phones compute nothing unless a device.policy or a fleet.allocation keeps work on them"
     yield (
-        not (scenario.phones_decide or fleet.allocation),
-        (
-            "device.speed device.compute_w device.kappa fleet.planning.clock fleet.planning.compute_w *.splittable "
-            "groups.*.speed groups.*.compute_w groups.*.kappa"
-        ),
-        "phones compute nothing without a device.policy or a fleet.allocation",
+        all(sends_all),
+        "device.speed device.compute_w device.kappa fleet.planning.clock fleet.planning.compute_w *.splittable",
+        why,
     )
+    for index in range(len(groups)):
+        yield sends_all[index], f"groups.{index}.speed groups.{index}.compute_w groups.{index}.kappa", why
     has_unplanned = fleet.mining.policy or (not scenario.workloads and scenario.plan.cancelled + scenario.plan.expired)
     yield (
         fleet.allocation and not has_unplanned,

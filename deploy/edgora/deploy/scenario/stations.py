@@ -13,7 +13,7 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Count, Floats, StrictStruct
 from edgora.allocator.formats.files import read_settings
-from edgora.city.settings import Degrees
+from edgora.city.settings import Degrees, model_name
 from edgora.city.tracks.headings import Role
 from edgora.city.tracks.points import Unit
 from edgora.city.tracks.reading import project, read_places
@@ -44,6 +44,7 @@ def with_stations(tables: Mapping[str, Any]) -> Mapping[str, Any]:
         return tables  # they are refused with their path
     mobility = city["mobility"] if isinstance(city.get("mobility"), dict) else {}
     origin = read_settings({"origin": city.get("origin", mobility.get("origin"))}, _Map, "city").origin
+    corner_m = np.zeros(2) if "area_m" in fleet or _follows_files(tables) else None
     for index, table in enumerate(tables["servers"]):
         if not (isinstance(table, dict) and "file" in table):
             servers.append(table)
@@ -65,10 +66,20 @@ def with_stations(tables: Mapping[str, Any]) -> Mapping[str, Any]:
         if in_degrees:
             origin = origin or (float(framed[:, 1].min()), float(framed[:, 0].min()))
             city, chosen, framed = {**city, "origin": origin}, project(chosen, origin), project(framed, origin)
+        else:
+            corner_m = framed.min(axis=0) if corner_m is None else corner_m
+            chosen, framed = chosen - corner_m, framed - corner_m
         if framed.max() > 0:
             fleet = {"area_m": math.ceil(framed.max()), **fleet}
         servers += [{**terms, "x_m": x, "y_m": y} for x, y in chosen.round(2).tolist()]
     return {**tables, "city": city, "fleet": fleet, "servers": servers}
+
+
+def _follows_files(tables: Mapping[str, Any]) -> bool:
+    """Whether phones have positions from a file, whose metres must then stay those of the stations."""
+    groups = tables["groups"] if isinstance(tables.get("groups"), list) else []
+    ways = (table.get("mobility") for table in (tables.get("city"), *groups) if isinstance(table, dict))
+    return any(isinstance(way, str | dict) and model_name(way) == "file" for way in ways)
 
 
 def _choose(places: Floats, stations: _Stations, field: str, *, in_degrees: bool) -> Floats:

@@ -271,6 +271,8 @@ def copy_when_agreed(shared: Path, folder: Path) -> None:
 
     Raises Unavailable until all founders have signed and the contract is deployed.
     """
+    if not (shared / "genesis.bin").exists():
+        raise Unavailable(f"{shared} has no genesis document yet; one of the founders runs `edgora genesis`")
     founders = range(len(read_founders(shared)))
     has_signed = read_signatures(shared).has_signed
     if missing := [str(i) for i in founders if not has_signed[i]]:

@@ -82,6 +82,19 @@ def test_founders_take_portable_engines_only_if_their_machines_differ(machines, 
     assert (f"generation {generation}" in engine, own.split()[2] in engine) == (True, generation == 2)
 
 
+def test_founders_go_on_as_released_when_the_chain_of_their_variable_is_down(machines, monkeypatch) -> None:
+    monkeypatch.setenv("ETH_RPC_URL", "http://127.0.0.1:1")
+    make_genesis(machines)
+    assert edgora("keys", "sign", "--folder", machines[1] / "genesis", "--home", machines[1] / "home")["member"] == 1
+
+
+def test_no_genesis_document_is_written_for_a_signer_who_is_not_in_it(machines, tmp_path) -> None:
+    edgora("keys", "new", "--home", tmp_path / "home", "--url", "http://n4:8100")
+    folders = "--folder", tmp_path / "genesis", "--homes", tmp_path / "secret", "--sign", tmp_path / "home"
+    assert "none of these" in refusal("genesis", *(machines[0] / f"{i}.json" for i in MEMBERS), *folders)
+    assert not (tmp_path / "genesis").exists()
+
+
 def test_a_node_starts_once_all_members_have_signed(machines: list[Path]) -> None:
     make_genesis(machines)
     secrets = {path.read_bytes() for machine in machines for path in (machine / "home").glob("*.key")}

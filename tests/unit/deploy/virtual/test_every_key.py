@@ -144,7 +144,8 @@ def test_a_changed_key_changes_the_result_or_is_named(
             word = {"market.margin_ms": "margin", "fleet.planning.settings": "absent"}.get(key, key.rpartition(".")[2])
             silent += [key] * (word not in f"{error.detail} {error.field} {error.fix}")
             continue
-        is_named = any(key in re.split(",? ", line.partition(":")[0]) for line in unused_keys(scenario, "simulated"))
+        lines = (line for line in unused_keys(scenario, "simulated") if "no effect" in line)
+        is_named = any(key in re.split(",? ", line.partition(":")[0]) for line in lines)
         silent += [key] * (is_same and not is_named)
         wrongly_named += [key] * (is_named and not is_same)
     assert set(silent) - BOUNDS == ({"enforce"} if platform == "ideal" else set())
@@ -166,3 +167,10 @@ def test_a_single_run_names_its_unused_keys_too(caplog: pytest.LogCaptureFixture
     run_virtual(scenario)
     assert [line.split()[0] for line in caplog.messages if "no effect" in line] == ["chaos.seconds"]
     assert [line.split()[0] for line in Load.lasting(scenario, 30, 1).notes] == ["chaos.seconds", "virtual.commit_ms"]
+
+
+def test_a_group_that_computes_nothing_and_links_that_are_not_kept_are_named() -> None:
+    groups = [{"name": "a", "count": 1, "speed": 9e6, "policy": "greedy"}, {"name": "b", "count": 1, "speed": 9e6}]
+    scenario = parse({"groups": groups, "workloads": [{}], "servers": [{"speed": 10**7}]})
+    speed, links = unused_keys(scenario, "simulated")
+    assert (speed.startswith("groups.1.speed has no effect"), links.startswith("without enforce")) == (True, True)

@@ -247,6 +247,14 @@ def test_stations_and_users_lie_on_one_map() -> None:
         Load(scenario)
 
 
+@pytest.mark.parametrize("corner_m", [0, -1000, 5_812_000])
+def test_stations_in_metres_stand_among_the_phones_wherever_their_map_begins(corner_m: int) -> None:
+    Path("sites.csv").write_text(f"x,y\n{corner_m},{corner_m}\n{corner_m + 300},{corner_m + 200}\n")
+    scenario = study(servers=[EDGE | {"file": "sites.csv"}])
+    assert ([(s.x_m, s.y_m) for s in scenario.servers], scenario.fleet.area_m) == ([(0, 0), (300, 200)], 300)
+    assert study(servers=[EDGE | {"file": "sites.csv"}], city={"mobility": "sites.csv"}).servers[0].x_m == corner_m
+
+
 def test_a_count_takes_a_growing_sample_or_the_nearest_and_a_stored_scenario_needs_no_file() -> None:
     write_stations()
     few, more, near = (

@@ -265,7 +265,7 @@ def test_a_first_unpaid_code_sends_the_task_to_another_server(world, result):
     late = result == ResultCode.WALL
     assert world.server(first).late == late
     assert world.server(first).credit == (10**9 if late else 2 * 10**9)
-    assert not world.market.is_live(world.server(first))
+    assert world.market.is_live(world.server(first)) != late  # a user can cause the other codes for free
     assert world.file(offer_id, code=result, fuel_used=0).code == 0
     task = world.task(offer_id)
     assert (task.state, task.cause, task.reason.code) == (TaskState.REFUNDED, TaskState.FAILED, result.name)

@@ -220,12 +220,15 @@ export class CityModel {
   }
 }
 
+const AT_SOURCE = 16; // the flag of an offer that names its server, as under a binding plan
+
 // Each handler is called with the CityModel as `this`.
 const EVENT_HANDLERS = {
   TaskOpened(event) {
     if (this.tracks.has(event.task)) return;
     const track = new Track(event.task, event.data.offer);
     track.markOpened(event.time_ms);
+    track.isBound = Boolean(event.data.offer.flags & AT_SOURCE);
     this.tracks.set(event.task, track);
   },
   TaskAssigned(event, track) {
@@ -241,7 +244,8 @@ const EVENT_HANDLERS = {
   RoundClosed(event) {
     const { round, policy, choices, winner } = event.data;
     const placed = choices.filter((choice) => choice.server !== null).length;
-    this.rounds.push({ at: event.time_ms, round, policy, winner, placed, tasks: choices.length });
+    const isBound = choices.every((choice) => this.tracks.get(choice.offer_id)?.isBound);
+    this.rounds.push({ at: event.time_ms, round, policy, winner, placed, isBound, tasks: choices.length });
   },
   AdvertFiled(event) { this.uplinks.set(event.server, event.data.advert.uplink); },
 };

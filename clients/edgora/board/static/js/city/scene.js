@@ -233,8 +233,8 @@ function serverState(record) {
   return record.live ? "live" : "idle";
 }
 
-function describeRound({ round, winner, policy, placed, tasks }) {
-  const allocator = winner === null ? "built-in greedy" : `${policy} of server ${winner}`;
+function describeRound({ round, winner, policy, placed, tasks, isBound }) {
+  const allocator = isBound ? "the devices' plan" : winner === null ? "built-in greedy" : `${policy} of server ${winner}`;
   return `round ${round}: ${allocator} placed ${placed} of ${tasks} ${tasks === 1 ? "task" : "tasks"}`;
 }
 
