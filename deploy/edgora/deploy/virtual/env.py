@@ -116,8 +116,10 @@ class CityEnv(gymnasium.Env[Floats32, np.int64]):
         miss_penalty: float = 0.0,
     ) -> None:
         """`settings` change keys of a scenario's file, as `--set` does. A missed task costs `miss_penalty` gwei."""
+        has_users_keys = scenario != "rush" or bool(settings)  # rush's own `[device]` is for runs with a device policy
         scenario = scenario_with(scenario, settings)
-        warn_of_unused_keys(replace(scenario, policy="agent"))
+        if has_users_keys:
+            warn_of_unused_keys(replace(scenario, policy="agent"))
         self._scenario = msgspec.structs.replace(scenario, policy=_AGENT)
         self._miss_penalty, self._servers = miss_penalty, scenario.consortium.nodes
         self.action_space = spaces.Discrete(self._servers + 1)
