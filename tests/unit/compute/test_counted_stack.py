@@ -64,14 +64,16 @@ def test_frames_far_larger_than_they_count_give_no_result(runtime):
     assert ending(body, 10**6, runtime)[0] is ResultCode.UNAVAILABLE
 
 
-@pytest.mark.parametrize(("runtime", "depth"), [(CLASSIC, 9_000), (WASI, 263_000)])
-def test_generations_that_share_a_folder_keep_their_machine_code_apart(tmp_path, runtime, depth):
-    def code(generation, folder):
-        sandbox = Sandbox(cache_folder=folder, compiler=compile_module, generation=generation)
-        return ending(f"(call $f {LESS})", depth, runtime, sandbox)[0]
+@both
+def test_generations_that_share_a_folder_keep_their_machine_code_apart(tmp_path, runtime):
+    """Unused locals take no real stack, so only the portable generation overflows."""
+    wide = f"(func $g (param i32) (local {'i64 ' * 4_000}) (call $f {LESS}))"
 
-    turns = (NEWEST, PORTABLE, NEWEST)
-    assert [code(generation, tmp_path) for generation in turns] == [code(generation, None) for generation in turns]
+    def code(generation):
+        sandbox = Sandbox(cache_folder=tmp_path, compiler=compile_module, generation=generation)
+        return ending("(call $g (local.get 0))", 1_000, runtime, sandbox, wide)[0]
+
+    assert list(map(code, (NEWEST, PORTABLE, NEWEST))) == [ResultCode.OK, ResultCode.TRAP, ResultCode.OK]
 
 
 @pytest.mark.parametrize("name", kernels.names())

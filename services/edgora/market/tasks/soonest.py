@@ -19,7 +19,7 @@ from edgora.wire.market.transactions import LiveServer, OpenTask
 __all__ = ["narrowed"]
 
 _SPREAD_PERCENT, _SPREAD_MS = 150, 20
-"""So much later still counts as equally soon. Alike hosts measure speeds that differ by a quarter."""
+"""So much later still counts as equally soon, because alike hosts do not measure exactly the same speed."""
 _TROUBLE_FACTOR, _TROUBLE_MS = 2, 5_000
 """What is assumed of a server that is not reached, or has just failed a task of this user from this source."""
 
