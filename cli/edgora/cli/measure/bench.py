@@ -1,24 +1,24 @@
-"""`edgora gas` and `edgora bench`: the measurements for docs/benchmarks.md.
+"""`edgora bench`: its verbs that measure the platform itself, and the list of all the others.
 
-The "spine" is a task's whole path through the platform. `causes` is a profile: CPU time or gas, split by purpose.
+The "spine" is a task's whole path through the platform. `causes` is a profile: CPU time, split by purpose.
 A result's `checks` is CPU time in units of one signature check, which makes it independent of the CPU's speed.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from importlib.util import find_spec
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import TYPE_CHECKING, Annotated
 
 import typer
-from msgspec import Struct
 from msgspec.structs import astuple
 from rich.table import Table
 
 from edgora.cli.measure.agreement import bench_agreement
+from edgora.cli.measure.bench_calls import bench_calls
+from edgora.cli.measure.bench_history import bench_history, bench_journal, bench_retention
+from edgora.cli.measure.bench_work import bench_models, bench_programs
+from edgora.cli.measure.gas import gas
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.research.papers import bench_allocator, bench_env, reproduce
-from edgora.wire.errors import Refused
-from edgora.wire.extras import install_command
 
 if TYPE_CHECKING:
     from edgora.deploy.benchmarks.load import LoadOptions
@@ -34,85 +34,6 @@ class Rival(StrEnum):
     """The systems that the ledger can be compared with."""
 
     ETCD = "etcd"
-
-
-@cli_command(needs_extra="lab")
-def gas(
-    compare: Annotated[
-        bool, typer.Option("--compare", help="Compare the gas of a paid task with that of a trade in other systems.")
-    ] = False,
-    profile: Annotated[bool, typer.Option("--profile", help="Break down each function's gas by cause.")] = False,
-    least_task: Annotated[
-        bool,
-        typer.Option(
-            "--least-task", help="Show the minimum payment for a task at various gas prices. Measures nothing."
-        ),
-    ] = False,
-) -> CommandResult:
-    """Measure the gas cost of each contract function on a temporary chain."""
-    from edgora.gas.measure import measure_on_fresh_anvil
-
-    if [compare, profile, least_task].count(True) > 1:
-        raise Refused(
-            "--compare, --profile and --least-task are tables of their own",
-            field="--least-task" if least_task else "--profile",
-            fix="ask for one at a time",
-        )
-    if least_task:
-        return _break_even_result()
-    gas_by_cause: dict[str, dict[str, int]] | None = {} if profile else None  # the measurement fills it in
-    with progress.status("measuring on anvil"):
-        gas_used = measure_on_fresh_anvil(gas_by_cause)
-        if compare:
-            return _comparison_result(gas_used)
-    if gas_by_cause is not None:
-        return _profile_result(gas_by_cause)
-    return CommandResult(
-        gas_used, build_table("gas", "what | gas", [(name, f"{value:,}") for name, value in gas_used.items()])
-    )
-
-
-def _comparison_result(gas_used: Mapping[str, int]) -> CommandResult:
-    from edgora.gas.compare import compare_trades
-    from edgora.gas.paper_trading import measure_paper_trading
-
-    trades = compare_trades(gas_used, measure_paper_trading())
-    rows = [(trade.system, trade.way, f"{trade.gas:,}", trade.source) for trade in trades]
-    return CommandResult(
-        [trade._asdict() for trade in trades], build_table("gas of one trade", "system | trade | gas | source", rows)
-    )
-
-
-def _break_even_result() -> CommandResult:
-    from edgora.gas.break_even import COIN_PRICES_USD, break_even_rows
-
-    minimums = list(break_even_rows())
-    columns = (
-        "gas costs",
-        "a task pays at least",
-        *(f"coin at ${coin:,}" for coin in COIN_PRICES_USD),
-        "and for gas, alone",
-    )
-    rows = [
-        (
-            f"{row.gas_gwei:g} gwei",
-            f"{row.pays_gwei:,} gwei",
-            *(f"${dollars:.6f}".rstrip("0") for dollars in row.dollars),
-            f"{row.alone_gwei:,} gwei",
-        )
-        for row in minimums
-    ]
-    return CommandResult([row._asdict() for row in minimums], build_table("least task", columns, rows))
-
-
-def _profile_result(profile: Mapping[str, Mapping[str, int]]) -> CommandResult:
-    from edgora.gas.profile import CAUSES
-
-    rows = [
-        (name, *(f"{spent.get(cause, 0):,}" for cause in CAUSES), f"{sum(spent.values()):,}")
-        for name, spent in profile.items()
-    ]
-    return CommandResult(profile, build_table("gas by cause", ("what", *CAUSES, "sum"), rows))
 
 
 @bench_app.command("spine")
@@ -212,128 +133,6 @@ def _cause_tables(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[
     return [build_table("processor ms each, by cause", ["cause", *parts], rows)]
 
 
-@bench_app.command("programs")
-@cli_command(needs_extra="lab,zig")
-def bench_programs(
-    seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Native time of each program, in seconds.")] = 3.0,
-    megabytes: Annotated[int, typer.Option(min=1, max=2_000, help="Size of the file.")] = 1_000,
-    quick: Annotated[bool, typer.Option("--quick", help="Programs of 0.1 s and a file of 10 MB.")] = False,
-) -> CommandResult:
-    """Measure real programs and a large file on a platform with default settings.
-
-    Compiles a ray tracer, a compressor and a sieve from C, and runs each natively, in the sandbox and from end to end.
-    Then times an upload, and small tasks beside two long ones and another upload.
-    """
-    from edgora.deploy.benchmarks.work.programs import bench_programs as measure
-
-    result = measure(0.1 if quick else seconds, 10**6 * (10 if quick else megabytes), progress)
-    programs = [
-        (
-            times.program,
-            f"{times.fuel / 1e9:,.1f}",
-            f"{times.native_s:.2f}",
-            f"{times.sandbox_s:.2f}",
-            f"{times.first_s:.2f}",
-            times.attempts,
-            f"{times.again_s:.2f}",
-            "" if times.quoted_s is None else f"{times.quoted_s:.2f}",
-        )
-        for times in result.programs
-    ]
-    file, idle, busy = result.file, result.small_idle, result.small_busy
-    hashed_s = file.sha256sum_s
-    file_rows = [  # what, measured, goal
-        ("upload", f"{file.upload_s:.2f} s, {file.bytes / 1e6 / file.upload_s:,.0f} MB/s", ""),
-        ("sha256sum", "not installed" if hashed_s is None else f"{hashed_s:.2f} s", ""),
-        ("upload, in times sha256sum", f"{file.upload_s / hashed_s:.1f}" if hashed_s else "", "3"),
-        *((f"its processor time, {part}", f"{s:.2f} s", "") for part, s in file.upload_cpu_s.items()),
-        ("upload and run", f"{file.first_s:.2f} s", ""),
-        ("the same run again", f"{file.again_s:.2f} s, {file.again_uploaded:,} bytes sent", "0 bytes"),
-        *((f"more memory, {part}", f"{mb:,.0f} MB", "150 MB") for part, mb in file.memory_growth_mb.items()),
-    ]
-    small_rows = [
-        ("idle", idle.tasks, idle.p50_ms, idle.p99_ms, "p50 75"),
-        (
-            f"two long runs, and an upload of {result.busy_upload_s:.1f} s",
-            busy.tasks,
-            busy.p50_ms,
-            busy.p99_ms,
-            "p99 500",
-        ),
-    ]
-    columns = "program | Gfuel | native | sandbox | first run | its attempts | second run | its quote"
-    return CommandResult(
-        result,
-        build_table("programs, in seconds", columns, programs),
-        build_table(f"a file of {file.bytes / 1e6:,.0f} MB", "what | measured | goal", file_rows),
-        build_table("small tasks", "platform | tasks | p50 ms | p99 ms | goal", small_rows),
-    )
-
-
-@bench_app.command("calls")
-@cli_command(needs_extra="dev")
-def bench_calls(
-    calls: Annotated[int, typer.Option(min=1, help="Number of trivial calls, one after another.")] = 50,
-    items: Annotated[int, typer.Option(min=1, help="Number of trivial items in the first map.")] = 20_000,
-    seconds: Annotated[float, typer.Option(min=0.01, max=60, help="CPython's time for the long call.")] = 3.0,
-    long_items: Annotated[int, typer.Option(min=1, help="Number of items in the second map.")] = 64,
-    item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
-    quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
-    part: Annotated[
-        Literal["all", "plain", "packages"], typer.Option(help="Plain Python, or numpy and sympy.")
-    ] = "all",
-) -> CommandResult:
-    """Measure Python calls, maps and channels on a platform with default settings, beside Dask and joblib."""
-    from edgora.deploy.benchmarks.work.calls import Sizes
-    from edgora.deploy.benchmarks.work.calls import bench_calls as measure
-    from edgora.deploy.benchmarks.work.packages import bench_packages
-    from edgora.wire.errors import NoRuntime
-
-    sizes = Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds)
-    packages = []
-    try:
-        if part != "plain":
-            packages = bench_packages(sizes.calls, *sizes[2:], 5 if quick else 100, progress)
-    except NoRuntime as error:
-        if part == "packages":
-            raise
-        progress.print(f"the rows with packages are left out: {error.detail}")
-    cells = [
-        (
-            row.what,
-            row.edgora_s,
-            row.joblib_s,
-            row.dask_s,
-            *((row.goal_s, "yes" if row.edgora_s <= row.goal_s else "NO") if row.goal_s else ("", "")),
-        )
-        for row in packages
-    ]
-    tables = [build_table("with packages, median seconds", "what | Edgora | joblib | Dask | goal | holds", cells)]
-    if part == "packages":
-        return CommandResult({"packages": packages}, *tables)
-    result = measure(sizes, progress)
-    result.packages = packages
-    rows = [(r.what, f"{r.edgora:,g}", f"{r.dask:,g}", r.goal, "yes" if r.holds else "NO") for r in result.rows]
-    channels = [
-        (
-            r.what,
-            *("" if x is None else f"{x:,g}" for x in (r.channel, r.plain, r.dask, r.ray)),
-            r.bound,
-            "yes" if r.holds else "NO",
-        )
-        for r in result.channels
-    ]
-    parts = list(result.rows[0].cpu_s)
-    causes = [(row.name, row.tasks, *(f"{row.cpu_s.get(part, 0):.2f}" for part in parts)) for row in result.rows]
-    return CommandResult(
-        result,
-        build_table("calls", "what | Edgora | Dask | goal | holds", rows),
-        build_table("channels", "what | channel | plain calls | Dask | Ray | bound | holds", channels),
-        build_table("Edgora's processor time, in seconds", ["row", "tasks", *parts], causes),
-        *tables[: bool(packages)],
-    )
-
-
 @bench_app.command("virtual")
 @cli_command(needs_extra="solve")
 def bench_virtual(
@@ -350,127 +149,6 @@ def bench_virtual(
             results.append(measure(case))
     columns = "case | servers | phones | virtual s | tasks | missed | processor s | tasks/s | peak MiB"
     return CommandResult(results, build_table("virtual time", columns, map(astuple, results)))
-
-
-@bench_app.command("models")
-@cli_command(needs_extra="dev")
-def bench_models(
-    calls: Annotated[int, typer.Option(min=1, help="Number of calls in each row, one after another.")] = 21,
-    sentences: Annotated[int, typer.Option(min=4, help="Number of sentences to embed at once.")] = 2_000,
-    quick: Annotated[bool, typer.Option("--quick", help="3 calls and 200 sentences.")] = False,
-    only: Annotated[
-        Literal["onnx", "generating"] | None, typer.Option(help="Only MiniLM and ResNet-50, or only chat and speech.")
-    ] = None,
-) -> CommandResult:
-    """Measure MiniLM, ResNet-50, chat and speech from a client, each beside its library alone."""
-    from edgora.deploy.benchmarks.machine import Machine
-    from edgora.deploy.benchmarks.work.generation import bench_generation
-    from edgora.deploy.benchmarks.work.models import LINKS
-    from edgora.deploy.benchmarks.work.models import bench_models as measure
-
-    machine, generating, tables = Machine.measure(), [], []
-    if only is None and find_spec("torch") is None:
-        progress.print(f"chat and speech are left out: they need `{install_command('chat')}`", soft_wrap=True)
-    elif only != "onnx":
-        generating = bench_generation(3 if quick else calls, progress)
-        cells = [(r.model, r.what, r.alone, r.edgora, r.goal, "yes" if r.holds else "NO") for r in generating]
-        tables.append(build_table("chat and speech", "model | what | onnxruntime-genai | Edgora | goal | holds", cells))
-    if only == "generating":
-        return CommandResult({"machine": machine, "generating": generating}, *tables)
-    result = measure(*((3, 200) if quick else (calls, sentences)), progress)
-    result.generating = generating
-    bulk, parts = result.bulk, list(result.bulk.cpu_ms)
-    names = [f"{row.model}, {row.runtime}" for row in result.rows]
-    figures = [(row.alone_ms, row.ms, row.goal_ms, row.holds, row.cpu_ms) for row in result.rows]
-    figures.append((1000 * bulk.alone_s, 1000 * bulk.seconds, 1000 * bulk.goal_s, bulk.holds, bulk.cpu_ms))
-    rows = list(zip([*names, f"embed of {bulk.sentences:,} sentences, {bulk.cores} cores"], figures, strict=True))
-    times = [(name, *(f"{ms:,.0f}" for ms in row[:3]), "yes" if row[3] else "NO") for name, row in rows]
-    causes = [(name, *(f"{row[4].get(part, 0):,.0f}" for part in parts)) for name, row in rows]
-    channels = [
-        (name, row.alone_ms, row.channel_ms, {True: "yes", False: "NO", None: ""}[row.channel_holds])
-        for name, row in zip(names, result.rows, strict=True)
-    ]
-    links = [f"{link.mbit:g} Mbit/s, {link.round_trip_ms} ms" for link in LINKS]
-    gains = [
-        (name, row.requests, f"{row.sent_bytes:,}", *row.pays_from.values())
-        for name, row in zip(names, result.rows, strict=True)
-    ]
-    return CommandResult(
-        result,
-        build_table("models, in ms", "what | onnxruntime | Edgora | goal | holds", times),
-        build_table("in a channel, in ms", "what | onnxruntime | Edgora | within 1.1 times + 10 ms", channels),
-        build_table("processor time, in ms", ["what", *parts], causes),
-        build_table(
-            "offloading pays for a device that is so many times slower", ["what", "requests", "bytes", *links], gains
-        ),
-        *tables,
-    )
-
-
-@bench_app.command("history")
-@cli_command(needs_extra="lab")
-def bench_history(
-    tasks: Annotated[int, typer.Option(help="Number of tasks to complete before the last measurement.")] = 100_000,
-) -> CommandResult:
-    """Measure how the costs of a node's ledger and archive grow with history."""
-    from edgora.deploy.benchmarks.history import bench_history as measure
-
-    result = measure(tasks, progress)
-    labels = {
-        "execute_ms": "to execute a task, processor ms",
-        "store_ms": "to store it",
-        "follow_ms": "to follow it in the API process",
-        "snapshot_ms": "to store a snapshot of the state",
-        "find_ms": "to find an old task",
-        "list_ms": "to list the newest 50",
-        "start_ms": "to follow again after a restart",
-        "memory_mib": "memory of both processes, MiB",
-        "disk_mib": "disk, MiB",
-    }
-    rows = [(label, *(getattr(costs, name) for costs in result.costs)) for name, label in labels.items()]
-    return CommandResult(
-        result, build_table("one node", ["after", *(f"{costs.tasks:,} tasks" for costs in result.costs)], rows)
-    )
-
-
-@bench_app.command("retention")
-@cli_command(needs_extra="lab")
-def bench_retention(
-    seconds: Annotated[int, typer.Option(min=0, help="Real time for which a platform with fast adverts idles.")] = 300,
-    days: Annotated[int, typer.Option(min=0, help="Ledger time for which one node's stores idle.")] = 30,
-    tasks: Annotated[int, typer.Option(min=0, help="Tasks that these stores take afterwards.")] = 100_000,
-    history_mib: Annotated[int, typer.Option(min=1, help="Their `limits.history_bytes`, in MiB.")] = 256,
-) -> CommandResult:
-    """Show with fast clocks that an idle platform does not grow, and that a busy one keeps its limit."""
-    from edgora.deploy.benchmarks.retention import bench_retention as measure
-
-    result = measure(seconds, days, tasks, history_mib * 2**20, progress)
-    parts: dict[str, Sequence[Struct]] = {
-        "an idle platform": result.platform,
-        "an idle ledger": result.idle,
-        "a busy ledger": result.busy,
-    }
-    tables = [
-        build_table(title, [name.replace("_", " ") for name in rows[0].__struct_fields__], map(astuple, rows))
-        for title, rows in parts.items()
-        if rows
-    ]
-    return CommandResult(result, *tables)
-
-
-@bench_app.command("journal")
-@cli_command(needs_extra="lab")
-def bench_journal(
-    tasks: Annotated[int, typer.Option(min=1, help="Ended tasks in the long journal.")] = 100_000,
-    rounds: Annotated[int, typer.Option(min=1, help="Starts with each journal; the medians are reported.")] = 30,
-) -> CommandResult:
-    """Measure a client's start and a call with a long journal and with an empty one. It needs the runtime `python`."""
-    from edgora.deploy.benchmarks.work.journal import bench_journal as measure
-
-    result = measure(tasks, rounds, progress)
-    head = "ended tasks | start | first call | next call"
-    table = build_table("the client's processor time, ms", head, map(astuple, result.costs))
-    return CommandResult(result, table, f"migrated in {result.migration_s} s to {result.disk_mib} MiB")
 
 
 @bench_app.command("ledger")
@@ -619,6 +297,12 @@ def _format_goal(value: float | None) -> str:
 
 def app_commands(app: typer.Typer) -> None:
     app.command()(gas)
+    bench_app.command("programs")(bench_programs)
+    bench_app.command("calls")(bench_calls)
+    bench_app.command("models")(bench_models)
+    bench_app.command("history")(bench_history)
+    bench_app.command("retention")(bench_retention)
+    bench_app.command("journal")(bench_journal)
     bench_app.command("allocator")(bench_allocator)
     bench_app.command("env")(bench_env)
     bench_app.command("agreement")(bench_agreement)

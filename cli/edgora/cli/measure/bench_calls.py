@@ -1,0 +1,72 @@
+"""`edgora bench calls`: Python functions as calls, maps and channels."""
+
+from typing import Annotated, Literal
+
+import typer
+
+from edgora.cli.output import CommandResult, build_table, cli_command, progress
+
+__all__ = ["bench_calls"]
+
+
+@cli_command(needs_extra="dev")
+def bench_calls(
+    calls: Annotated[int, typer.Option(min=1, help="Number of trivial calls, one after another.")] = 50,
+    items: Annotated[int, typer.Option(min=1, help="Number of trivial items in the first map.")] = 20_000,
+    seconds: Annotated[float, typer.Option(min=0.01, max=60, help="CPython's time for the long call.")] = 3.0,
+    long_items: Annotated[int, typer.Option(min=1, help="Number of items in the second map.")] = 64,
+    item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
+    quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
+    part: Annotated[
+        Literal["all", "plain", "packages"], typer.Option(help="Plain Python, or numpy and sympy.")
+    ] = "all",
+) -> CommandResult:
+    """Measure Python calls, maps and channels on a platform with default settings, beside Dask and joblib."""
+    from edgora.deploy.benchmarks.work.calls import Sizes
+    from edgora.deploy.benchmarks.work.calls import bench_calls as measure
+    from edgora.deploy.benchmarks.work.packages import bench_packages
+    from edgora.wire.errors import NoRuntime
+
+    sizes = Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds)
+    packages = []
+    try:
+        if part != "plain":
+            packages = bench_packages(sizes.calls, *sizes[2:], 5 if quick else 100, progress)
+    except NoRuntime as error:
+        if part == "packages":
+            raise
+        progress.print(f"the rows with packages are left out: {error.detail}")
+    cells = [
+        (
+            row.what,
+            row.edgora_s,
+            row.joblib_s,
+            row.dask_s,
+            *((row.goal_s, "yes" if row.edgora_s <= row.goal_s else "NO") if row.goal_s else ("", "")),
+        )
+        for row in packages
+    ]
+    tables = [build_table("with packages, median seconds", "what | Edgora | joblib | Dask | goal | holds", cells)]
+    if part == "packages":
+        return CommandResult({"packages": packages}, *tables)
+    result = measure(sizes, progress)
+    result.packages = packages
+    rows = [(r.what, f"{r.edgora:,g}", f"{r.dask:,g}", r.goal, "yes" if r.holds else "NO") for r in result.rows]
+    channels = [
+        (
+            r.what,
+            *("" if x is None else f"{x:,g}" for x in (r.channel, r.plain, r.dask, r.ray)),
+            r.bound,
+            "yes" if r.holds else "NO",
+        )
+        for r in result.channels
+    ]
+    parts = list(result.rows[0].cpu_s)
+    causes = [(row.name, row.tasks, *(f"{row.cpu_s.get(part, 0):.2f}" for part in parts)) for row in result.rows]
+    return CommandResult(
+        result,
+        build_table("calls", "what | Edgora | Dask | goal | holds", rows),
+        build_table("channels", "what | channel | plain calls | Dask | Ray | bound | holds", channels),
+        build_table("Edgora's processor time, in seconds", ["row", "tasks", *parts], causes),
+        *tables[: bool(packages)],
+    )
