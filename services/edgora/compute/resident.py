@@ -23,7 +23,7 @@ class Resident:
     """Runs that share this handle share one instance. The first starts it, and one with an empty input ends it.
 
     Each has the limits, the fuel and the output of its own call. Only the run in which the program ends has a trace.
-    A generating model keeps nothing between its calls, and uses only `on_piece`.
+    A generating model has no instance, and uses only `on_piece` and `user`.
     """
 
     on_piece: Callable[[bytes], object]
@@ -32,3 +32,5 @@ class Resident:
     """Runs the next call, once there is an instance."""
     close: Callable[[], None] = lambda: None
     """Frees the instance if it has not ended."""
+    user: bytes = b""
+    """The account for which a generating model may keep what it has read. An auditor names none."""

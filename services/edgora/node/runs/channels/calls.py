@@ -30,9 +30,10 @@ class PackRun:
         on_piece: Callable[[bytes], object],
         *,
         is_resident: bool,
+        user: bytes = b"",
     ) -> None:
         self._kind = kind_of(job.runtime)
-        resident = Resident(on_piece) if is_resident or self._kind.stays_resident else None
+        resident = Resident(on_piece, user=user) if is_resident or self._kind.stays_resident else None
         if self._kind.is_paid_by_time:
             job = replace(job, limits=replace(job.limits, cpu_ms=None), speed=None)
         self._runner, self._job, self._transcript, self._resident = runner, job, transcript, resident

@@ -225,7 +225,8 @@ class OpenPack(RunControl):
         beats = asyncio.ensure_future(self._beat())
         self._opened_ms = self._idle_since_ms = self._member.clock.now_ms()
         self.opened.set()
-        with closing(PackRun(runner, job, self._transcript, on_piece, is_resident=self._given.is_resident)) as run:
+        is_resident, user = self._given.is_resident, self._duty.offer.ue
+        with closing(PackRun(runner, job, self._transcript, on_piece, is_resident=is_resident, user=user)) as run:
             try:
                 unanswered = await self.answer_calls(run)
             finally:
