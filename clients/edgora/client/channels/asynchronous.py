@@ -75,7 +75,8 @@ class AsyncChannel(ChannelBase):
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Return what to await. For a generator, return what to iterate over with `async for`."""
-        return (self._values if self._yields else self._value)(self._item(args, kwargs), kwargs)
+        item = self.work.read(args, kwargs) if isinstance(self.work, FunctionWork) else self._item(args, kwargs)
+        return (self._values if self._yields else self._value)(item, kwargs)
 
     async def _value(
         self, item: Any, kwargs: Mapping[str, Any], on_piece: Callable[[Outcome], None] | None = None

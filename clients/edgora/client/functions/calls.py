@@ -9,6 +9,7 @@ import secrets
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
@@ -23,7 +24,7 @@ from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.imports import NeedsNative
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.functions.sources import definition_of
-from edgora.client.functions.surroundings import check_paths, looks_for_files
+from edgora.client.functions.surroundings import check_paths, looks_for_files, warn
 from edgora.client.functions.values import Sent, decode, malformed
 from edgora.client.limits import LIMITS
 from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted
@@ -47,6 +48,7 @@ _FUEL_PER_NS = 4
 """The pace of a task's clock (sandbox.md)."""
 _OPTIONS = ("packages", "files", "seconds", "memory", "max_cost", "verify")
 """The keywords that `call` takes for itself. One more would no longer reach the functions that get it today."""
+_sent_generators = deque[tuple[int, bytes]](maxlen=256)
 
 
 class RemoteTraceback(Exception):
@@ -62,6 +64,8 @@ class Outcome(NamedTuple):
     stderr: str = ""
     lacks_numpy: bool = False
     """Whether it failed because an array in the sandbox is not numpy's."""
+    further_ns: int = 0
+    """For the first call of a native task: how long the task went on after it, by its server's word."""
 
     def show(self) -> None:
         """Print what the call printed. A terminal gets no control characters."""
@@ -112,10 +116,13 @@ class Batch(NamedTuple):
         if start < 0:
             raise malformed("it ends too early; did the function call os._exit?")
         match decode(stdout[middle:end], memoryview(stdout)[start:middle], self.sent):
-            case [list(values), list(errors), list(printed)] if min(1, self.calls) <= len(values) <= self.calls:
+            case [list(values), list(errors), list(printed), *timing] if (
+                min(1, self.calls) <= len(values) <= self.calls
+            ):
                 outcomes = list(map(Outcome, values))
             case _:
                 raise malformed("it has too many values, or none")
+        further_ns = timing[0] if timing and type(timing[0]) is int else 0
         for index in errors:
             match outcomes[index].value if type(index) is int and 0 <= index < len(outcomes) else None:
                 case list([Exception() as error, str(text)]):
@@ -133,6 +140,8 @@ class Batch(NamedTuple):
                     outcomes[index] = known._replace(stdout=known.stdout + out, stderr=known.stderr + err)
                 case _:
                     raise malformed("what was printed is not text")
+        if outcomes and further_ns > 0:
+            outcomes[0] = outcomes[0]._replace(further_ns=further_ns)
         return outcomes
 
 
@@ -205,6 +214,8 @@ class Function:
         if self._calls == "many":
             _refuse_used_up(first)
             first.streams[0].watch()
+        elif self._is_called_once:
+            _warn_of_used_up(first)
         self.identities = tuple(first.identities)
         """With the `fingerprint`, these tell whether another `Function` may stand in for this one."""
         stream = first.stream
@@ -336,7 +347,9 @@ class Function:
         main, parts = _guest(is_native=stages[-1].wanted is not None)
         calls = len(items)
         if is_resident:
-            parts, items = {**parts, "channel": _guest_text("channel")}, []
+            parts, items = parts | {name: _guest_text(name) for name in ("channel", "states")}, []
+        elif calls > 1:
+            parts = parts | {name: _guest_text(name) for name in ("packs", "states")}
         stop_ns = ceil_div(stop_after_fuel or 0, _FUEL_PER_NS)
         given = parts, [stage.stream for stage in stages], list(items), stop_ns, stop_after_bytes or 0
         packages = stages[-1].capture.packages.modules
@@ -380,12 +393,30 @@ def stages_of(item: bytes) -> int:
     return 1 if item[0] else int.from_bytes(item[1:5])
 
 
-def _refuse_used_up(function: Capture) -> None:
-    """Every task of a map begins with the same copy, and would repeat the numbers of the others."""
+def _used_up(function: Capture) -> Iterator[tuple[str, object]]:
+    """Yield the generators and iterators that go with a function. Every call begins with the same copy of them."""
     for label, value in function.used_up:
         if not (isinstance(value, random.Random) and function.mentions.has_call("seed", "setstate")):
-            detail = f"{label} holds a {type(value).__name__}, which would give the same values in each task"
-            raise Refused(detail, field="function", fix="make it inside the function, as by random.Random(item)")
+            yield label, value
+
+
+def _refuse_used_up(function: Capture) -> None:
+    for label, value in _used_up(function):
+        detail = f"{label} holds a {type(value).__name__}, which would give the same values in each task"
+        raise Refused(detail, field="function", fix="make it inside the function, as by random.Random(item)")
+
+
+def _warn_of_used_up(function: Capture) -> None:
+    """One call gives what it would give at home, so only the second call with the same generator is warned of."""
+    for label, value in _used_up(function):
+        with suppress(pickle.PicklingError, TypeError, AttributeError):
+            state = repr(value).encode() if type(value).__module__ == "itertools" else pickle.dumps(value)
+            if (sent := (id(value), sha256(state).digest())) in _sent_generators:
+                warn(
+                    f"{label} holds a {type(value).__name__} that only advances on the server, so this call gets the "
+                    "same values as an earlier one; pass a seed, and make it inside the function"
+                )
+            _sent_generators.append(sent)
 
 
 @functools.cache

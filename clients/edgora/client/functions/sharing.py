@@ -1,6 +1,7 @@
 """Lets an argument refer to an object that went with the function, so that the two are one object in the guest too."""
 
 import gc
+import pickle
 from collections.abc import Collection
 from contextlib import suppress
 from functools import cached_property
@@ -14,9 +15,10 @@ _VALUES = frozenset((str, bytes, tuple, frozenset))
 """Whether two equal ones are the same object differs from process to process, and the bytes of a call must not."""
 _NAMED = (type, ModuleType, FunctionType, BuiltinFunctionType)
 _OWN_BYTES: dict[str, Any] = {
-    **dict.fromkeys(("ndarray", "memmap", "array"), methodcaller("tobytes")),
+    **dict.fromkeys(("ndarray", "memmap", "array", "matrix", "recarray", "Image"), methodcaller("tobytes")),
     **dict.fromkeys(("BytesIO", "StringIO"), lambda file: (file.tell(), file.getvalue())),
     **dict.fromkeys(("count", "repeat", "bytearray"), repr),
+    **dict.fromkeys(("DataFrame", "Series", "MaskedArray", "Generator", "RandomState", "Tensor"), pickle.dumps),
     "Random": methodcaller("getstate"),
 }
 """By the name of a type, how to read the state that the garbage collector does not see."""
@@ -68,6 +70,6 @@ def _state(value: Any) -> tuple[list[object], int]:
         with suppress(AttributeError):  # pickle may have sent a copy of this dict
             parts += object.__getattribute__(value, "__dict__").values()
         if (reader := _OWN_BYTES.get(type(value).__name__)) is not None:
-            with suppress(AttributeError, TypeError, ValueError):  # a namesake
+            with suppress(AttributeError, TypeError, ValueError, pickle.PicklingError):  # a namesake
                 checksum = hash(reader(value))
     return parts + gc.get_referents(value), checksum  # last: asking for `__dict__` changes them

@@ -89,10 +89,23 @@ def map_driver(
         name_of=proof.name_of if isinstance(proof, NamedProof) else None,
     )
     driver = Driver(session, work, settings, _file_of(journal))
-    if work.form != "function":
-        return driver, iterables[0]
+    # Each item is copied as it is read, because an iterable may change it to make the next one.
+    read = work.read if isinstance(work, FunctionWork) else lambda row: _copied(row[0])
     plain = [items for items in iterables if not isinstance(items, AsyncIterable)]
-    return driver, zip(*plain, strict=False) if len(plain) == len(iterables) else _zip(iterables)
+    if len(plain) == len(iterables):
+        return driver, map(read, zip(*plain, strict=False))
+    return driver, (read(row) async for row in _zip(iterables))
+
+
+def _copied(item: Any) -> Any:
+    """Copy what can change in the item of a program, a kernel or a model."""
+    if type(item) in {list, tuple}:
+        return type(item)(map(_copied, item))
+    if type(item) is dict:
+        return {key: _copied(value) for key, value in item.items()}
+    if isinstance(item, memoryview):
+        return item.tobytes()
+    return item.copy() if type(item).__name__ in {"bytearray", "ndarray", "Image"} else item
 
 
 def kernel_driver(

@@ -114,7 +114,7 @@ class CallWork:
 
 
 class FunctionWork(CallWork):
-    """Its items are tuples of arguments."""
+    """Its items are tuples of arguments, or what `read` has made of them."""
 
     def __init__(self, function: Function, limits: Mapping[str, Any]) -> None:
         super().__init__(limits)
@@ -127,5 +127,15 @@ class FunctionWork(CallWork):
         self._session = session
         yield from self._plan_for(self._function, [])
 
+    def read(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> Call | Exception:
+        """Return an item with the arguments as they are now. If they cannot be sent, `units` raises why."""
+        try:
+            return Call(*self._function.route(args, kwargs))
+        except Exception as error:
+            return error
+
     def units(self, index: int, item: Any, kwargs: Mapping[str, Any] | None = None) -> Iterator[Unit]:
-        return super().units(index, Call(*self._function.route(item, kwargs)))
+        call = self.read(item, kwargs) if type(item) is tuple else item
+        if isinstance(call, Exception):
+            raise call
+        return super().units(index, call)

@@ -72,6 +72,9 @@ class Array:
 
     copy = __deepcopy__ = __copy__
 
+    def __reduce__(self) -> Any:
+        return Array, (str(self.dtype), self.shape, self.tobytes())
+
     def _numbers(self) -> Any:
         if self.dtype not in _FORMATS:
             raise TypeError(f"the elements of a {self.dtype} array can only be read as bytes: use .tobytes()")

@@ -18,12 +18,23 @@ made: dict[int, Any] = {}
 """The caller's modules, functions, cells, classes and sets, by their numbers. Those of one item are negative."""
 loaders: list[Any] = []
 """The unpickler of each stream before the items, or else its objects by their numbers."""
+streams: list[bytes | str] = []
+"""What is loaded before the items: pickles, or the paths of files with them."""
+loaded: list[Any] = []
+"""The value of each stream. The first is the function, or what its loading has raised."""
+referred: list[Any] = []
+"""The objects of these streams that the latest item has among its arguments."""
+indexes: dict[str, dict[int, Any]] = {"keys": {}, "places": {}}
+"""For results: what was loaded, by its id. Each is filled when it is first needed."""
 compiled: dict[Any, CodeType] = {}
 when_loaded: list[tuple[Any, str, Any]] = []
 blobs: list[bytes] = []
 """The binary data of the answer, in the order in which its JSON mentions them."""
 out, err = io.BytesIO(), io.BytesIO()
 stdout, stderr = (io.TextIOWrapper(kept, "utf-8", "backslashreplace", write_through=True) for kept in (out, err))
+real_stdout = sys.stdout
+Answer = tuple[str, list[bytes], int | None, list[str], int]
+"""Of one call: its JSON, its binary data, an exit status if it has raised, what it has printed, and the size of all."""
 to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
@@ -103,7 +114,8 @@ class Loader(pickle.Unpickler):
     def persistent_load(self, pid: Any) -> Any:
         key, members = pid
         if type(members) is int:
-            return objects_of(key)[members]
+            referred.append(objects_of(key)[members])
+            return referred[-1]
         if key is None:
             return frozenset(members)
         made.setdefault(key, set()).update(members)
@@ -118,6 +130,7 @@ class Loader(pickle.Unpickler):
 
 
 def load(item: bytes) -> Any:
+    referred.clear()
     if item[0]:  # plain data begins as any pickle does
         return pickle.loads(item)  # noqa: S301 - inside the sandbox, from the task's owner
     for key in [key for key in made if key < 0]:
@@ -130,78 +143,84 @@ def set_clock(unix_ms: int) -> None:
         time.sleep(max(0, unix_ms / 1000 - time.time()))  # only sets it forward
 
 
-def clock() -> int:
-    return time.process_time_ns() if "science" in parts else time.monotonic_ns()  # a process may wait for a processor
+def load_function() -> None:
+    """Load the function with all that goes with it, in the place of an earlier copy."""
+    is_large = bool(made) and str in map(type, streams)
+    earlier: Any
+    for earlier in (made, loaders, loaded, referred, when_loaded, *indexes.values()):
+        earlier.clear()
+    try:
+        for stream in streams:
+            with io.BytesIO(stream) if isinstance(stream, bytes) else io.BufferedReader(io.FileIO(stream)) as file:
+                loaders.append(Loader(file))
+                loaded.append(loaders[-1].whole())
+        for variable in when_loaded:
+            type.__setattr__(*variable)
+    except BaseException as error:
+        loaded[:] = [error]
+    if is_large:  # a module and its functions refer to each other, so the earlier copies would pile up
+        library("gc").collect()
 
 
 def main() -> None:
     sys.modules[GUEST + "calls"] = sys.modules["__main__"]
     sys.dont_write_bytecode = True
-    texts, streams, items, stop_ns, stop_bytes = load(sys.stdin.buffer.read())
+    texts, streams[:], items, stop_ns, stop_bytes = load(sys.stdin.buffer.read())
     parts.update(texts)
     set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
-    real_stdout = sys.stdout
     sys.stdout, sys.stderr = stdout, stderr
-    began_ns = clock() if stop_ns else 0
-    try:
-        loaders.extend(Loader(io.BytesIO(s) if type(s) is bytes else io.BufferedReader(io.FileIO(s))) for s in streams)
-        call, *_ = [loader.whole() for loader in loaders]
-        for variable in when_loaded:
-            type.__setattr__(*variable)
-    except BaseException as error:
-        call = error
+    if len(items) > 1:
+        part("packs").Pack(stop_ns, stop_bytes).run(items)
+    load_function()
     if "channel" in parts:
-        part("channel").serve(call)
-    output, status = answer(call, items, began_ns, stop_ns, stop_bytes)
+        part("channel").serve()
+    finish([answer(loaded[0], item) for item in items])
+
+
+def answer(call: Any, item: bytes) -> Answer:
+    status, printed = None, []
+    try:
+        if isinstance(call, BaseException):
+            raise call
+        args, kwargs = load(item)
+        value = call(*args, **kwargs)
+        if type(value) is CoroutineType:
+            value = library("asyncio").run(value)
+        if type(value) is int and value.bit_length() < 64:
+            text = str(value)
+        else:
+            text = to_json(value if type(value) in PLAIN else part("values").whole(value))
+    except BaseException as error:
+        blobs.clear()
+        text, status = to_json(part("errors").failure(error)), OUT_OF_MEMORY * isinstance(error, MemoryError)
+    data, size = blobs.copy(), len(text) + sum(map(len, blobs))
+    blobs.clear()
+    if out.tell() or err.tell():
+        printed = [stream.getvalue().decode(errors="replace") for stream in (out, err)]
+        size += len(to_json(printed))
+        for stream in (stdout, stderr):
+            stream.seek(0)
+            stream.truncate()
+    return text, data, status, printed, size
+
+
+def output_of(answers: list[Answer], further_ns: int = 0) -> tuple[bytes, int]:
+    """Return the output and the exit status. `further_ns` is the time since the first call ended, if it was measured."""
+    errors = {index: each[2] for index, each in enumerate(answers) if each[2] is not None}
+    printed = to_json([(index, *each[3]) for index, each in enumerate(answers) if each[3]])
+    values, timing = ",".join([each[0] for each in answers]), f",{further_ns}" if further_ns else ""
+    document = f"[[{values}],{list(errors)},{printed}{timing}]".encode()
+    data = [blob for each in answers for blob in each[1]]
+    sizes = sum(map(len, data)).to_bytes(4), len(document).to_bytes(4)
+    return b"".join((*data, document, *sizes)), max(errors.values(), default=0)
+
+
+def finish(answers: list[Answer], further_ns: int = 0) -> None:
+    output, status = output_of(answers, further_ns)
     real_stdout.flush()
     real_stdout.buffer.write(output)
     real_stdout.flush()
     os._exit(status)  # nobody sees what an orderly end would tidy up
-
-
-def answer(
-    call: Any, items: list[bytes], began_ns: int = 0, stop_ns: int = 0, stop_bytes: int = 0
-) -> tuple[bytes, int]:
-    """Return the output and the exit status. `call` may be what the loading of the function has raised."""
-    values, errors, printed, status = [], [], [], 0
-    size, next_check, stride, checked_ns = 0, 0, 1, began_ns
-    for index, item in enumerate(items):
-        mark = len(blobs)
-        try:
-            if isinstance(call, BaseException):
-                raise call
-            args, kwargs = load(item)
-            value = call(*args, **kwargs)
-            if type(value) is CoroutineType:
-                value = library("asyncio").run(value)
-            if type(value) is int and value.bit_length() < 64:
-                text = str(value)
-            else:
-                text = to_json(value if type(value) in PLAIN else part("values").whole(value))
-        except BaseException as error:
-            del blobs[mark:]
-            text = to_json(part("errors").failure(error))
-            errors.append(index)
-            status = OUT_OF_MEMORY if isinstance(error, MemoryError) else status
-        values.append(text)
-        size += len(text) + sum(map(len, blobs[mark:]))
-        if out.tell() or err.tell():
-            printed.append(to_json((index, *(stream.getvalue().decode(errors="replace") for stream in (out, err)))))
-            size += len(printed[-1])
-            for stream in (stdout, stderr):
-                stream.seek(0)
-                stream.truncate()
-        if 0 < stop_bytes <= size:
-            break
-        if stop_ns and index >= next_check:  # the clock is a call to the host, which costs more than a small item
-            now_ns = clock()
-            if now_ns - began_ns >= stop_ns:
-                break
-            stride = min(2 * stride, 16) if now_ns - checked_ns < stop_ns >> 8 else 1
-            checked_ns, next_check = now_ns, index + stride
-    data, document = b"".join(blobs), f"[[{','.join(values)}],{errors},[{','.join(printed)}]]".encode()
-    blobs.clear()
-    return b"".join((data, document, len(data).to_bytes(4), len(document).to_bytes(4))), status
 
 
 if __name__ == "__main__":

@@ -8,15 +8,25 @@ import io
 import os
 import pickle
 import sys
+from types import FunctionType
 from typing import Any
 
-from edgora.client.functions.guest.calls import answer, set_clock
+from edgora.client.functions.guest.calls import (
+    Answer,
+    answer,
+    load_function,
+    loaded,
+    output_of,
+    part,
+    referred,
+    set_clock,
+)
 
 _NO_ARGUMENTS = pickle.dumps(((), {}))
 
 
-def write(outcome: tuple[bytes, int], *, more: bool) -> None:
-    output, status = outcome
+def write(outcome: Answer, *, more: bool) -> None:
+    output, status = output_of([outcome])
     if status:
         os._exit(status)
     os.write(1, more.to_bytes() + len(output).to_bytes(4) + output)
@@ -34,18 +44,50 @@ def stream(call: Any, item: bytes) -> None:
             return value
         return None
 
-    write(answer(step, [item]), more=bool(running))
+    write(answer(step, item), more=bool(running))
     while running:
-        write(answer(step, [_NO_ARGUMENTS]), more=bool(running))
+        write(answer(step, _NO_ARGUMENTS), more=bool(running))
 
 
-def serve(call: Any) -> None:
+class Given:
+    """Calls the function, and watches what all calls are given alike: its object, its defaults and its fixed arguments.
+
+    Its global variables and its closure are not watched, because a channel may keep a cache there.
+    """
+
+    def __init__(self) -> None:
+        self._call = call = loaded[0]
+        is_plain = type(call) is FunctionType
+        self._own = self._noted(
+            [*(call.__defaults__ or ()), *(call.__kwdefaults__ or {}).values()] if is_plain else [call]
+        )
+        self._arguments = self._noted([])
+
+    def _noted(self, values: list[Any]) -> tuple[list[Any], object]:
+        data = part("states").changeable(values) if values else []
+        return data, data and part("states").checksum(data)
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        self._arguments = self._noted(referred)
+        return self._call(*args, **kwargs)
+
+    def has_changed(self) -> bool:
+        return any(data and part("states").checksum(data) != before for data, before in (self._own, self._arguments))
+
+
+def serve() -> None:
+    call = Given()
     # The real streams carry the calls and their answers.
     vars(sys).update(stdin=io.StringIO(), __stdout__=sys.stdout)
     while True:
         given = b"".join(iter(lambda: os.read(0, 2**18), b""))
         set_clock(int.from_bytes(given[1:7]))
-        if given[0] and callable(call):
+        if not callable(loaded[0]):
+            write(answer(loaded[0], given[7:]), more=False)
+        elif given[0]:
             stream(call, given[7:])
         else:
-            write(answer(call, [given[7:]]), more=False)
+            write(answer(call, given[7:]), more=False)
+        if call.has_changed():
+            load_function()
+            call = Given()

@@ -4,7 +4,7 @@ from enum import Enum
 from types import FunctionType, MethodType
 from typing import Any
 
-from edgora.client.functions.guest.calls import GUEST, library, loaders, made, objects_of, part, parts
+from edgora.client.functions.guest.calls import GUEST, indexes, library, loaders, made, objects_of, part, parts
 from edgora.client.functions.guest.values import blob, each, key_of, shared
 
 HARMLESS = {
@@ -17,7 +17,7 @@ HARMLESS = {
 }
 """The objects of the standard library that a result may name."""
 _names: dict[int, str] = {}
-_places: dict[int, list[int]] = {}
+_places: dict[int, list[int]] = indexes["places"]
 
 
 def harmless() -> dict[str, Any]:

@@ -3,11 +3,11 @@
 import sys
 from typing import Any
 
-from edgora.client.functions.guest.calls import PLAIN, blobs, made, part
+from edgora.client.functions.guest.calls import PLAIN, blobs, indexes, made, part
 
 MAX_DEPTH = 200
 """The deepest nesting of a result. JSON takes up to three levels for each, and Python recurses 1,000 deep."""
-_keys: dict[int, int] = {}
+_keys: dict[int, int] = indexes["keys"]
 
 
 def each(container: Any, depth: int) -> list[Any]:

@@ -1,0 +1,79 @@
+"""Makes the calls of a task that has several, each as if it were alone, and stops before a limit would lose them all."""
+
+import os
+import time
+from contextlib import suppress
+from typing import Any
+
+from edgora.client.functions.guest.calls import Answer, answer, finish, library, load_function, loaded, part, parts
+
+
+def _native_clock() -> int:
+    """Return the nanoseconds that an environment counts: waiting for a processor is not among them."""
+    try:
+        with open("/proc/self/schedstat", "rb", buffering=0) as sums:  # noqa: PTH123 - no import is needed
+            return time.monotonic_ns() - int(sums.read().split()[1])
+    except OSError:  # a server of an earlier release
+        return time.process_time_ns()
+
+
+class Pack:
+    """The calls of one task. It leaves the remaining ones out after `stop_ns` or `stop_bytes`, unless these are 0."""
+
+    def __init__(self, stop_ns: int, stop_bytes: int) -> None:
+        self._stop_ns, self._stop_bytes = stop_ns, stop_bytes
+        self._is_timed = "science" in parts and os.environ.get("EDGORA_REPEATABLE") == "0"
+        """Whether the clock is real. Otherwise all servers read the same from it."""
+        self._clock = _native_clock if self._is_timed else time.monotonic_ns
+        self._began_ns = self._clock() - (time.process_time_ns() if self._is_timed else 0)
+        self._read_ns = self._first_ns = self._began_ns
+        self._next_reading = self._stride = 1
+        self._answers: list[Answer] = []
+        self._sound = 1
+        """So many of the first calls are known to have begun with the function as it was sent."""
+        self._ending = library("_thread").allocate_lock()
+
+    def run(self, items: list[bytes]) -> None:
+        load_function()
+        state, answers, size = part("states").State(loaded), self._answers, 0
+        while True:
+            answers.append(answer(loaded[0], items[len(answers)]))
+            count, size = len(answers), size + answers[-1][-1]
+            is_last = self._is_late(count) or count == len(items) or 0 < self._stop_bytes <= size
+            if is_last and count == self._sound:
+                break
+            # A large state is compared after 1, 2, 4, ... calls. Those that may have seen a change are made again.
+            if state is None or state.is_small or is_last or count.bit_count() == 1:
+                if state is None or state.has_changed():
+                    del answers[self._sound :]
+                    state, is_last = None, is_last and count < len(items)
+                    load_function()
+                self._sound = len(answers) + 1
+            if is_last:
+                break
+        self._finish()
+
+    def _is_late(self, count: int) -> bool:
+        """The clock is read only now and then, because that costs more than a small call."""
+        if not self._stop_ns or count < self._next_reading:
+            return False
+        now_ns = self._clock()
+        step_ns, self._read_ns = now_ns - self._read_ns, now_ns
+        self._stride = min(2 * self._stride, 16) if step_ns < self._stop_ns >> 8 else 1
+        self._next_reading = count + self._stride
+        if count == 1 and self._is_timed:
+            self._first_ns = now_ns
+            with suppress(RuntimeError):  # a server without threads
+                library("_thread").start_new_thread(self._finish_in_time, ())
+        return now_ns - self._began_ns >= self._stop_ns
+
+    def _finish_in_time(self) -> None:
+        """Return the finished calls while a long one still runs. A task that overran its time would lose them."""
+        while (left_ns := self._began_ns + self._stop_ns * 9 // 8 - self._clock()) > 0:
+            time.sleep(left_ns / 1e9)
+        self._finish()
+
+    def _finish(self) -> Any:
+        with self._ending:
+            further_ns = self._clock() - self._first_ns if self._is_timed and self._stop_ns else 0
+            finish(self._answers[: self._sound], further_ns)
