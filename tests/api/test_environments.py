@@ -208,7 +208,7 @@ def test_spot_checks_keep_to_max_cost_and_are_refused_where_they_cannot_be_made(
     with platform.client(spot_checks=1) as edge:
         native = edge.limited(runtime="native", seconds=1, price="0.02")
         most = 2 * 1000 * FUEL_PER_MS * 20  # two runs of a second at the default ask, and a check takes two more
-        assert [native.call(abs, -1, max_cost=most), *native.map(abs, [-2], max_cost=most)] == [1, 2]
+        assert [native.call(abs, -1, max_cost=most), *native.map(round, [2.1], max_cost=most)] == [1, 2]
         assert len(told(platform, events.TaskOpened)) == 2
         assert "max_cost does not cover them" in caplog.text
         assert edge.call(abs, -3) == 3

@@ -83,7 +83,7 @@ class LiveRound(RoundView):
         self.instance = instance
         index = {server.id: i for i, server in enumerate(servers)}
         # Task arrays have shape (m,) and server arrays (n,1), so that they broadcast to (n,m).
-        fuel, price, deadline, inputs, outputs, files, most_ms = (
+        fuel, price, deadline, inputs, outputs, files, most_ms, wanted_cores = (
             np.array([getattr(task, name) for task in tasks], dtype=np.int64)
             for name in (
                 "fuel_limit",
@@ -93,6 +93,7 @@ class LiveRound(RoundView):
                 "output_octets",
                 "file_bytes",
                 "run_ms",
+                "cores",
             )
         )
         speed, slots, used, uplink, ask, capacity, credit, cores = (
@@ -104,8 +105,9 @@ class LiveRound(RoundView):
         run_ms = np.where((cores > 0) & (most_ms > 0), np.minimum(run_ms, most_ms), run_ms)
         weight = np.maximum(np.maximum(fuel, _ceil_div(limit, slots)), _memory_weights(instance))
         seats, seat_weight = np.array([long_seats(server) for server in servers], np.int64).reshape(-1, 2).T[..., None]
-        seated = np.minimum(_ceil_div(weight, seat_weight), seats) * seat_weight
-        self.weight: Ints = np.where((cores > 0) & (run_ms > LONG_MS), np.maximum(weight, seated), weight)
+        seated = np.minimum(np.maximum(_ceil_div(weight, seat_weight), wanted_cores), seats) * seat_weight
+        needs_seat = (run_ms > LONG_MS) | (wanted_cores > 1)
+        self.weight: Ints = np.where((cores > 0) & needs_seat, np.maximum(weight, seated), weight)
         """The fuel that the task would take from the server's room (n,m)."""
         self.room: Ints = (limit - used)[:, 0]
         """Fuel each server can still take on (n,); negative after a loss of credit."""

@@ -11,7 +11,7 @@ from typing import Any
 from edgora.client.account.budget import require_budget
 from edgora.client.account.orders import LOWEST, Order, Price, exact_limit, exact_price
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
-from edgora.client.programs.environments import SANDBOX, Wanted, checked_choice
+from edgora.client.programs.environments import SANDBOX, Wanted, checked_choice, checked_cores
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.wire.chain.coins import parse_wei
@@ -19,7 +19,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PAGE, PYTHON
 from edgora.wire.units import ceil_div
 
-__all__ = ["LIMITS", "Limits", "refuse_unknown"]
+__all__ = ["CHOICES", "LIMITS", "Limits", "refuse_unknown"]
 
 
 _MEASURES: Mapping[str, Callable[[Any, str], int]] = {
@@ -31,6 +31,8 @@ _MEASURES: Mapping[str, Callable[[Any, str], int]] = {
     "price": exact_price,
 }
 """In the units of an offer: milliseconds, pages, wei, and wei per fuel."""
+CHOICES = ("cores", "expected_seconds")
+"""These concern only Python, and are no bounds: an operation's own takes the place of the client's."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,18 +48,27 @@ class Limits:
     deadline: float | None = None
     runtime: str | None = None
     """A choice and no bound: the last one holds, and only `limited` takes it."""
+    cores: int | None = None
+    expected_seconds: float | None = None
+
+    @property
+    def choices(self) -> dict[str, Any]:
+        return {name: getattr(self, name) for name in CHOICES if getattr(self, name) is not None}
 
     def tightened(self, given: Mapping[str, Any]) -> "Limits":
         """Raises Refused for what is no limit."""
         given = dict(given)
         runtime = self.runtime if (chosen := given.pop("runtime", None)) is None else checked_choice(chosen)
+        choices = self.choices | {name: value for name in CHOICES if (value := given.pop(name, None)) is not None}
+        checked_cores(choices.get("cores", 1))
+        parse_seconds(choices.get("expected_seconds", 1), "expected_seconds")
         refuse_unknown(given, "a limited client")
         for name, value in given.items():
             if name == "verify" and not isinstance(value, bool | None):
                 raise Refused(f"verify is {value!r}", field=name, fix="give True or False")
             if name != "verify" and value is not None:
                 _measure(name, value)
-        tighter = Limits(**self.keywords(given), runtime=runtime)
+        tighter = Limits(**self.keywords(given), runtime=runtime, **choices)
         tighter.keywords({})  # its own two prices must agree
         return tighter
 
@@ -90,8 +101,12 @@ class Limits:
         vars(within).update(self._terms(program))
         within.memory_pages = self._least("memory", program.memory_pages)
         within.max_cost = self._least("max_cost", program.max_cost)
-        if self.runtime == SANDBOX and program.wanted is not None:
-            raise Refused(program.wanted.cause or "the program is native", field="runtime", fix="leave runtime= out")
+        if program.runtime == PYTHON:
+            within.ask_for(
+                self.cores if program.cores == 1 else None, None if program.expected_ms else self.expected_seconds
+            )
+        if self.runtime == SANDBOX and within.wanted is not None:
+            raise Refused(within.wanted.cause or "the program is native", field="runtime", fix="leave runtime= out")
         if self.runtime not in {None, SANDBOX} and program.runtime == PYTHON:
             within.run_natively((program.wanted or Wanted())._replace(name=str(self.runtime)))
         return within
@@ -135,7 +150,7 @@ class Limits:
             raise Refused(detail, field="memory", fix="allow more, or leave the limit out")
 
 
-LIMITS = tuple(field.name for field in fields(Limits) if field.name != "runtime")
+LIMITS = tuple(field.name for field in fields(Limits) if field.name not in {"runtime", *CHOICES})
 
 
 def refuse_unknown(options: Iterable[str], what: str, others: Iterable[str] = (), fix: str | None = None) -> None:

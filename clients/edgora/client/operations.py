@@ -7,7 +7,6 @@ operation in the caller's thread, without an event loop (`methods.to_its_end`).
 import os
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, TypeVar
@@ -18,7 +17,7 @@ from edgora.client.account.session import Session
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
 from edgora.client.files.transfer import in_thread
-from edgora.client.functions.calls import Outcome, fix_shown, single_call
+from edgora.client.functions.calls import fix_shown, runtime_for, single_call
 from edgora.client.generation.operations import Generation
 from edgora.client.generation.requests import Messages, chat_call
 from edgora.client.generation.results import ChatReply, ChatStream, Segment, Transcription
@@ -29,13 +28,13 @@ from edgora.client.maps.arguments import (
     Mappable,
     ProofPath,
     ShowsProgress,
-    budget_of,
     budget_within,
     kernel_driver,
     kernel_within,
     map_driver,
     work_of,
 )
+from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
 from edgora.client.maps.progress import MapProgress
@@ -45,14 +44,13 @@ from edgora.client.models import require_libraries
 from edgora.client.models.results import Box, Found, Label, ModelSource, Photo
 from edgora.client.network.steps import Flow
 from edgora.client.programs import plans
-from edgora.client.programs.environments import NATIVE
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import MemoryJournal
-from edgora.wire.errors import NoLiveRuntime, NoRuntime, OverBudget, Refused
+from edgora.wire.errors import Refused
 from edgora.wire.tasks.generation import Skill
 
 if TYPE_CHECKING:
@@ -200,27 +198,20 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         paid, for what cannot run there, and ProgramFailed if the call meets a limit. Ctrl-C cancels it.
 
         Keywords go to the function, except for the limits `seconds`, `memory`, `max_cost` and `verify`, and the two
-        below. For the other limits, write `edge.limited(deadline=5).call(f, x)`.
+        below. For the other limits, write `edge.limited(deadline=5).call(f, x)`. `cores` and `expected_seconds`
+        are taken as by `limited`, unless the function accepts a keyword of that name.
 
         packages: Installed packages to send besides those that the function is seen to use.
         files: Files and folders that it may read, as for a `Program`.
         """
         with fix_shown():
-            outcome, result = await self._call_in(self.limits.runtime, function, args, keywords)
-            if self.limits.runtime is None and outcome.lacks_numpy:
-                if (
-                    most := budget_of(self.limits.keywords({"max_cost": keywords.get("max_cost")})["max_cost"])
-                ) is not None:
-                    keywords["max_cost"] = max(0, most - result.cost)
-                with suppress(NoRuntime, NoLiveRuntime, OverBudget):  # the first error says more
-                    outcome, _ = await self._call_in(NATIVE, function, args, keywords)
+            make = partial(
+                single_call, function, args, keywords, runtime=runtime_for(self.limits.runtime, self.limits.cores)
+            )
+            batch = await self.perform(in_thread(make))  # it reads packages
+            outcome = batch.outcomes(await self.outcome(self.client.run(batch.program)))[0]
         value: T = outcome.unwrap()
         return value
-
-    async def _call_in(self, runtime: str | None, *call: Any) -> tuple[Outcome, Result]:
-        batch = await self.perform(in_thread(partial(single_call, *call, runtime=runtime)))  # it reads packages
-        result = await self.outcome(self.client.run(batch.program))
-        return batch.outcomes(result)[0], result
 
     def map(
         self,
@@ -291,6 +282,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
                 work = work_of(what, dict(options), self.limits, for_channel=True)
                 own_cost = what.max_cost if isinstance(what, Program) else None
             budget = budget_within(own_cost if max_cost is None else max_cost, self.limits)
+        if isinstance(work, FunctionWork):
+            work.budget, work.is_channel, work.is_audited = budget, True, audit
         return self.new_channel(partial(Dispatcher, work=work, budget=budget, audits_all=audit))
 
     async def chat(

@@ -25,7 +25,7 @@ from edgora.client.channels.blocking import Channel, in_own_thread
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
 from edgora.client.generation.work import generating_models
-from edgora.client.limits import refuse_unknown
+from edgora.client.limits import CHOICES, refuse_unknown
 from edgora.client.maps.arguments import budget_of
 from edgora.client.maps.blocking import Map, Maps, pull_from
 from edgora.client.maps.driver import Driver
@@ -209,8 +209,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         max_cost: The most to pay for all its calls, in wei or as "0.001 ether".
         limits: The others of `limited`.
         """
-        refuse_unknown(limits, "an executor", ("fuel_limit", "output_bytes", "lock", "source", "public_files"))
-        limits = self._limits.keywords({**limits, "max_cost": max_cost})
+        refuse_unknown(
+            limits, "an executor", ("fuel_limit", "output_bytes", "lock", "source", "public_files", *CHOICES)
+        )
+        limits = self._limits.keywords({**self._limits.choices, **limits, "max_cost": max_cost})
         return Executor(
             self.session, self._maps, packages, files, budget_of(limits.pop("max_cost")), limits, self._limits.runtime
         )

@@ -52,6 +52,8 @@ class Limits:
     """The processor time after which the run ends as SLOW."""
     stop_fuel: int | None = None
     """For an auditor in `wasi`: end as SLOW in the very state in which another run was stopped with this much fuel."""
+    cores: int = 1
+    """For an environment: each millisecond of the run uses the fuel of so many cores."""
 
     def __post_init__(self) -> None:
         largest = RUNTIMES[WASI]  # the ledger holds an offer to the limits of its own runtime

@@ -82,7 +82,9 @@ def run_pack(
         if wall_ms <= 0:
             return ending(ResultCode.WALL, RunLog(f"not done after {limits.wall_ms:,} ms"))
         room = Octets(limits.output_octets - size)
-        left = Limits(Fuel(limits.fuel - fuel), limits.memory_pages, room, Millis(wall_ms), cpu_ms, stop_fuel)
+        left = Limits(
+            Fuel(limits.fuel - fuel), limits.memory_pages, room, Millis(wall_ms), cpu_ms, stop_fuel, limits.cores
+        )
         began_s = time.thread_time()
         result = run(one_input, left, RunProgress(progress, fuel, cpu_us // 1000))
         # A run reports whole milliseconds, which a short one does not reach. A long one is in another process.

@@ -104,6 +104,8 @@ class RuleSet:
     """A task goes to one of the servers on which it would end about soonest."""
     contained_failures: bool = False
     """A task that cannot be run leaves its server live. A ban only counts as a delay, and only for that task's user."""
+    several_cores: bool = False
+    """A native task may buy several cores of one server, and then takes a seat for each."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -190,13 +192,15 @@ _FIFTH = replace(
     "The packs of channels are placed in turns, and leave room for tasks that wait. "
     "A crowded server can give a channel's call back, and is paid for the answers before it. "
     "Within its price, a task goes to a quick and idle server before a slow, busy or unreachable one. "
-    "A task that cannot be run keeps no other user's tasks from a server.",
+    "A task that cannot be run keeps no other user's tasks from a server. "
+    "A native task can buy several cores.",
     last_kind=Kind.UNREACHED,
     soonest_servers=True,
     contained_failures=True,
     paid_audits=True,
     packs_give_way=True,
     hand_backs=True,
+    several_cores=True,
 )
 _RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH}
 

@@ -48,7 +48,7 @@ from edgora.ports.bus import (
     rounds_topic,
 )
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing
-from edgora.wire.encoding.codec import decode_with, encode
+from edgora.wire.encoding.codec import decode_with, decoder, encode
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.market.instances import SOLE_NODE
 from edgora.wire.market.transactions import Allocation, Reason
@@ -60,7 +60,7 @@ Role = Literal["compete", "sole", "grants"]
 """What a worker answers: everything, only rounds of tasks with a `SolePolicy`, or only work rounds."""
 
 _log = logging.getLogger(__name__)
-_decoder: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = msgspec.msgpack.Decoder(
+_decoder: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = decoder(
     RoundRequest | LongRoundRequest | GrantsRequest
 )
 

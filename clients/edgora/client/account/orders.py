@@ -135,6 +135,8 @@ class Order:
     """Whether only the `source` may compute the task."""
     channel: bool = False
     """Whether the task is a pack of a channel. `channel` sets it."""
+    cores: int = 1
+    """For an environment, the cores among which `fuel_limit` is divided."""
 
     @property
     def needs_trust(self) -> bool:
@@ -211,7 +213,7 @@ def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
     if not kind.is_repeatable:  # no sample of such results is audited
         order = replace(order, auditable=order.verify)
     if kind.is_paid_by_time:
-        run_ms = signed_ms(order.fuel_limit)
+        run_ms = signed_ms(order.fuel_limit, order.cores)
     flags = OfferFlag.AUDITABLE * order.auditable | OfferFlag.BY_LOCK * order.lock | OfferFlag.VERIFY * order.verify
     flags |= OfferFlag.AT_SOURCE * order.at_source | OfferFlag.CHANNEL * order.channel
     offer = Offer(

@@ -50,6 +50,8 @@ class Seller(NamedTuple):
         """Return why the server would not take the offer at any price, or None."""
         if self.terms.engine(offer.runtime) is None:
             return NoRuntime(f"server {self.id} does not have the runtime {offer.runtime}", field="runtime")
+        if not self.terms.has_cores(offer.cores):
+            return Refused(f"server {self.id} sells fewer than {offer.cores} cores", field="cores")
         if offer.fuel_limit > self.room:
             detail = f"server {self.id} may hold {self.room} fuel at once, {offer.fuel_limit} are needed"
             return DoesNotFit(detail, field="fuel_limit", fix=f"ask for at most {self.room} fuel")

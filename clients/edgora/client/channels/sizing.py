@@ -147,6 +147,10 @@ class Sizing:
         for name, is_set in (("verify", order.verify), ("deadline", order.patience_ms), ("lock", order.lock)):
             if is_set:
                 raise Refused(f"a channel cannot keep to {name}=", field=name, fix=_INSTEAD[name])
+        if order.cores > 1:  # they would be reserved while it waits for calls
+            raise Refused(
+                f"a channel cannot have cores={order.cores}", field="cores", fix="use call, map or the executor"
+            )
         limits: dict[str, Any] = {
             "fuel_limit": rung.fuel,
             "memory_pages": rung.memory_pages,

@@ -26,8 +26,8 @@ from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.functions.sources import definition_of
 from edgora.client.functions.surroundings import check_paths, looks_for_files, warn
 from edgora.client.functions.values import Sent, decode, malformed
-from edgora.client.limits import LIMITS
-from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted
+from edgora.client.limits import CHOICES, LIMITS
+from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked_cores
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
 from edgora.wire.errors import EdgoraError, Refused
@@ -36,9 +36,9 @@ from edgora.wire.tasks.imports import IMPORTS
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import ceil_div
 
-__all__ = ["Batch", "Function", "Outcome", "RemoteTraceback", "fix_shown", "single_call", "stages_of"]
+__all__ = ["Batch", "Function", "Outcome", "RemoteTraceback", "fix_shown", "runtime_for", "single_call", "stages_of"]
 
-_PARTS = ("arrays", "classes", "errors", "instances", "objects", "values")
+_PARTS = ("classes", "errors", "instances", "objects", "values")
 _MAX_INLINE_BYTES = 64 * 1024
 """A function that is larger, with its constants, travels as a file: once, and not with each task."""
 _CAPTURE_PATH = ".edgora/function"
@@ -62,8 +62,6 @@ class Outcome(NamedTuple):
     error: Exception | None = None
     stdout: str = ""
     stderr: str = ""
-    lacks_numpy: bool = False
-    """Whether it failed because an array in the sandbox is not numpy's."""
     further_ns: int = 0
     """For the first call of a native task: how long the task went on after it, by its server's word."""
 
@@ -128,8 +126,8 @@ class Batch(NamedTuple):
                 case list([Exception() as error, str(text)]):
                     cause = RemoteTraceback("on the server:\n" + _CONTROL.sub("\ufffd", text.rstrip()))
                     object.__setattr__(error, "__cause__", cause)  # it may be frozen
-                    outcomes[index] = Outcome(None, error, lacks_numpy=self.has_arrays and lacks_numpy(error))
-                    if outcomes[index].lacks_numpy:
+                    outcomes[index] = Outcome(None, error)
+                    if self.has_arrays and lacks_numpy(error):
                         error.add_note('fix: with edge.limited(runtime="native"), it has numpy')
                 case _:
                     raise malformed("a failed call has no exception")
@@ -220,21 +218,32 @@ class Function:
         """With the `fingerprint`, these tell whether another `Function` may stand in for this one."""
         stream = first.stream
         self._as_file = [LocalFile.pack({_CAPTURE_PATH: stream})] if len(stream) > _MAX_INLINE_BYTES else []
-        self._stages = [self._stage(first, _CAPTURE_PATH if self._as_file else stream)]
+        self._stages: list[_Stage] = []
+        self._stages.append(self._stage(first, _CAPTURE_PATH if self._as_file else stream))
         self._looks_for_files = looks_for_files(first.mentions, first.libraries)
         self._functions, self._factories = dict(first.functions), set(first.mentions.factories)
         self._lock = threading.Lock()
         texts = (self.name, *(source.text for source in first.sources))
-        self._code = sha256("\0".join(texts).encode()).hexdigest()
+        self.code = sha256("\0".join(texts).encode()).hexdigest()
+        """Equal for functions with the same source, whatever their variables hold."""
 
     def _stage(self, captured: Capture, stream: bytes | str) -> _Stage:
         packages = captured.packages
         wanted = packages.wanted(self._runtime or NATIVE, self._cause) if packages.is_native else None
+        if wanted is None and (captured.has_arrays or any(stage.wanted for stage in self._stages)):
+            wanted = self._for_arrays()
         return _Stage(captured, stream, packages.uploads(), wanted)
 
-    def wanted(self, item: bytes) -> Wanted | None:
-        """Return what an encoded call asks of an environment. None if it runs in the sandbox."""
-        return self._stages[0 if item[0] else int.from_bytes(item[1:5]) - 1].wanted
+    def _for_arrays(self) -> Wanted | None:
+        """Values of numpy are sent in a form that both runtimes read, so the plan can still choose between them."""
+        versions = (("numpy", sys.modules["numpy"].__version__),)
+        return Wanted(NATIVE, frozenset(("numpy",)), versions, is_optional=True) if self._runtime is None else None
+
+    def wanted(self, item: bytes | None) -> Wanted | None:
+        """Return what an encoded call, or else the function alone, asks of an environment. None is for the sandbox."""
+        if item is None or item[0]:
+            return self._stages[0].wanted
+        return self._stages[stages_of(item) - 1].wanted or (self._for_arrays() if item[1] else None)
 
     def route(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> tuple["Function", bytes]:
         """Like `encode`, but a call that the sandbox cannot run goes to another `Function`. Return that one too."""
@@ -305,7 +314,7 @@ class Function:
                 item = capture(whole, label, self._add_stage(stage), is_item=True)
             self._functions |= item.functions
             self._factories |= item.mentions.factories
-            return b"\0" + len(self._stages).to_bytes(4) + item.stream
+            return bytes((0, item.has_arrays)) + len(self._stages).to_bytes(3) + item.stream
 
     def _add_stage(self, stage: Capture) -> Capture:
         objects = stage.keep_objects()
@@ -344,7 +353,10 @@ class Function:
         is_resident: The program makes none of these calls, but waits for such as these in a channel.
         """
         stages = self._stages[: max(map(stages_of, items), default=1)]
-        main, parts = _guest(is_native=stages[-1].wanted is not None)
+        wanted = stages[-1].wanted or next(filter(None, map(self.wanted, items)), None)
+        main, parts = _guest(is_native=wanted is not None)
+        if self._has_arrays:
+            parts = parts | {name: _guest_text(name) for name in ("arrays", "scalars")}
         calls = len(items)
         if is_resident:
             parts, items = parts | {name: _guest_text(name) for name in ("channel", "states")}, []
@@ -368,8 +380,8 @@ class Function:
         program.start_fuel = import_fuel(stages[-1].uploads)
         program.salt = secrets.randbits(64) if salt is None else salt
         program.time_ms = time.time_ns() // 10**6 if salt is None else None
-        program.lineage = f"{self._code}/{len(items).bit_length()}"
-        if (wanted := stages[-1].wanted) is not None:
+        program.lineage = f"{self.code}/{1 if wanted else len(items).bit_length()}"
+        if wanted is not None:
             program.run_natively(wanted)
         classes = {key: kind for stage in stages for key, kind in stage.capture.classes.items()}
         return Batch(
@@ -390,7 +402,7 @@ class Function:
 
 def stages_of(item: bytes) -> int:
     """Return how many stages a guest must have loaded for this item."""
-    return 1 if item[0] else int.from_bytes(item[1:5])
+    return 1 if item[0] else int.from_bytes(item[2:5])
 
 
 def _used_up(function: Capture) -> Iterator[tuple[str, object]]:
@@ -441,11 +453,32 @@ def fix_shown() -> Iterator[None]:
         raise
 
 
+def runtime_for(runtime: str | None, cores: object) -> str | None:
+    """Return where a function runs that asks for so many cores. Raises Refused."""
+    if cores is None or checked_cores(cores) == 1:
+        return runtime
+    if runtime == SANDBOX:
+        raise NeedsNative(f"cores is {cores}, and the sandbox has one thread", "cores")
+    return runtime or NATIVE
+
+
+def _accepts(function: Callable[..., Any], keyword: str) -> bool:
+    try:
+        inspect.signature(function, follow_wrapped=False).bind_partial(**{keyword: None})
+    except TypeError:
+        return False
+    except (ValueError, NameError):  # it has no signature, as `dict`, which takes any keyword
+        pass
+    return True
+
+
 def single_call(
     function: Callable[..., Any], args: tuple[Any, ...], keywords: Mapping[str, Any], *, runtime: str | None = SANDBOX
 ) -> Batch:
     """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
     options = {name: keywords[name] for name in _OPTIONS if name in keywords}
+    options |= {name: keywords[name] for name in CHOICES if name in keywords and not _accepts(function, name)}
+    runtime = runtime_for(runtime, options.get("cores"))
     kwargs = {name: value for name, value in keywords.items() if name not in options}
     if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
         _check_arguments(function, args, kwargs, options)

@@ -36,7 +36,7 @@ from edgora.client.functions.classes import (
     reduce_class,
     registrations,
 )
-from edgora.client.functions.guest import arrays, calls, classes
+from edgora.client.functions.guest import calls, classes
 from edgora.client.functions.guest.instances import fields_of
 from edgora.client.functions.handed import Handed, is_of_sklearn
 from edgora.client.functions.imports import (
@@ -51,7 +51,12 @@ from edgora.client.functions.imports import (
 )
 from edgora.client.functions.packages import Packages
 from edgora.client.functions.reducers import Call, by_name, needs_taking_apart, reduce_instance, reduce_known
-from edgora.client.functions.science.sending import is_generator, library_settings, reduce_native
+from edgora.client.functions.science.sending import (
+    changed_numpy_settings,
+    is_generator,
+    library_settings,
+    reduce_native,
+)
 from edgora.client.functions.settings import assigned_settings, known_settings, seeds_random
 from edgora.client.functions.sharing import SentObjects
 from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize, without_salted_hash
@@ -153,7 +158,7 @@ class Capture(pickle.Pickler):
         self.identities: list[int] = []
         """The ids of the instances that equal only themselves."""
         self.has_arrays = False
-        """Whether the guest gets a stand-in for one."""
+        """Whether it has a value of numpy for which the sandbox would get a stand-in."""
         self.spared: set[str] = set()
         self.texts: set[str] = set()
         """The paths in the data, and the texts in variables and defaults, which may be paths."""
@@ -188,6 +193,8 @@ class Capture(pickle.Pickler):
             if not extras:
                 self._check(label)
                 break
+        if self.has_arrays and any(changed := changed_numpy_settings()):
+            self._dump_with_variables((calls.same, _IMPORTED, Call(calls.set_numpy, changed)), "the settings of numpy")
         self.dump(None)
         return self
 
@@ -325,7 +332,7 @@ class Capture(pickle.Pickler):
         if isinstance(value, Path):
             self.texts.add(value.as_posix())
         if (reduced := reduce_known(value, has_numpy=self.packages.is_native)) is not None:
-            self.has_arrays |= reduced[0] is arrays.Array
+            self.has_arrays |= reduced[0] is calls.array
             if kind.__module__ == "itertools":
                 self.used_up.append((self._user, value))
             return reduced

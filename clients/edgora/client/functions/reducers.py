@@ -19,7 +19,7 @@ from enum import Enum
 from pathlib import Path, PurePath, PurePosixPath
 from typing import Any, NamedTuple
 
-from edgora.client.functions.guest import arrays, calls, classes, instances
+from edgora.client.functions.guest import calls, classes, instances
 from edgora.client.functions.imports import NeedsNative
 
 __all__ = ["Call", "by_name", "needs_taking_apart", "reduce_instance", "reduce_known"]
@@ -125,16 +125,15 @@ def by_name(value: object, module: str) -> Any:
 def _reduce_array(value: Any) -> Any:
     numpy = sys.modules["numpy"]
     if isinstance(value, numpy.generic):
-        plain = value.item()
-        if value.dtype.kind in "mM" and isinstance(plain, int | None):
-            raise NeedsNative(f"{value!r} has no equal among Python's times")
-        return None if isinstance(plain, numpy.generic) else (calls.same, (plain,))
+        if value.dtype.kind not in "biufU" or value.dtype.char == "g":
+            raise NeedsNative(f"the sandbox has nothing that behaves as {value!r}")
+        return calls.array, ((held := numpy.asarray(value)).dtype.str, None, held.tobytes())
     if type(value) not in {numpy.ndarray, numpy.memmap}:
         return None
     if value.dtype.hasobject or value.dtype.names:
         raise NeedsNative(f"an array of {value.dtype} is not a plain buffer, as its .tolist() would be")
-    dtype = value.dtype.newbyteorder("<")
-    return arrays.Array, (dtype.str, value.shape, value.astype(dtype, copy=False).tobytes())
+    dtype, order = value.dtype.newbyteorder("<"), "F" if value.flags.fnc else "C"
+    return calls.array, (dtype.str, value.shape, value.astype(dtype, copy=False).tobytes(), value.dtype.str, order)
 
 
 def needs_taking_apart(kind: type) -> bool:

@@ -59,7 +59,8 @@ _EXCEPTION_MODULES = frozenset(
     (
         *("builtins", "binascii", "configparser", "_csv", "dataclasses", "decimal", "graphlib", "gzip", "io"),
         *("ipaddress", "json", "_pickle", "queue", "_queue", "re", "statistics", "struct", "tarfile", "tomllib"),
-        *("xml", "zipfile", "zlib"),
+        *("xml", "zipfile", "zlib", "sqlite3", "_lzma", "shutil", "calendar", "email", "zoneinfo", "plistlib"),
+        *("argparse", "asyncio", "concurrent", "copy", "getopt", "locale", "threading", "tokenize", "wave"),
     )
 )
 """The standard modules whose exceptions keep their class, if the caller has imported them."""
@@ -124,11 +125,15 @@ def _memoryview(format: str, shape: list[int], data: bytes) -> Any:
     return view.cast(of(str, format), _all_of(shape, int)) if data else view
 
 
-def _ndarray(dtype: str, shape: list[int], data: bytes) -> Any:
+def _ndarray(dtype: str, shape: list[int] | None, data: bytes) -> Any:
     numpy = sys.modules.get("numpy")
     if numpy is None or not _DTYPE.fullmatch(of(str, dtype)):
         raise TypeError("an array that was never sent")
-    return numpy.frombuffer(bytearray(of(bytes, data)), dtype).reshape(_all_of(shape, int))
+    array = numpy.frombuffer(bytearray(of(bytes, data)), dtype)
+    if shape is None:
+        require(array.dtype.kind in "biuf", "a scalar that is no number")
+        return array.reshape(())[()]
+    return array.reshape(_all_of(shape, int))
 
 
 def _uuid(digits: str) -> Any:

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any, NamedTuple, cast
 
 from edgora.client.account.session import Session
-from edgora.client.functions.calls import Function, fix_shown
-from edgora.client.limits import Limits, refuse_unknown
+from edgora.client.functions.calls import Function, fix_shown, runtime_for
+from edgora.client.limits import CHOICES, Limits, refuse_unknown
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.driver import Driver, Settings
 from edgora.client.maps.kernels import KernelWork
@@ -71,6 +71,8 @@ def map_driver(
     with fix_shown():
         work = work_of(what, dict(options), limits)
         budget = budget_within(what.max_cost if max_cost is None and isinstance(what, Program) else max_cost, limits)
+    if isinstance(work, FunctionWork):
+        work.budget = budget
     if not iterables or (len(iterables) > 1 and work.form != "function"):
         detail = f"{work.name} is given {len(iterables)} iterables"
         raise Refused(detail, field="items", fix="give one; only a function takes several, one for each argument")
@@ -157,8 +159,10 @@ def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channe
         kwargs = options.pop("kwargs", None)
         with_kwargs = partial(what, **kwargs) if kwargs else what
         packages, files = options.pop("packages", ()), options.pop("files", ())
-        function = Function(with_kwargs, packages, files, may_yield=for_channel, runtime=limits.runtime)
-        refuse_unknown(options, "a function", fix="its own keywords go into kwargs={...}")
+        options = limits.choices | options
+        runtime = runtime_for(limits.runtime, options.get("cores"))
+        function = Function(with_kwargs, packages, files, may_yield=for_channel, runtime=runtime)
+        refuse_unknown(options, "a function", CHOICES, fix="its own keywords go into kwargs={...}")
         return FunctionWork(function, _of_a_task(limits).keywords(options))
     if isinstance(what, ProgramWork):
         return cast("Computation", what)
@@ -174,7 +178,7 @@ def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channe
         fix = "give a function, a Program, the path of a module, or the name of a kernel"
         raise Refused(f"a {type(what).__name__} cannot be mapped", field="function", fix=fix)
     program = Program(what, **_of_a_task(limits).keywords(options))
-    return ModuleWork(Limits(runtime=limits.runtime).program(program), inline=for_channel)
+    return ModuleWork(Limits(runtime=limits.runtime, **limits.choices).program(program), inline=for_channel)
 
 
 def _kernel_work(kernel: str, keywords: Mapping[str, Any], limits: Limits) -> KernelWork:

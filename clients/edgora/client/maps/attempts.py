@@ -23,6 +23,7 @@ from edgora.client.account.session import task as task_state
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x, newest_epoch
 from edgora.client.maps import spot_checks
+from edgora.client.maps.calls import remember_time
 from edgora.client.maps.memory import ResultFolder, units_field
 from edgora.client.maps.schedule import Attempt, Ending, Seen
 from edgora.client.maps.spot_checks import SpotCheck
@@ -485,6 +486,8 @@ class Attempts:
             ending = ending._replace(is_lost=True, failure=ProgramFailed(result_of(ticket, delivery)))
         elif attempt.is_wanted:
             ending = yield from in_thread(read)
+        if self.work.form == "function" and ticket.offer.runtime_kind.is_paid_by_time:
+            ending = yield from remember_time(ticket, ending)
         return Ended(attempt, (yield Now()), ending, ticket, delivery)
 
     def _look_at(self, task: bytes) -> Flow[Seen | None]:

@@ -1,24 +1,31 @@
 """A map of a Python function: one call for each item."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from hashlib import sha256
 from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import Batch, Function, Outcome
-from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
+from edgora.client.maps.schedule import Ending
+from edgora.client.maps.sizing import Declared, Place, Sizer, Unit, needs_of_one, with_timing
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
-from edgora.client.network.steps import Flow
+from edgora.client.network.steps import Flow, WriteJournal
 from edgora.client.programs.environments import Wanted
+from edgora.client.programs.history import needs_fields
 from edgora.client.programs.ladder import AttemptLimits
+from edgora.client.programs.plans import plan_within
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, result_of
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
+from edgora.wire.tasks.environments import FUEL_PER_MS
 
-__all__ = ["Call", "CallWork", "FunctionWork"]
+__all__ = ["Call", "CallWork", "FunctionWork", "remember_time"]
+
+_UNSEEN_FUEL = 20 * FUEL_PER_MS
+"""The part of a native task's time that its own clock does not show: its server prepares it, and it ends."""
 
 
 class Call(NamedTuple):
@@ -27,17 +34,39 @@ class Call(NamedTuple):
     """As that function has encoded them."""
 
 
+def _plan_key(function: Function, arguments: bytes | None) -> tuple[Wanted, str] | None:
+    """A native function has a plan of its own, because that has what the journal knows of its time."""
+    wanted = function.wanted(arguments)
+    return wanted and (wanted, function.code)
+
+
+def remember_time(ticket: Ticket, ending: Ending) -> Flow[Ending]:
+    """Note in the journal what one call of a native task has needed, and return the ending with its timing."""
+    if not ending.outcomes or ending.needs is None:
+        return ending
+    needs = with_timing(ending.needs, len(ending.outcomes), ending.outcomes[0].further_ns)
+    one = needs_of_one(len(ending.outcomes), needs)
+    most = ticket.offer.fuel_limit // 2  # twice this is signed next, which no server's word may raise
+    one = one._replace(fuel=min(one.fuel, most), further_fuel=min(one.further_fuel, most))
+    yield WriteJournal(ticket.task, "delivered", needs_fields(one, ended=True))
+    return ending._replace(needs=needs)
+
+
 class CallWork:
     """Its items are `Call`s of any functions. `limits` are keywords of `Program`."""
 
     form: Form = "function"
     reads_files = False
     name = fingerprint = "calls"
+    budget: int | None = None
+    """What all calls may cost. If that is little, calls that only prefer an environment stay in the sandbox."""
+    is_channel = is_audited = False
+    """A native channel can have neither audits nor spot checks, so these keep such calls in the sandbox too."""
 
     def __init__(self, limits: Mapping[str, Any]) -> None:
         self._limits = limits
-        self._plans: dict[Wanted | None, tuple[ProgramWork, Program]] = {}
-        """For the sandbox, and for each set of packages that calls have asked of an environment."""
+        self._plans: dict[Hashable, tuple[ProgramWork, Program]] = {}
+        """For the sandbox, and for each native function with the packages that it asks of an environment."""
         self.may_repeat = may_repeat(limits.get("deadline"))
 
     def open(self, session: Session, first: Any, /) -> Flow[None]:
@@ -50,20 +79,22 @@ class CallWork:
         return Declared(speed=1)
 
     def planned_for(self, unit: Unit) -> ProgramWork:
-        return self._plans[unit.payload.function.wanted(unit.payload.arguments)][0]
+        return self._plans[_plan_key(*unit.payload)][0]
 
     def top_for(self, unit: Unit, /) -> AttemptLimits:
         return self.planned_for(unit).top_for(unit)
 
     def _plan_for(self, function: Function, items: Sequence[bytes]) -> Flow[None]:
         work, program = ProgramWork(), function.batch(items, **self._limits).program
-        yield from work.make_plan(self._session, program)
-        self._plans[program.wanted] = work, program
+        needs_checks = self.is_channel and (self.is_audited or self._session.spot_checks)
+        work.plan = yield from plan_within(self._session, program, 0 if needs_checks else self.budget)
+        work.stops_in_time = not (program.verify or work.plan.may_be_verified)  # these have no real clock
+        self._plans[_plan_key(function, items[0] if items else None)] = work, program
 
     def _planned(self, unit: Unit) -> Flow[Unit]:
         function, arguments = unit.payload
         try:
-            if function.wanted(arguments) not in self._plans:
+            if _plan_key(function, arguments) not in self._plans:
                 yield from self._plan_for(function, [arguments] if function.wanted(arguments) else [])
         except Refused as error:
             return Unit(unit.place, error, 0, bytes(32), group=None)
@@ -71,7 +102,7 @@ class CallWork:
 
     def _unit(self, index: int, call: Call) -> Unit:
         function, arguments = call
-        wanted, digest = function.wanted(arguments), sha256(arguments).digest()
+        wanted, digest = _plan_key(function, arguments), sha256(arguments).digest()
         kind = function.name if wanted is None else f"{function.name} {hash(wanted)}"
         new_sizer = self._plans[wanted][0].new_sizer if wanted in self._plans else None
         unit = Unit(Place(index), call, len(arguments), digest, (function, wanted), kind, None, new_sizer)
@@ -82,13 +113,15 @@ class CallWork:
 
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         function, work = units[0].payload.function, self.planned_for(units[0])
+        time_fuel = rung.fuel // (self._limits.get("cores") or 1)
+        native_fuel = max(time_fuel // 4, time_fuel * 3 // 4 - _UNSEEN_FUEL)
         program = function.batch(
             [unit.payload.arguments for unit in units],
-            stop_after_fuel=rung.fuel * 3 // 4 if work.plan.environment else rung.fuel // 2,
+            stop_after_fuel=native_fuel if work.plan.environment else rung.fuel // 2,
             stop_after_bytes=rung.output_bytes // 2,
             **self._limits,
         ).program
-        remark = {"run": run, "name": function.name}
+        remark = {"run": run, "name": function.name} | ({"module": program.lineage} if work.plan.environment else {})
         return Draft(lambda uploaded: work.order(program, rung, uploaded), program.files, remark)
 
     def resident(self, unit: Unit) -> Batch:
@@ -98,7 +131,7 @@ class CallWork:
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Outcome]:
         function: Function = units[0].payload.function
-        work, program = self._plans[function.wanted(units[0].payload.arguments)]
+        work, program = self._plans[_plan_key(*units[0].payload)]
         work.checked(program, ticket, delivery)
         batch = function.batch([unit.payload.arguments for unit in units])
         try:

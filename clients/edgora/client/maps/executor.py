@@ -9,7 +9,7 @@ from queue import SimpleQueue
 from typing import Any, ParamSpec, TypeVar, cast
 
 from edgora.client.account.session import Session
-from edgora.client.functions.calls import Function, Outcome
+from edgora.client.functions.calls import Function, Outcome, runtime_for
 from edgora.client.maps.blocking import Map, Maps
 from edgora.client.maps.calls import Call, CallWork
 from edgora.client.maps.dask_tasks import is_dask_batch, run_dask_batch
@@ -45,9 +45,10 @@ class Executor(concurrent.futures.Executor):
         limits: Mapping[str, Any],
         runtime: str | None = None,
     ) -> None:
-        self._runtime = runtime
+        self._runtime = runtime_for(runtime, limits.get("cores"))
         self._packages, self._files = [packages] if isinstance(packages, str) else list(packages), files
         work = CallWork(limits)
+        work.budget = budget
         settings = Settings(ordered=False, budget=budget, resumes=False, value=lambda outcomes: outcomes[0])
         self._posted = SimpleQueue[Any]()
         self._map = Map[Outcome | Exception](maps, Driver(session, work, settings, None), self._pull, self._posted)

@@ -36,6 +36,8 @@ class PlannedWork(ProgramWork):
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
         self.plan = self._agreed or (yield from plan(session, self.program))
+        if (placed := self.plan.placed(self.program)) is not self.program:
+            self.program, self._job = placed, placed.fingerprint()
 
     def new_sizer(self) -> Sizer:
         return _Planned(self.plan)

@@ -15,7 +15,7 @@ from itertools import pairwise
 from statistics import median_low
 from typing import Any, Literal, NamedTuple
 
-from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Unit
+from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Timed, Unit
 from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
 from edgora.client.tasks.losses import REPEATS
 
@@ -259,8 +259,8 @@ class Schedule:
         self.committed += reserve - attempt.reserve
         attempt.reserve, attempt.rung = reserve, rung
         attempt.accepted_ms = attempt.check_ms = now_ms
-        if attempt.recalled is None and self._sizer(attempt.units[0]).is_probing:
-            self._probe_until_ms = now_ms + _PROBE_MS
+        if attempt.recalled is None and (sizer := self._sizer(attempt.units[0])).is_probing:
+            self._probe_until_ms = now_ms + (sizer.probe_ms if isinstance(sizer, Timed) else _PROBE_MS)
         self.tasks += 1
         self.repeated += attempt.is_repeat
         if not attempt.is_wanted:
@@ -453,6 +453,11 @@ class Schedule:
                 self._requeue(_Span(span.start + len(ending.outcomes), span.end))
             return self._finish(span.start, ending.outcomes, ending.needs.output_bytes if ending.needs else 0)
         above = ending.met and ending.needs and sizer.above(attempt.rung, ending.met, ending.needs)
+        if len(units) > 1 and ending.met == "fuel" and isinstance(sizer, Timed) and sizer.stops_in_time:
+            # It would have returned the units that it had finished, so only the first is known to need more.
+            self._requeue(_Span(span.start, span.start + 1, above or attempt.rung, avoid=ending.server))
+            self._requeue(_Span(span.start + 1, span.end))
+            return 0
         if len(units) > 1:
             parts = min(_SPLIT, len(units))
             for start, end in pairwise(span.start + len(units) * part // parts for part in range(parts + 1)):

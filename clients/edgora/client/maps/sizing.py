@@ -4,13 +4,28 @@
 
 from collections import deque
 from collections.abc import Callable, Hashable, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple, Protocol
 
 from edgora.client.network.steps import Flow
+from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
+from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.packs import MAX_RUNS, START_FUEL
+from edgora.wire.units import ceil_div
 
-__all__ = ["PACK_BYTES", "PACK_MS", "Declared", "Measured", "Place", "Sizer", "Timed", "Unit"]
+__all__ = [
+    "PACK_BYTES",
+    "PACK_MS",
+    "Declared",
+    "Measured",
+    "Place",
+    "Sizer",
+    "Timed",
+    "Unit",
+    "needs_of_one",
+    "with_timing",
+]
 
 PACK_BYTES = 2**20
 """The most input of a pack. Tasks are uploaded one at a time, so a larger one would only delay the next."""
@@ -30,6 +45,10 @@ _MARGIN = 3
 _START_SHARE = 4
 """Where starting is dear, as with large imports, a pack works this many times as long as it starts."""
 _SAMPLES = 8
+_NATIVE_PROBE_MS = 5_000
+_TRIAL_UNITS = 128
+_JITTER_MS = 25
+"""By so much the start of a native task varies."""
 _FRAME_BYTES = 64
 """What a pack's output adds to that of each run."""
 
@@ -172,15 +191,96 @@ class Measured:
 
 
 class Timed(Measured):
-    """For an environment. A task pays for all of its time, so the ladder's margin is the only one."""
+    """Sizes the tasks of an environment, each of which pays for all the time that it signs.
+
+    It begins with what the user has said, or else with what the journal knows, and drops that at its first own sample.
+    stops_in_time: Whether a task returns its finished units before its time runs out. Then too many cost nothing.
+    """
+
+    def __init__(
+        self, ladder: Ladder, surcharge: int = 0, known: Known | None = None, *, stops_in_time: bool = False
+    ) -> None:
+        super().__init__(replace(ladder, told_ms=0), surcharge)
+        self.stops_in_time = stops_in_time
+        self._alone, self._further = deque[int](maxlen=_SAMPLES), deque[int](maxlen=_SAMPLES)
+        """The fuel of a task with one unit, and of each further unit, where tasks have told them apart."""
+        self._told = ladder.first() if ladder.told_ms else None
+        self._known = known.needs if known is not None and self._told is None else None
+        self.probe_ms = 0 if self._told else _NATIVE_PROBE_MS // (1 if known is None else 4)
+        """How long other tasks wait for the first."""
+
+    def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
+        super().learn(1 if is_cut_short and self.stops_in_time else count, needs, is_cut_short=is_cut_short)
+        if self.stops_in_time:
+            self._alone.append(needs.fuel if is_cut_short else needs_of_one(count, needs).fuel)
+            if needs.further_fuel:
+                self._further.append(needs.further_fuel)
+
+    def count(self, unit: Unit, *, is_plenty: bool) -> int:
+        if self._told and not self._recent:
+            return 1
+        if self._is_trial:
+            return _TRIAL_UNITS
+        if self._recent or self._known is None:
+            return super().count(unit, is_plenty=is_plenty)
+        work = min(self._fuel_of(PACK_MS), self._ladder.top.fuel // _MARGIN)
+        by_output = _PACK_OUTPUT // max(1, self._known.output_bytes)
+        return max(1, min(work // self._per_unit(), by_output, MAX_RUNS if self.stops_in_time else _GROWTH))
 
     def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         self._tasks += 1
-        if not self._recent:
-            return self._ladder.first()
-        memory = max(self._least_memory, *(sample.memory_bytes for sample in self._recent))
-        fuel, output = self._start() + len(units) * self._per_unit(), len(units) * self._output_per_unit()
-        return self._ladder.first(Needs(fuel, memory, _MARGIN * output, 0), same_input=True)
+        if self._recent:
+            memory = max(self._least_memory, *(sample.memory_bytes for sample in self._recent))
+            output = self._output_per_unit()
+        elif self._known is not None:
+            memory, output = max(self._known.memory_bytes, self._known.least_memory_bytes), self._known.output_bytes
+        else:
+            return self._told or self._ladder.first()
+        count = 1 if self._is_trial else len(units)
+        fuel = max(self._start() + count * self._per_unit(), self._pace()[0]) + self._fuel_of(_JITTER_MS)
+        return self._ladder.first(Needs(fuel, memory, _MARGIN * count * output, 0), same_input=True)
+
+    @property
+    def _is_trial(self) -> bool:
+        """Whether a task gets the time of one unit and many units, because that time may be all start."""
+        alone, further = self._pace()
+        return self.stops_in_time and not further and alone < self._fuel_of(PACK_MS) // _START_SHARE
+
+    def _pace(self) -> tuple[int, int]:
+        """Return the fuel of a task with one unit, and that of each further unit. Either is 0 if it is not known."""
+        if not self._recent and self._known is not None:
+            return self._known.fuel, self._known.further_fuel
+        return _expected(self._alone), _expected(self._further)
+
+    def _start(self) -> int:
+        alone, further = self._pace()
+        return max(0, alone - further) if further else super()._start()
+
+    def _per_unit(self) -> int:
+        alone, further = self._pace()
+        return further or (super()._per_unit() if self._recent else max(1, alone))
+
+
+def _expected(samples: Sequence[int]) -> int:
+    return max(samples[-1], sum(samples) // len(samples)) if samples else 0
+
+
+def with_timing(needs: Needs, count: int, further_ns: int) -> Needs:
+    """Add what a native task has said of the time after its first call, as far as its whole time allows that."""
+    further = min(needs.fuel, needs.fuel * further_ns // (10**6 * max(1, needs.run_ms)))
+    return needs._replace(further_fuel=ceil_div(further, max(1, count - 1)))
+
+
+def needs_of_one(count: int, needs: Needs) -> Needs:
+    """Return what a native task of `count` units would have needed for the first alone."""
+    further = needs.further_fuel or (count > 1) * max(1, (needs.fuel - 2 * _JITTER_MS * FUEL_PER_MS) // count)
+    fuel = max(1, needs.fuel - (count - 1) * further)
+    return needs._replace(
+        fuel=fuel,
+        run_ms=needs.run_ms * fuel // max(1, needs.fuel),
+        output_bytes=needs.output_bytes // count,
+        further_fuel=further,
+    )
 
 
 class Declared:

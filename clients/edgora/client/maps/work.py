@@ -81,6 +81,8 @@ class ProgramWork:
 
     plan: Plan
     surcharge = 0
+    stops_in_time = False
+    """See `Timed`."""
 
     def top_for(self, _unit: Unit, /) -> AttemptLimits:
         return self.plan.ladder.top
@@ -91,7 +93,9 @@ class ProgramWork:
     def new_sizer(self) -> Sizer:
         if self.plan.seconds is None:  # before version 3 of the rules, a task has the user's own limits
             return Measured(replace(self.plan.ladder, fixed=frozenset(("fuel", "memory", "output"))))
-        return (Timed if self.plan.environment else Measured)(self.plan.ladder, self.surcharge)
+        if self.plan.environment:
+            return Timed(self.plan.ladder, self.surcharge, self.plan.known, stops_in_time=self.stops_in_time)
+        return Measured(self.plan.ladder, self.surcharge)
 
     def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None) -> Order:
         """The price is left open, because it follows each task's input and the servers that are free."""

@@ -12,14 +12,25 @@ from edgora.client.account.session import Listing, Session
 from edgora.client.network.steps import Flow, Tell
 from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
 from edgora.wire.ledger.blocks import max_faulty
+from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.tasks.classes import short_name
-from edgora.wire.tasks.environments import NAME, SCIENCE, Environment, approved_environments
+from edgora.wire.tasks.environments import MAX_CORES, NAME, SCIENCE, Environment, approved_environments
+from edgora.wire.versions import rules_of
 
-__all__ = ["NATIVE", "ONE_SERVERS_WORD", "SANDBOX", "Wanted", "checked_choice", "choose_class"]
+__all__ = [
+    "NATIVE",
+    "ONE_SERVERS_WORD",
+    "SANDBOX",
+    "Wanted",
+    "checked_choice",
+    "checked_cores",
+    "choose_class",
+    "tell_class",
+]
 
 SANDBOX, NATIVE = "sandbox", "native"
 ONE_SERVERS_WORD = "a native result that is not verified rests on its server's word"
-_IN_SCIENCE = frozenset(("numpy", "scipy", "pandas", "scikit-learn", "pillow"))
+_IN_SCIENCE = frozenset(("numpy", "scipy", "pandas", "scikit-learn", "pillow", "pyarrow", "matplotlib"))
 _log = logging.getLogger("edgora.runtime")
 
 
@@ -33,6 +44,8 @@ class Wanted(NamedTuple):
     """The user's own versions of the packages that the program uses."""
     cause: str = ""
     """Why the sandbox will not do."""
+    is_optional: bool = False
+    """Whether the sandbox will do after all, if no environment is offered or the user's limits rule one out."""
 
 
 def checked_choice(runtime: object) -> str:
@@ -43,13 +56,24 @@ def checked_choice(runtime: object) -> str:
     return runtime
 
 
-def choose_class(session: Session, platform: Listing, wanted: Wanted, *, verify: bool) -> Flow[str]:
-    """Return the runtime for an offer, and tell the user of it. Raises NoRuntime or NoLiveRuntime."""
+def checked_cores(cores: object, field: str = "cores") -> int:
+    """Raises Refused."""
+    if type(cores) is not int or not 1 <= cores <= MAX_CORES:
+        raise Refused(f"cores cannot be {cores!r:.60}", field=field, fix=f"give a whole number from 1 to {MAX_CORES}")
+    return cores
+
+
+def choose_class(
+    session: Session, platform: Listing, wanted: Wanted, *, verify: bool, cores: int = 1
+) -> tuple[Environment, str]:
+    """Return an environment, and the runtime for an offer. Raises NoRuntime, NoLiveRuntime or Refused."""
     validators = session.known()[0].validators
     engines = {runtime.name: runtime.engine for runtime in platform.info.runtimes if runtime.engine}
     fitting = _fitting(approved_environments(engines), wanted)
     sellers = [s for s in auditors_among(advertisers(platform.servers), validators) if s.server.live and s.terms.cores]
     needed = 2 * max_faulty(len(validators)) + 1 if verify or session.spot_checks else 1
+    if cores > 1:
+        sellers = _with_cores([s for s in sellers if any(_classes(each, [s]) for each in fitting)], cores, platform)
     classes = [(each, name, count) for each in fitting for name, count in _classes(each, sellers) if name in engines]
     environment, runtime, count = min(
         classes,
@@ -63,6 +87,11 @@ def choose_class(session: Session, platform: Listing, wanted: Wanted, *, verify:
         raise NoLiveRuntime(
             detail, field="runtime", fix=f"ask the operators to run `edgora runtime serve {environment.name}`"
         )
+    return environment, runtime
+
+
+def tell_class(session: Session, environment: Environment, runtime: str, wanted: Wanted, *, verify: bool) -> Flow[None]:
+    """Tell the user where a program runs, and what differs there."""
     sentence = f"running natively in {short_name(runtime)}" + ("" if verify else f"; {ONE_SERVERS_WORD}")
     yield Tell("runtime", sentence)
     if not session.reports_progress and sentence not in session.told:
@@ -73,7 +102,20 @@ def choose_class(session: Session, platform: Listing, wanted: Wanted, *, verify:
         differences.append(f"Python 3.{minor}, and you have 3.{sys.version_info.minor}")
     if differences:
         warnings.warn(f"results may differ: {environment.name} has {'; '.join(differences)}", stacklevel=1)
-    return runtime
+
+
+def _with_cores(sellers: Sequence[Seller], cores: int, platform: Listing) -> list[Seller]:
+    if not rules_of(platform.info.rules.version if platform.info.rules else 1).several_cores:
+        fix = "ask the operators to run `edgora consortium upgrade`, or leave cores= out"
+        raise Refused(f"cores={cores} needs version 5 of the rules", field="cores", fix=fix)
+    large = [seller for seller in sellers if seller.terms.has_cores(cores)]
+    if sellers and not large:
+        most = max(seller.terms.cores for seller in sellers) / WHOLE_CORE
+        fix = (
+            "ask for fewer. The servers of `edgora up` divide your machine's cores, unless EDGORA_ADVERT__CORES is set"
+        )
+        raise Refused(f"cores is {cores}, and the largest server sells {most:g}", field="cores", fix=fix)
+    return large
 
 
 def _classes(environment: Environment, sellers: Sequence[Seller]) -> list[tuple[str, int]]:

@@ -5,8 +5,10 @@ A run is one call of `run`, and each of its attempts is a task. An attempt's ent
     module, job    `Program.lineage`, which for WASM is the module's digest, and `Program.fingerprint`
     run, total     the run's id, and the wei that it may cost
     needs, ended   once it is delivered: the first four of its `Needs`, and whether the program came to its own end
-    certified      the other two. Released clients that share the journal take no more than four in `needs`
+    certified      the next two. Released clients that share the journal take no more than four in `needs`
+    further        the last one
 
+A task of a native function's map has them too, with the `needs` of one call.
 A task of a model's map has a `module` of its own, and `needs` only if its output was large: that of one item.
 """
 
@@ -31,7 +33,7 @@ class Known(NamedTuple):
 
 
 def needs_fields(needs: Needs, *, ended: bool) -> Mapping[str, Any]:
-    return {"needs": list(needs[:4]), "certified": list(needs[4:]), "ended": ended}
+    return {"needs": list(needs[:4]), "certified": list(needs[4:6]), "further": needs.further_fuel, "ended": ended}
 
 
 def known_needs(entries: Entries, module: str, job: str) -> Known | None:
@@ -50,4 +52,6 @@ def largest_output(entries: Entries, module: str) -> int:
 
 
 def _known(fields: Record, job: str) -> Known:
-    return Known(Needs(*fields["needs"], *fields.get("certified", ())), fields["ended"], fields.get("job") == job)
+    further: Any = fields.get("further", 0)
+    needs = Needs(*fields["needs"], *fields.get("certified", ()))._replace(further_fuel=further)
+    return Known(needs, fields["ended"], fields.get("job") == job)

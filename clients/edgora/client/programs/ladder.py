@@ -10,7 +10,6 @@ from typing import Literal, NamedTuple
 
 from edgora.wire.market.times import budget_ms, promised_ms, spent_fuel, transfer_ms
 from edgora.wire.market.transactions import Offer
-from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.runtimes import PAGE
 
 __all__ = [
@@ -84,6 +83,8 @@ class Needs(NamedTuple):
     """What the ledger says that its processor time was worth, in fuel. None for a run that no ledger has."""
     too_little_bytes: int = 0
     """A limit on memory under which a quorum certified that it fails."""
+    further_fuel: int = 0
+    """For a native pack of calls, what each call after the first has added. 0 if that is not known."""
 
     @property
     def least_memory_bytes(self) -> int:
@@ -116,6 +117,10 @@ class Ladder:
     time_left: TimeLeft | None = None
     ends_at_deadline: bool = False
     """Whether a later deadline would allow more fuel or processor time."""
+    told_ms: int = 0
+    """For an environment: the time of the first attempt, if the user has said how long the run takes."""
+    has_own_top: bool = False
+    """Whether the user has limited the time."""
 
     def within(self, deadline_ms: int, run_ms: int, uplink: int, *, is_paced: bool) -> tuple["Ladder", int]:
         """Return the ladder whose every attempt a server can finish in this time, and its most processor time.
@@ -230,20 +235,24 @@ class TimedLadder(Ladder):
 
     @classmethod
     def of(cls, ladder: Ladder, run_ms: int) -> "TimedLadder":
-        top = ladder.top._replace(fuel=min(ladder.top.fuel, run_ms * FUEL_PER_MS))
+        top = ladder.top._replace(fuel=min(ladder.top.fuel, run_ms * ladder.speed // 1000))
         same = {field.name: getattr(ladder, field.name) for field in fields(ladder)}
-        return cls(**same | {"top": top, "speed": 1000 * FUEL_PER_MS})
+        return cls(**same | {"top": top})
 
     def within(self, deadline_ms: int, run_ms: int, uplink: int, *, is_paced: bool) -> tuple[Ladder, int]:
         ladder, run_ms = super().within(deadline_ms, run_ms, uplink, is_paced=is_paced)
         return self.of(ladder, run_ms), run_ms
 
     def _first(self, known: Needs | None, *, same_input: bool) -> AttemptLimits:
+        told = self._fuel_of(self.told_ms and self.told_ms + self.input_bytes // _INPUT_BYTES_PER_MS)
         if known is None:
-            return self._rung(self._fuel_of(FIRST_SIGNED_MS + self.input_bytes // _INPUT_BYTES_PER_MS))
+            fuel = self._fuel_of(FIRST_SIGNED_MS + self.input_bytes // _INPUT_BYTES_PER_MS)
+            # A limit that the second attempt would reach is taken for the time itself. A higher one is only a bound.
+            is_near = self.has_own_top and self.top.fuel <= _LEAST_STEP * fuel
+            return self._rung(told or (self.top.fuel if is_near else fuel))
         memory = max(known.memory_bytes, known.least_memory_bytes)
         return self._rung(
-            max(self._least_fuel, 2 * known.fuel), memory, known.output_bytes * (9 if same_input else 16) // 8
+            told or max(self._least_fuel, 2 * known.fuel), memory, known.output_bytes * (9 if same_input else 16) // 8
         )
 
     @property
@@ -251,7 +260,7 @@ class TimedLadder(Ladder):
         return self._fuel_of(LEAST_SIGNED_MS)
 
     def _more_fuel(self, fuel: int) -> int:
-        return max(_LEAST_STEP * fuel, self._fuel_of(FIRST_SIGNED_MS))
+        return max(_LEAST_STEP * fuel, self._fuel_of(FIRST_SIGNED_MS) // _LEAST_STEP)
 
     def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = True) -> AttemptLimits:
         """Memory and output cost nothing, and an attempt that lacks them is paid."""

@@ -12,22 +12,22 @@ from edgora.client.amounts import format_bytes
 from edgora.client.files import Uploaded, find_source
 from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
-from edgora.client.programs.environments import choose_class
+from edgora.client.programs.environments import choose_class, tell_class
 from edgora.client.programs.history import Known
 from edgora.client.programs.installing import with_runtime
-from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
+from edgora.client.programs.ladder import FIRST_SIGNED_MS, AttemptLimits, Ladder, Needs
 from edgora.client.programs.program import Program
 from edgora.client.programs.tops import Bounds
 from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
 from edgora.wire.market import times
 from edgora.wire.market.transactions import FileRef
-from edgora.wire.tasks.environments import signed_ms
+from edgora.wire.tasks.environments import FUEL_PER_MS, signed_ms
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import inspect
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, WASI
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, fine_cost
 
-__all__ = ["Plan", "affordable_fuel", "plan"]
+__all__ = ["Plan", "affordable_fuel", "plan", "plan_within"]
 
 _FORWARDED_BYTES = 2**20
 """A smaller input goes to the nearest server, even if that has to forward it."""
@@ -67,16 +67,23 @@ class Plan:
     """Whether the client makes spot checks. All its native runs must then be repeatable, or those would stand out."""
     has_lowest_price: bool = field(default=False, repr=False)
     """Whether it was made with `max_price="lowest"`."""
+    known: Known | None = field(default=None, repr=False)
+    """What the journal has of earlier runs."""
 
     @property
     def late_cost(self) -> Wei:
         """The most that it can cost if no result comes by the deadline. See `Quote.late_cost`."""
         return self.maximum if self.quote.late_cost else Wei(0)
 
+    def placed(self, program: Program) -> Program:
+        """Return the program as it runs: in the sandbox, if the plan does without the environment that it prefers."""
+        is_left = program.wanted is not None and program.wanted.is_optional and not self.environment
+        return program.in_sandbox() if is_left else program
+
     def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None = None) -> Order:
         """Return the order of an attempt. Without `uploaded` it is only good for a quote."""
         run_ms = None if self.seconds is None else round(1000 * self.seconds)
-        order = _order(program, self.ladder, rung, run_ms, uploaded, may_be_verified=self.may_be_verified)
+        order = _order(self.placed(program), self.ladder, rung, run_ms, uploaded, may_be_verified=self.may_be_verified)
         return replace(order, price=self.price, runtime=self.environment or order.runtime)
 
     def reserve(self, fuel: int) -> Wei:
@@ -93,29 +100,54 @@ def plan(session: Session, program: Program, patience_ms: int = 30_000) -> Flow[
 
     Raises Refused if no server would take it, and Unavailable if no server is live within `patience_ms`.
     """
+    return (yield from plan_within(session, program, program.max_cost, patience_ms))
+
+
+def plan_within(session: Session, program: Program, budget: int | None, patience_ms: int = 30_000) -> Flow[Plan]:
+    """Like `plan`, for work whose tasks together may cost `budget`. That only decides where it runs."""
 
     def make_plan() -> Flow[Plan]:
         is_recent = session.is_cache_fresh((yield UnixTime())) and session.listing and session.listing.has_terms
         platform = yield from get_listing(session, CACHE_TTL_MS if is_recent else 0)
         has_runtime = any(seller.terms.engine(WASI) for seller in advertisers(platform.servers))
         if platform.has_terms and (has_runtime or program.fuel_limit is None or program.runtime != WASI):
-            return (yield from _plan(session, program, platform))
+            return (yield from _placed_plan(session, program, platform, budget))
         return (yield from _classic_plan(session, program, platform))
 
     return (yield from retry_unavailable(session, make_plan, patience_ms))
 
 
-def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
-    if (wanted := program.wanted) is not None:
-        program = copy(program)
-        try:
-            program.runtime = yield from choose_class(session, platform, wanted, verify=program.verify)
-        except (NoRuntime, NoLiveRuntime):
-            session.clear_cache()  # so that the next plan sees what has been approved or started since
+def _placed_plan(session: Session, program: Program, platform: Listing, budget: int | None) -> Flow[Plan]:
+    """Choose between the sandbox and an environment."""
+    if (wanted := program.wanted) is None:
+        return (yield from _plan(session, program, platform))
+    native = copy(program)
+    try:
+        environment, native.runtime = choose_class(
+            session, platform, wanted, verify=program.verify, cores=program.cores
+        )
+        agreed = yield from _plan(session, native, platform)
+    except (Refused, NoLiveRuntime) as error:
+        if not wanted.is_optional:
+            if isinstance(error, NoRuntime | NoLiveRuntime):
+                session.clear_cache()  # so that the next plan sees what has been approved or started since
             raise
-    runtime = program.runtime
+    else:
+        # With less than two first attempts, a budget that the sandbox keeps to could be gone after one task.
+        least = 2 * agreed.reserve(FIRST_SIGNED_MS * FUEL_PER_MS)
+        budgets = budget, session.budget.limit if session.budget else None
+        is_ruled_out = program.fuel_limit is not None or any(wei is not None and wei < least for wei in budgets)
+        if not (wanted.is_optional and is_ruled_out):
+            yield from tell_class(session, environment, native.runtime, wanted, verify=program.verify)
+            return agreed
+    return (yield from _plan(session, program.in_sandbox(), platform))
+
+
+def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
+    runtime, wanted = program.runtime, program.wanted
     platform = yield from with_runtime(session, platform, runtime, program.patience_ms)
     sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(runtime)]
+    sellers = [seller for seller in sellers if seller.terms.has_cores(program.cores)]
     if not sellers:
         raise NoLiveRuntime(f"no live server has the runtime {runtime}", field="runtime", fix="see `edgora doctor`")
     known = program.known_needs((yield ReadJournal()))
@@ -158,7 +190,11 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         has_lowest_price=program.price is None and program.max_price == LOWEST,
         expected_cost=expected_cost,
         expected_ms=expected_ms,
-        seconds=(signed_ms(ladder.top.fuel) if wanted else times.budget_ms(ladder.top.fuel, run_ms, ladder.speed))
+        seconds=(
+            signed_ms(ladder.top.fuel, program.cores)
+            if wanted
+            else times.budget_ms(ladder.top.fuel, run_ms, ladder.speed)
+        )
         / 1000,
         memory=PAGE * ladder.top.memory_pages,
         output_bytes=ladder.top.output_bytes if program.output_bytes is None else program.output_bytes,
@@ -169,6 +205,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         too_little_bytes=known.needs.too_little_bytes if known is not None and known.same_input else 0,
         environment=runtime if wanted else "",
         may_be_verified=bool(wanted and session.spot_checks),
+        known=known,
     )
 
 
@@ -228,8 +265,11 @@ def _order(
         source=program.source,
         lock=program.lock,
         verify=program.verify,
+        cores=program.cores,
         run_ms=run_ms
-        and (signed_ms(rung.fuel) if program.wanted else times.budget_ms(rung.fuel, run_ms, ladder.speed)),
+        and (
+            signed_ms(rung.fuel, program.cores) if program.wanted else times.budget_ms(rung.fuel, run_ms, ladder.speed)
+        ),
         runtime=program.runtime if run_ms else CLASSIC,
         files=tuple(FileRef(id_, file.size) for id_, file in zip(ids, program.files, strict=True)) if run_ms else (),
     )

@@ -12,7 +12,7 @@ from edgora.client.account.orders import Price, exact_limit
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x
-from edgora.client.programs.environments import Wanted
+from edgora.client.programs.environments import Wanted, checked_cores
 from edgora.client.programs.history import Entries, Known, known_needs
 from edgora.user_files import read_file
 from edgora.wire.chain.coins import parse_wei
@@ -68,6 +68,8 @@ class Program:
     source: The number of the server to upload to. None lets the client choose.
     name: What the program sees as its own name. None takes it from the module's path.
     runtime: "wasi" or "python". None means "python" for a path that ends in `.py` or `.pyz`, and else "wasi".
+    cores: For Python, how many cores of one server to reserve and pay for. With more than one, it runs natively.
+    expected_seconds: How long a native run takes, if you know. The first attempt then signs half as much more.
     """
 
     def __init__(
@@ -92,6 +94,8 @@ class Program:
         source: int | None = None,
         name: str | None = None,
         runtime: str | None = None,
+        cores: int | None = None,
+        expected_seconds: float | None = None,
     ) -> None:
         self.runtime = self._runtime_for(module, runtime)
         self.wanted: Wanted | None = None
@@ -154,6 +158,8 @@ class Program:
             raise
         self.lineage = hex0x(sha256(repr(self._script).encode()).digest() if self._script else self.info.digest)
         """Runs of the same lineage are expected to need similar limits."""
+        self.cores, self.expected_ms = 1, 0
+        self.ask_for(cores, expected_seconds)
         if self.memory_pages is not None and self.memory_pages < self.info.memory_pages:
             needed = self.info.memory_pages
             raise Refused(
@@ -183,7 +189,25 @@ class Program:
 
     def run_natively(self, wanted: Wanted) -> None:
         """Have a Python program run in an environment. What it has needed in the sandbox says nothing there."""
+        wanted = wanted._replace(is_optional=wanted.is_optional and self.cores == 1)
         self.wanted, self.lineage = wanted, f"{self.lineage.removesuffix('/native')}/native"
+
+    def in_sandbox(self) -> "Program":
+        """Return a copy that asks for no environment."""
+        other = copy(self)
+        other.wanted, other.lineage = None, self.lineage.removesuffix("/native")
+        return other
+
+    def ask_for(self, cores: int | None, expected_seconds: float | None) -> None:
+        """Set these two, unless they are None. Raises Refused."""
+        if expected_seconds is not None:
+            self.expected_ms = parse_seconds(expected_seconds, "expected_seconds")
+        if cores is not None:
+            self.cores = checked_cores(cores)
+        if self.cores > 1:
+            if self.runtime != PYTHON:
+                raise Refused(f"cores is {cores}, and only Python can use several", field="cores", fix="leave it out")
+            self.run_natively(self.wanted or Wanted(cause=f"cores={cores} needs threads"))
 
     def given(
         self, stdin: os.PathLike[str] | bytes | None = None, args: Sequence[object] = (), *, inline: bool = False

@@ -165,7 +165,7 @@ def needs_of(offer: Offer, delivery: Delivery) -> Needs:
     too_little = limit if met == "memory" else 0
     if offer.runtime_kind.is_paid_by_time:  # its filing has that time, and its server does not measure memory
         used_ms = offer.run_ms if met == "fuel" else min(log.cpu_ms or offer.run_ms // 2, offer.run_ms)
-        return Needs(used_ms * FUEL_PER_MS, memory, output, used_ms, 0, too_little)
+        return Needs(used_ms * offer.cores * FUEL_PER_MS, memory, output, used_ms, 0, too_little)
     return Needs(delivery.fuel_used, memory, output, log.cpu_ms, delivery.certified.spent, too_little)
 
 

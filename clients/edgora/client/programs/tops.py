@@ -9,7 +9,15 @@ from edgora.client.account.session import Listing
 from edgora.client.amounts import format_ms
 from edgora.client.keys.trust import Trust
 from edgora.client.programs.history import Known
-from edgora.client.programs.ladder import FASTEST_CODE, LONG_OUTPUT, AttemptLimits, Ladder, Limit, TimedLadder
+from edgora.client.programs.ladder import (
+    FASTEST_CODE,
+    LEAST_SIGNED_MS,
+    LONG_OUTPUT,
+    AttemptLimits,
+    Ladder,
+    Limit,
+    TimedLadder,
+)
 from edgora.client.programs.program import Program
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
@@ -68,7 +76,11 @@ class Bounds:
 
     def _without_deadline(self, sellers: Sequence[Seller]) -> tuple[Ladder, int]:
         program, most = self._program, kind_of(self._program.runtime).limits
-        speed = 1000 * FUEL_PER_MS if program.wanted else median_low(seller.advert.speed for seller in sellers)
+        speed = (
+            1000 * FUEL_PER_MS * program.cores
+            if program.wanted
+            else median_low(seller.advert.speed for seller in sellers)
+        )
 
         def fuel_on(seller: Seller, run_ms: int) -> int:
             room = seller.room - seller.room // _SPARED_ROOM
@@ -109,6 +121,8 @@ class Bounds:
             start_pages=program.info.memory_pages,
             input_bytes=program.input_bytes,
             start_fuel=program.start_fuel,
+            told_ms=program.expected_ms and program.expected_ms * 3 // 2 + LEAST_SIGNED_MS,
+            has_own_top=program.run_ms is not None,
             fixed=frozenset(limit for limit, value in given if value is not None),
         )
         return TimedLadder.of(ladder, run_ms) if program.wanted else ladder, run_ms

@@ -82,7 +82,7 @@ def with_signed_time(task: Task) -> Task:
     run, charge = task.run, task.result.filing.fuel_used
     if (run.cancel_ms or task.code in STOPPED_CODES) and not task.offer.is_channel:  # a call outlasts a cancel
         until_ms = run.cancel_ms + _STOP_MS if run.cancel_ms else task.offer.deadline_ms
-        charge = min(charge, FUEL_PER_MS * max(0, until_ms - task.assigned_ms))
+        charge = min(charge, task.offer.cores * FUEL_PER_MS * max(0, until_ms - task.assigned_ms))
     return with_run(task, replace(run, charge=charge))
 
 

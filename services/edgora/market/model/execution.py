@@ -22,7 +22,7 @@ from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.ledger.blocks import max_faulty, quorum
 from edgora.wire.market import events, times
-from edgora.wire.market.instances import LongLiveServer, LongOpenTask
+from edgora.wire.market.instances import LongLiveServer, LongOpenTask, WideOpenTask
 from edgora.wire.market.terms import Terms, counting_engine, memory_mib
 from edgora.wire.market.transactions import LiveServer, LongOffer, MarketParams, Offer, OfferFlag, OpenTask, TaskState
 from edgora.wire.market.work import WorkParams
@@ -236,6 +236,14 @@ class Execution:
         kind = offer.runtime_kind
         return UNKNOWN if kind is ENVIRONMENT and not self.rules.environments else kind
 
+    def cores_of(self, offer: Offer) -> int:
+        return offer.cores if self.rules.several_cores else 1
+
+    def holds(self, server: Server, offer: Offer) -> bool:
+        """Whether a server with an advert allows a task of this size."""
+        terms = self.terms_of(server)
+        return terms.holds(offer) and terms.has_cores(self.cores_of(offer))
+
     def engine_of(self, task: Task) -> str:
         """The engine that an assigned task is bound to."""
         return task.run.engine or self.genesis_engine
@@ -245,7 +253,7 @@ class Execution:
         terms = self.terms_of(server)
         if not self.kind_of(offer).is_repeatable and not (terms.cores and self.counts(server.id)):
             return False  # its word is all that its user gets
-        return engine is not None and terms.engine(offer.runtime) == engine and terms.holds(offer)
+        return engine is not None and terms.engine(offer.runtime) == engine and self.holds(server, offer)
 
     # ---- servers and tasks as the input of a round
 
@@ -316,6 +324,8 @@ class Execution:
         seen = LongOpenTask(
             *leading, tuple(sorted(excluded)), offer.fine_price, offer.run_ms, memory_mib(offer), offer.file_bytes, kept
         )
+        if (cores := self.cores_of(offer)) > 1:
+            seen = WideOpenTask(*astuple(seen), cores)  # type: ignore[call-arg]  # mypy cannot count the fields
         return self._as_open_pack(seen) if offer.is_channel else seen
 
     def _as_open_pack(self, pack: LongOpenTask) -> LongOpenTask:

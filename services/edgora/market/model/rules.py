@@ -113,9 +113,11 @@ def pair_weight(task: OpenTask, server: LiveServer) -> int:
     weight = max(task.fuel_limit, slot_weight(server))
     if server.memory_mib:
         weight = max(weight, memory_weight(task.memory_mib, server))
-    if server.cores and times.promised_ms(task.fuel_limit, task.run_ms, server.speed, server.cores) > times.LONG_MS:
+    if server.cores and (
+        task.cores > 1 or times.promised_ms(task.fuel_limit, task.run_ms, server.speed, server.cores) > times.LONG_MS
+    ):
         seats, seat_weight = long_seats(server)
-        weight = max(weight, min(ceil_div(weight, seat_weight), seats) * seat_weight)
+        weight = max(weight, min(max(ceil_div(weight, seat_weight), task.cores), seats) * seat_weight)
     return weight
 
 

@@ -64,7 +64,7 @@ from edgora.wire.market.transactions import (
     TaskState,
     VoucherPart,
 )
-from edgora.wire.tasks.environments import FUEL_PER_MS, signed_ms
+from edgora.wire.tasks.environments import FUEL_PER_MS, MAX_CORES, signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
 from edgora.wire.units import ZERO_ADDRESS, whole_price
 
@@ -184,7 +184,8 @@ def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
 
 def _check_signed_time(execution: Execution, offer: LongOffer) -> None:
     require(execution.engines().get(offer.runtime) == offer.runtime, Code.RUNTIME_UNKNOWN)
-    is_verified, time_ms = bool(offer.flags & OfferFlag.VERIFY), signed_ms(offer.fuel_limit)
+    cores = 1 if offer.is_channel or offer.cores > MAX_CORES else execution.cores_of(offer)
+    is_verified, time_ms = bool(offer.flags & OfferFlag.VERIFY), signed_ms(offer.fuel_limit, cores)
     is_in_form = offer.run_ms == time_ms and offer.fuel_limit >= FUEL_PER_MS and auditable(offer) == is_verified
     require(is_in_form, Code.NATIVE_FORM, FUEL_PER_MS, time_ms)
     if is_verified:  # with fewer, a lie could not be told from a task that does not repeat
@@ -220,7 +221,7 @@ def _check_placeable(execution: Execution, offer: Offer) -> None:
         servers = (server for server in execution.state.servers.values() if server.advert and not server.leaving)
         if auditable(offer):
             servers = (server for server in servers if execution.counts(server.id))
-        holding = sum(execution.terms_of(server).holds(offer) for server in servers)
+        holding = sum(execution.holds(server, offer) for server in servers)
         needed = execution.f + 1 if auditable(offer) and len(sellers) > execution.f else 1
         require(holding >= needed, Code.NO_SERVER_FITS, holding, needed)
 

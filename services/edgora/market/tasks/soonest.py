@@ -68,7 +68,7 @@ class _Loads:
         soon = [server for server, end_ms in ends_ms.items() if end_ms <= latest_ms]
         chosen = max(soon, key=values.__getitem__)
         self._rooms[chosen] -= rules.pair_weight(task, self._sellers[chosen])
-        self._runs[chosen] += 1
+        self._runs[chosen] += task.cores
         return replace(task, excluded=tuple(sorted({*task.excluded, *values}.difference(soon))))
 
     def _may_take(self, task: OpenTask, seller: LiveServer) -> bool:
@@ -79,7 +79,7 @@ class _Loads:
         """The time of the pair, if the run shares the server's cores with the others."""
         seller = self._believed[server]
         alone_ms = times.promised_ms(task.fuel_limit, task.run_ms, seller.speed, seller.cores)
-        shared_ms = alone_ms * (self._runs[server] + 1) * WHOLE_CORE // (seller.cores or WHOLE_CORE)
+        shared_ms = alone_ms * (self._runs[server] + task.cores) * WHOLE_CORE // (seller.cores or WHOLE_CORE)
         return rules.pair_ms(task, seller, self._believed.get(task.source)) + max(0, shared_ms - alone_ms)
 
 
@@ -104,6 +104,6 @@ def _believed(
 
 
 def _runs_under_way(execution: Execution) -> Counter[int | None]:
-    """The tasks that each server runs. The ledger does not know whether a pack computes, so packs do not count."""
+    """The cores that each server's tasks use. The ledger does not know whether a pack computes, so none counts."""
     tasks = (execution.state.tasks[offer_id] for offer_id in execution.state.assigned)
-    return Counter(task.executor for task in tasks if not task.offer.is_channel)
+    return Counter(task.executor for task in tasks if not task.offer.is_channel for _ in range(task.offer.cores))

@@ -111,7 +111,7 @@ class TaskRunner:
             return RunOutcome(ResultCode.BAD_INPUT, detail=error.detail)
         wall = Millis(min(max(wall_ms, 1), MAX_WALL_MS))
         fuel, output_bytes = Fuel(offer.fuel_limit), Octets(offer.output_octets)
-        limits = Limits(fuel, offer.memory_pages, output_bytes, wall, control.budget_ms, control.stop_fuel)
+        limits = Limits(fuel, offer.memory_pages, output_bytes, wall, control.budget_ms, control.stop_fuel, offer.cores)
         try:
             readers: Sequence[Readable] = ()
             if files is not None and offer.files:

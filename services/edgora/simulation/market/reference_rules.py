@@ -88,6 +88,10 @@ def _pair_terms(instance: RoundInstance, task: OpenTask, server: LiveServer) -> 
         seats = max(1, min(_ceil_div(server.cores, 1000), server.slots // 2))
         sizes = [count * (max_fuel // (seats + 1) + 1) for count in range(1, seats + 1)]
         weight = next((size for size in sizes if size >= weight), weight)
+    if server.cores and task.cores > 1:  # however short it is, it takes a seat for each core
+        seats = max(1, min(_ceil_div(server.cores, 1000), server.slots // 2))
+        sizes = [count * (max_fuel // (seats + 1) + 1) for count in range(min(task.cores, seats), seats + 1)]
+        weight = next((size for size in sizes if size >= weight), weight)
     duration_ms += _ceil_div(1000 * task.output_octets, server.uplink)
     value = task.fuel_limit * task.fine_price - task.fuel_limit * server.fine_ask
     source = next((s for s in instance.servers if s.id == task.source), None)

@@ -109,7 +109,9 @@ def _decode_either(kind: type, fields: object) -> object:
     if not isinstance(kind, _Either):
         raise NotImplementedError
     is_long = isinstance(fields, list) and len(fields) > len(kind.short.__struct_fields__)
-    return msgspec.convert(fields, kind.long if is_long else kind.short, builtin_types=(bytes,))
+    return msgspec.convert(
+        fields, kind.long if is_long else kind.short, builtin_types=(bytes,), dec_hook=_decode_either
+    )
 
 
 def decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:

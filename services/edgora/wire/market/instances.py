@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from edgora.wire.encoding.codec import U8, U16, U32, U64, either
 from edgora.wire.market.transactions import LiveServer, OpenTask, RoundInstance
 
-__all__ = ["SOLE_NODE", "AnyInstance", "LongInstance", "LongLiveServer", "LongOpenTask", "short_form"]
+__all__ = ["SOLE_NODE", "AnyInstance", "LongInstance", "LongLiveServer", "LongOpenTask", "WideOpenTask", "short_form"]
 
 SOLE_NODE = 0
 """The node whose allocator runs a sole policy. With several, the best of their plans would win."""
@@ -26,6 +26,18 @@ class LongOpenTask(OpenTask, frozen=True):
     """Pairs of a server that has some of these files, and the bytes of those."""
 
 
+class WideOpenTask(LongOpenTask, frozen=True):
+    """A task for several cores, which version 5 of the rules adds. All others keep their form, and so their bytes."""
+
+    cores: U8 = 1
+
+
+if TYPE_CHECKING:
+    _AnyLongTask = LongOpenTask
+else:
+    _AnyLongTask = either(LongOpenTask, WideOpenTask)
+
+
 class LongLiveServer(LiveServer, frozen=True):
     """The added fields are those of the server's `terms.Terms`."""
 
@@ -35,7 +47,7 @@ class LongLiveServer(LiveServer, frozen=True):
 
 
 class LongInstance(RoundInstance, frozen=True):
-    tasks: tuple[LongOpenTask, ...]
+    tasks: tuple[_AnyLongTask, ...]
     servers: tuple[LongLiveServer, ...]
     version: U8 = 3  # makes the array longer, which tells the two forms apart
 

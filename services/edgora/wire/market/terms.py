@@ -116,6 +116,10 @@ class Terms(WireStruct, frozen=True):
         """The bytes of the offer's files that the server has already."""
         return sum(file.size for file in offer.files if file.id in self.model_files)
 
+    def has_cores(self, count: int) -> bool:
+        """Whether a task can get so many cores. Any share of a core passes for one."""
+        return count == 1 or count * WHOLE_CORE <= self.cores
+
     def holds(self, offer: Offer) -> bool:
         """Whether the offer is within the server's limits and memory."""
         return self.limits.exceeded_by(offer) is None and (not self.memory_mib or memory_mib(offer) <= self.memory_mib)

@@ -32,6 +32,7 @@ from edgora.wire.codes import Code, code_name, refusal_numbers, refusal_sentence
 from edgora.wire.encoding.codec import B20, B32, B65, U8, U16, U32, U40, U48, U64, U96, U128, WireStruct, either
 from edgora.wire.encoding.eip712 import Typed
 from edgora.wire.encoding.hashing import keccak
+from edgora.wire.tasks.environments import signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, RuntimeKind, kind_of
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, whole_price
 
@@ -339,6 +340,11 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     @property
     def runtime_kind(self) -> RuntimeKind:
         return kind_of(self.runtime)
+
+    @property
+    def cores(self) -> int:
+        """A native task asks for several cores by signing the fuel of several for its `run_ms`."""
+        return max(1, signed_ms(self.fuel_limit) // max(1, self.run_ms)) if self.runtime_kind.is_paid_by_time else 1
 
     @property
     def files(self) -> tuple[FileRef, ...]:
@@ -674,6 +680,10 @@ class OpenTask(msgspec.Struct, frozen=True, array_like=True):
     @property
     def kept(self) -> tuple[tuple[int, int], ...]:
         return ()
+
+    @property
+    def cores(self) -> int:
+        return 1
 
 
 class LiveServer(msgspec.Struct, frozen=True, array_like=True):

@@ -19,6 +19,7 @@ from edgora.wire.tasks.runtimes import ENVIRONMENT_PREFIX
 __all__ = [
     "DIGEST_LENGTH",
     "FUEL_PER_MS",
+    "MAX_CORES",
     "NAME",
     "PREFIX",
     "REPEATABLE",
@@ -35,6 +36,7 @@ NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
 DIGEST_LENGTH: Final = 32
 FUEL_PER_MS: Final = 4_000_000
 """Native code has no fuel, so an offer's fuel stands for time. This is the pace of the sandbox's clock."""
+MAX_CORES: Final = 64
 REPEATABLE: Final = "EDGORA_REPEATABLE"
 """The variable by which a task asks for clocks and random numbers that are the same on every server."""
 _LINE_LENGTH: Final = 512
@@ -47,9 +49,9 @@ def is_environment(runtime: str) -> bool:
     return runtime.startswith(PREFIX)
 
 
-def signed_ms(fuel_limit: int) -> int:
-    """Return the time that an offer buys."""
-    return max(1, fuel_limit // FUEL_PER_MS)
+def signed_ms(fuel_limit: int, cores: int = 1) -> int:
+    """Return the time that an offer buys on each of its cores."""
+    return max(1, fuel_limit // (FUEL_PER_MS * cores))
 
 
 class Environment(NamedTuple):

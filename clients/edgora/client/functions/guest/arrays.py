@@ -1,24 +1,28 @@
 """What a function gets for a numpy array, in a sandbox that has no numpy."""
 
+import struct
 import weakref
 from collections.abc import Iterator
+from functools import partial
 from math import prod
 from typing import Any
 
-_FORMATS = {
-    "|b1": "?",
-    "|i1": "b",
-    "|u1": "B",
-    "<i2": "h",
-    "<u2": "H",
-    "<i4": "i",
-    "<u4": "I",
-    "<i8": "q",
-    "<u8": "Q",
-    "<f2": "e",
-    "<f4": "f",
-    "<f8": "d",
-}
+from edgora.client.functions.guest.scalars import FORMATS, Scalar, Text, cast, missing, scalar, unknown
+
+
+def array(code: str, shape: tuple[int, ...] | None, data: bytes, *_layout: str) -> Any:
+    """Without a shape it is a scalar."""
+    if shape is not None:
+        return Array(code, shape, data)
+    if code[1] == "U":
+        return Text(data.decode("utf-32-le", "surrogatepass").rstrip("\0"))
+    return scalar(code, struct.unpack(FORMATS[code], data)[0])
+
+
+def _index(index: Any) -> Any:
+    if isinstance(index, tuple):
+        return tuple(map(_index, index))
+    return index.value if isinstance(index, Scalar) else index
 
 
 class _Code(str):
@@ -29,11 +33,19 @@ class _Code(str):
 
     def __eq__(self, other: object) -> bool:
         if not (isinstance(other, str) and other.startswith(("<", "|"))):
-            raise TypeError(f"without numpy, a dtype can only be compared with a code such as {self!r}")
+            raise TypeError(f"without numpy, a dtype can only be compared with a code such as {self[:]!r}")
         return str.__eq__(self, other)
 
     def __ne__(self, other: object) -> bool:
         return not self == other
+
+    def __str__(self) -> str:
+        if self not in FORMATS:
+            raise unknown("the name of this dtype")
+        return type(scalar(self[:], 0)).__name__
+
+    def __repr__(self) -> str:
+        return f"dtype({str(self)!r})"
 
 
 class Array:
@@ -43,9 +55,9 @@ class Array:
         self._base = base
         self._copies: Any = weakref.WeakValueDictionary() if base is None else base._copies  # noqa: SLF001 - of this class
         """The slices with a step. Each is a copy, where numpy's would show later changes."""
-        self.dtype, self.shape, self.ndim, self.size = _Code(dtype), shape, len(shape), prod(shape)
+        self.dtype, self.shape, self.ndim, self.size = _Code(dtype[:]), shape, len(shape), prod(shape)
         view: Any = memoryview(bytearray(data) if isinstance(data, bytes) else data)
-        self.data = view.cast(_FORMATS[dtype]) if dtype in _FORMATS and view.format == "B" else view
+        self.data = view.cast(FORMATS[dtype]) if dtype in FORMATS and view.format == "B" else view
         """All elements in one row: as numbers if a memoryview knows their type, else as bytes."""
         self.nbytes = self.data.nbytes
 
@@ -73,15 +85,15 @@ class Array:
     copy = __deepcopy__ = __copy__
 
     def __reduce__(self) -> Any:
-        return Array, (str(self.dtype), self.shape, self.tobytes())
+        return Array, (self.dtype[:], self.shape, self.tobytes())
 
     def _numbers(self) -> Any:
-        if self.dtype not in _FORMATS:
-            raise TypeError(f"the elements of a {self.dtype} array can only be read as bytes: use .tobytes()")
+        if self.dtype not in FORMATS:
+            raise TypeError(f"the elements of a {self.dtype[:]} array can only be read as bytes: use .tobytes()")
         return self.data
 
     def __getitem__(self, index: Any) -> Any:
-        if isinstance(index, tuple):
+        if isinstance(index := _index(index), tuple):
             if len(index) > 1 and not isinstance(index[0], int):
                 raise TypeError("without numpy, only the last index of an array may be a slice")
             return self[index[0]][index[1:]] if len(index) > 1 else self[index[0]]
@@ -99,21 +111,27 @@ class Array:
                 self._copies[id(part.data)] = part.data
             return part
         if self.ndim == 1:
-            return self._numbers()[rows]
+            return scalar(self.dtype[:], self._numbers()[rows])
         return Array(self.dtype, self.shape[1:], self.data[rows * width : (rows + 1) * width], self)
 
     def __setitem__(self, index: Any, value: Any) -> None:
-        *outer, last = index if isinstance(index, tuple) else (index,)
+        *outer, last = _index(index if isinstance(index, tuple) else (index,))
         if len(outer) != self.ndim - 1 or not all(
             isinstance(number, int) and type(number) is not bool for number in (*outer, last)
         ):
             raise TypeError("without numpy, an array is written one element at a time")
         if self._copies:
             raise TypeError("without numpy, an array cannot be written while it has a slice with a step: use .copy()")
+        if type(value := _index(value)) not in {bool, int, float}:
+            raise unknown(f"an element from a {type(value).__name__}")
+        if self.dtype[1] in "iu" and cast(self.dtype[:], value := int(value)) != value:
+            raise unknown(f"{value} as {self.dtype}")
         (self[tuple(outer)] if outer else self)._numbers()[last] = value  # noqa: SLF001 - a row of this array
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(self._numbers()) if self.ndim == 1 else map(self.__getitem__, range(len(self)))
+        if self.ndim == 1:
+            return map(partial(scalar, self.dtype[:]), self._numbers())
+        return map(self.__getitem__, range(len(self)))
 
     def tolist(self) -> Any:
         if self.ndim > 1:
@@ -124,9 +142,7 @@ class Array:
         return bytes(self.data)
 
     def __getattr__(self, name: str) -> Any:
-        raise AttributeError(
-            f"the sandbox has no numpy, so an array has no {name!r}: index it, or use .tolist() or .data"
-        )
+        raise missing(name)
 
     def __repr__(self) -> str:
-        return f"Array({self.dtype!r}, {self.shape})"
+        raise unknown("the text of an array")

@@ -59,6 +59,20 @@ def same(value: object) -> object:
     return value
 
 
+def array(*fields: Any) -> Any:
+    for name in ("values", "science") if "science" in parts else ("scalars", "arrays"):  # the second imports the first
+        maker = part(name)
+    return maker.array(*fields)
+
+
+def set_numpy(errors: dict[str, str], printing: dict[str, Any]) -> None:
+    if "science" in parts:
+        library("numpy").seterr(**errors)
+        library("numpy").set_printoptions(**printing)
+    else:
+        part("scalars").settings.update(errors, **printing)
+
+
 def library(name: str) -> ModuleType:
     __import__(name)
     return sys.modules[name]
@@ -167,6 +181,8 @@ def main() -> None:
     sys.dont_write_bytecode = True
     texts, streams[:], items, stop_ns, stop_bytes = load(sys.stdin.buffer.read())
     parts.update(texts)
+    if "EDGORA_REPEATABLE" not in os.environ:  # the sandbox, where a call runs that only prefers an environment
+        parts.pop("science", None)
     set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
     sys.stdout, sys.stderr = stdout, stderr
     if len(items) > 1:

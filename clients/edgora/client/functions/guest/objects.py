@@ -138,7 +138,9 @@ def encode(value: Any, depth: int) -> Any:
     if "science" in parts and key is None and (encoded := part("science").encode(value, depth)):
         return encoded
     if kind.__module__ == GUEST + "arrays" and not isinstance(value, str):
-        return {"ndarray": [value.dtype, list(value.shape), blob(value.data)]}
+        return {"ndarray": [value.dtype[:], list(value.shape), blob(value.data)]}
+    if kind.__module__ == GUEST + "scalars" and not isinstance(value, str):
+        return {"ndarray": [value.code, None, blob(value.tobytes())]}
     if key is None and name in _FIELDS:
         return (
             shared(value, kind.__name__, depth, _standard) if kind.__name__ in _CHANGEABLE else _standard(value, depth)

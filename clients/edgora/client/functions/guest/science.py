@@ -100,6 +100,12 @@ SPARSE_PARTS = {
 _places: dict[tuple[int, int], list[str]] = {}
 
 
+def array(code: str, shape: tuple[int, ...] | None, data: bytes, own_code: str = "", order: str = "C") -> Any:
+    """Make an argument that was sent so that the sandbox could read it too. Without a shape it is a scalar."""
+    made = library("numpy").ndarray(shape or (), code, data).astype(own_code or code, order)
+    return made[()] if shape is None else made
+
+
 def _place(table: dict[str, str], value: object) -> list[str] | None:
     if (id(table), id(value)) not in _places:
         for module in filter(sys.modules.__contains__, table):

@@ -2,12 +2,13 @@
 
 import sys
 from collections.abc import Collection, Iterator
+from contextvars import Context
 from functools import partial
 from typing import Any
 
 from edgora.client.functions.reducers import Call
 
-__all__ = ["is_generator", "library_settings", "reduce_native"]
+__all__ = ["changed_numpy_settings", "is_generator", "library_settings", "reduce_native"]
 
 
 def is_generator(value: object) -> bool:
@@ -30,6 +31,13 @@ def reduce_native(value: Any) -> Any:
     if isinstance(value, pandas.arrays.ArrowStringArray):
         return pandas.array, (value.to_numpy(object, na_value=None), value.dtype)
     return None
+
+
+def changed_numpy_settings() -> tuple[dict[str, Any], ...]:
+    """Return how numpy's handling of errors, and its print options, differ from its defaults."""
+    numpy = sys.modules["numpy"]
+    pairs = ((read(), Context().run(read)) for read in (numpy.geterr, numpy.get_printoptions))
+    return tuple({name: value for name, value in now.items() if value != usual[name]} for now, usual in pairs)
 
 
 def library_settings(libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
