@@ -32,11 +32,11 @@ class Served:
         classes.sockets[service.runtime] = socket
         self.runtime, self.socket, self.sandbox = service.runtime, socket, Sandbox(classes=classes)
 
-    def run(self, program, *, ms=60_000, memory_mib=512, output=2**24, **how) -> RunResult:
+    def run(self, program, *, ms=60_000, memory_mib=512, output=2**24, cores=1, **how) -> RunResult:
         files = [Held(content(file)) for file in program.files]
         plaintext, limits = (
             program.plaintext([bytes(32)] * len(files)),
-            Limits(ms * FUEL_PER_MS, 16 * memory_mib, output, 3_600_000),
+            Limits(ms * cores * FUEL_PER_MS, 16 * memory_mib, output, 3_600_000, cores=cores),
         )
         return self.sandbox.run(
             None, plaintext, limits, digest=program.info.digest, runtime=self.runtime, files=files, **how

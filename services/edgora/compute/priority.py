@@ -21,6 +21,6 @@ def lower_thread_priority() -> None:
 
 
 def lower_process_priority(pid: int) -> None:
-    """The same for another process with one thread, however often it is called."""
+    """The same for a thread of another process, however often it is called."""
     with contextlib.suppress(OSError):
         os.setpriority(os.PRIO_PROCESS, pid, os.nice(0) + _NICENESS)

@@ -328,6 +328,10 @@ def up(
     no_allocators: Annotated[
         bool, typer.Option("--no-allocators", help="Save their processes: the nodes then allocate greedily.")
     ] = False,
+    packages: Annotated[
+        list[str] | None,
+        typer.Option("--with", metavar="PACKAGE", help="Offer a native environment with this package too. Repeatable."),
+    ] = None,
 ) -> None:
     """Run a platform on this machine until Ctrl-C.
 
@@ -349,6 +353,7 @@ def up(
             lan_address(lan, address),
             verbose=verbose,
             with_allocators=not no_allocators,
+            packages=packages or (),
         )
     )
 

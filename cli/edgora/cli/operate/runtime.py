@@ -53,7 +53,7 @@ def runtime_list() -> CommandResult:
         rows.append({"name": name, "state": "installed", "engine": digest, "file": place, "newest_engine": digest})
         lines.append(f"{name} is a native environment: {', '.join(map(' '.join, packages.items()))}")
     if all(row["name"] != SCIENCE for row in rows):
-        lines.append(f"`edgora runtime install {SCIENCE}` installs numpy, scipy, pandas, scikit-learn and Pillow")
+        lines.append(f"`edgora runtime install {SCIENCE}` installs numpy, scipy, pandas, scikit-learn and more")
     cells = [(row["name"], row["state"], row["newest_engine"] or "") for row in rows]
     table = build_table("runtimes", "name | state | engine", cells)
     return CommandResult({"folder": str(folder.path), "runtimes": rows}, table, *lines)
@@ -75,6 +75,7 @@ def runtime_install(
 
     Nodes that are running offer them within seconds. A native environment also needs `edgora runtime serve`.
     """
+    from edgora.compute.runtimes.environments.lock import SHIPPED
     from edgora.deploy.setup.environments import install_environment
     from edgora.deploy.setup.runtimes import install_with_progress
 
@@ -84,7 +85,7 @@ def runtime_install(
     wasm = None if source is None else read_file(source, RUNTIMES[WASI].module_bytes, "--from")
     engines = {}
     for name in names:
-        if name != SCIENCE and not Path(name).suffix:
+        if name not in SHIPPED and not Path(name).suffix:
             engines[name] = install_with_progress(name, progress, wasm).engine
         elif source is not None:
             raise Refused(f"--from is a build for the sandbox, and {name} is native", field="from", fix="leave it out")

@@ -29,7 +29,7 @@ __all__ = [
     "uses_of",
 ]
 
-_THREADS = "a task has one thread", "let `map` spread the work"
+_THREADS = "the sandbox has one thread", ""
 _PROCESSES = "a task cannot start a process", "let `map` spread the work"
 _NETWORK = "a task has no network", "fetch the data first, and pass it as an argument or by files="
 _MISSING = "the servers' Python lacks this C extension", "do that part at home"
@@ -251,9 +251,11 @@ def check_name(path: str, user: str, uses: Uses | None = None, *, is_native: boo
     names = path.split(".")
     for count in range(1, len(names) + 1):
         if (found := _CANNOT_RUN.get(".".join(names[:count]))) is not None:
-            if (found is _REMOVED and origin_of(names[0]) != "standard") or (found is _NATIVE and is_native):
+            if (found is _REMOVED and origin_of(names[0]) != "standard") or (
+                found in {_NATIVE, _THREADS} and is_native
+            ):
                 return
-            if found is _NATIVE:
+            if found in {_NATIVE, _THREADS}:
                 raise NeedsNative(f"{user} uses {path}, but {found[0]}")
             raise Refused(f"{user} uses {path}, but {found[0]}", field="function", fix=found[1])
 

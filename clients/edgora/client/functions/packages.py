@@ -36,7 +36,7 @@ _STAND_INS = {
 
 sympy imports ctypes only for the size of a C long, and networkx bz2 only to open such files, which then fails.
 """
-_ALWAYS_NATIVE = frozenset(("numpy", "scipy", "pandas", "scikit-learn", "pillow", "torch"))
+_ALWAYS_NATIVE = frozenset(("numpy", "scipy", "pandas", "scikit-learn", "pillow", "torch", "pyarrow", "matplotlib"))
 """These need no probe, and their thousands of files need not be listed."""
 _PROBE_TIMEOUT_S = 60
 _PROBE = """

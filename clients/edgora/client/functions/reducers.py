@@ -102,7 +102,7 @@ def reduce_known(value: Any, *, has_numpy: bool = False) -> Any:
         is_foreign = kind.__name__ == "PureWindowsPath"
         return Path if isinstance(value, Path) else kind if is_foreign else PurePosixPath, (value.as_posix(),)
     if library == "queue":
-        raise TypeError("a queue is for threads, and a task has one")
+        raise TypeError("a queue is for the threads of one process")
     if library == "itertools" and kind.__name__ not in {"count", "repeat"}:
         raise TypeError(f"the servers' Python cannot take up an itertools.{kind.__name__}")
     if library == "mpmath" and kind.__name__ not in {"mpf", "mpc", "matrix"}:  # a context, or a constant such as pi

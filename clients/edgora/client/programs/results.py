@@ -16,7 +16,7 @@ from edgora.client.tasks.delivery import Delivery, deliver, longest_wait_ms
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Offer, ResultCode
-from edgora.wire.tasks.environments import FUEL_PER_MS
+from edgora.wire.tasks.environments import FUEL_PER_MS, STACK_HEADING
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import OfferId, Wei
@@ -97,7 +97,8 @@ class ProgramFailed(EdgoraError):
     code = "program_failed"
 
     def __init__(self, result: Result) -> None:
-        last_lines = result.stderr.decode(errors="replace").splitlines()[-5:]
+        lines = result.stderr.decode(errors="replace").splitlines()
+        last_lines = lines[lines.index(STACK_HEADING) :] if STACK_HEADING in lines else lines[-5:]
         first_line = "; ".join(filter(None, (result.reason, result.fix)))
         super().__init__("\n".join((first_line, *last_lines)), fix=result.fix or None)
         self.result = result

@@ -306,6 +306,7 @@ def run_platform(
     *,
     verbose: bool = False,
     with_allocators: bool = True,
+    packages: Sequence[str] = (),
 ) -> int:
     """Run the platform. Return 0 after Ctrl-C, or a nonzero status if a process keeps exiting.
 
@@ -313,7 +314,7 @@ def run_platform(
     `progress`. `settings` are the `--set` overrides of the scenario. `lan` is the address at which phones can open the
     board, the platform's web page. "" chooses an address automatically, and None disables phone access.
     With `verbose`, the processes log to standard error and not to files. Without `with_allocators`, every round takes
-    the plan of the nodes' built-in greedy algorithm.
+    the plan of the nodes' built-in greedy algorithm. `packages` are offered in an environment, beside those of `science`.
     """
 
     def print_line(line: str) -> None:
@@ -340,7 +341,7 @@ def run_platform(
             install_anvil(report)
         stack.enter_context(runtimes_offered(progress))
         is_private = lan is None and not _external_chain_url(setup.scenario)
-        stack.enter_context(science_offered(progress, is_private=is_private))
+        stack.enter_context(science_offered(progress, is_private=is_private, packages=packages))
         cards = install_for_scenario(setup.scenario, scenario_folder(setup.scenario, folder), progress)
         ports = setup.scenario.ports
         node_urls = [endpoint.public_url for endpoint in setup.endpoints]

@@ -5,7 +5,7 @@ import logging
 import os
 from pathlib import Path
 
-from edgora.compute.runtimes.environments.lock import read_lock
+from edgora.compute.runtimes.environments.lock import SHIPPED, read_lock
 from edgora.compute.runtimes.environments.messages import Hello
 from edgora.compute.runtimes.environments.runtime import greet, try_out
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
@@ -14,7 +14,7 @@ from edgora.node.host.settings import DEV_CHAINS, NodeSettings, listed_paths
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.terms import MAX_RUNTIMES
-from edgora.wire.tasks.environments import is_environment
+from edgora.wire.tasks.environments import SCIENCE, Environment, is_environment
 
 __all__ = ["Environments"]
 
@@ -31,6 +31,9 @@ class Environments:
         self._member, self._in_use, self._settings = member, in_use, settings
         approved = (read_lock(source).environment for source in listed_paths(settings.approved_environments))
         self._approved = {environment.name: environment for environment in approved}
+        is_named = SCIENCE in listed_paths(settings.approved_environments)
+        self._sciences = [read_lock(source).environment for source in SHIPPED if is_named]
+        """The versions that the name `science` approves, until this server runs one itself."""
         self._served: set[tuple[str, Path]] = set()
         """Each class and socket that answered at the last look, and has run a task for this node."""
         self.says = "not started"
@@ -43,6 +46,8 @@ class Environments:
                 try:
                     hello = await self._greet(path)
                     self._approved[hello.environment.name] = hello.environment
+                    if hello.environment.name == SCIENCE:
+                        self._sciences = []
                     runtime = hello.environment.class_of(hello.mark)
                     if (runtime, path) not in self._served:
                         await _run_once(hello.environment.name, runtime, path)
@@ -68,6 +73,11 @@ class Environments:
             raise Unavailable(detail, fix="run `edgora runtime serve` as a user of its own")
         return hello
 
+    def _servers_of(self, environment: Environment) -> int:
+        execution = self._member.market.execution
+        listed = (execution.terms_of(server).runtimes for server in execution.live() if execution.counts(server.id))
+        return sum(any(environment.has_class(name) for name, _ in runtimes) for runtimes in listed)
+
     def _list(self, served: dict[str, Path]) -> list[str]:
         """Put them into the advert, and say where each stands."""
         member, engines = self._member, self._in_use.engines
@@ -76,6 +86,8 @@ class Environments:
         # The ledger refuses a whole advert for an engine that the server has dropped in the middle of work.
         dropped = member.market.execution.state.dropped_engines.get(member.index)
         barred = dropped.engines if dropped is not None and dropped.until_ms > member.ledger_ms() else ()
+        if self._sciences:  # an advert has one version, and a new release must not end the one that is in use
+            self._approved[SCIENCE] = max(self._sciences, key=self._servers_of)
         listed = {name: line for each in self._approved.values() for name, line in each.approval.items()}
         listed |= {runtime: runtime for runtime in served if runtime not in barred}
         for runtime in list(filter(is_environment, engines)):

@@ -24,6 +24,7 @@ __all__ = [
     "PREFIX",
     "REPEATABLE",
     "SCIENCE",
+    "STACK_HEADING",
     "Environment",
     "approved_environments",
     "is_environment",
@@ -39,6 +40,8 @@ FUEL_PER_MS: Final = 4_000_000
 MAX_CORES: Final = 64
 REPEATABLE: Final = "EDGORA_REPEATABLE"
 """The variable by which a task asks for clocks and random numbers that are the same on every server."""
+STACK_HEADING: Final = "It stood at (most recent call last):"
+"""Begins the end of the standard error of a run that was blocked."""
 _LINE_LENGTH: Final = 512
 """`terms.MAX_NAME_LENGTH`."""
 _MARK: Final = re.compile(r"cp3[0-9]{1,2}-[a-z0-9_-]{1,64}")

@@ -234,9 +234,9 @@ exec("def made_by_exec(): return 'from a string'", namespace)
         (np.sqrt, "uses numpy"),
         (imports_socket, "socket.create_connection, but a task has no network"),
         (lambda: socket.socket(), "socket.socket, but a task has no network"),  # noqa: PLW0108 - read as a global
-        (lambda: imports_threading, "imports_threading uses threading.Thread, but a task has one thread"),
+        (lambda: imports_threading, "imports_threading uses threading.Thread, but the sandbox has one thread"),
         (lambda: threading.Thread(target=print), "threading.Thread"),
-        (lambda: ThreadPoolExecutor(2), "ThreadPoolExecutor, but a task has one thread"),
+        (lambda: ThreadPoolExecutor(2), "ThreadPoolExecutor, but the sandbox has one thread"),
         (lambda: os.system("ls"), "os.system, but a task cannot start a process"),
         (lambda: asyncio.to_thread(print), "asyncio.to_thread"),
         (imports_nothing_known, "no_such_module, which is not installed here"),

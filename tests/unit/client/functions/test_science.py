@@ -236,7 +236,8 @@ def test_tasks_share_no_random_numbers(call):
 @pytest.mark.parametrize(
     ("function", "argument", "required"),
     [
-        (lambda a: sum(a[0]) / a.shape[1], X, None),
+        (lambda a: sum(a[0]) / a.shape[1], X, {"numpy"}),
+        (lambda a: a, [{"deep": np.int8(1)}], {"numpy"}),
         (lambda a: a * 2, 3, None),
         (lambda a: a * 2, X, {"numpy"}),
         (lambda a: a[:, 0], X, {"numpy"}),
@@ -244,7 +245,7 @@ def test_tasks_share_no_random_numbers(call):
         (len, pd.Series(["a"]), {"numpy", "pandas"}),
     ],
 )
-def test_the_sandbox_keeps_what_it_can_run(function, argument, required):
+def test_a_call_with_any_value_of_numpy_asks_for_it(function, argument, required):
     wanted = single_call(function, (argument,), {}, runtime=None).program.wanted
     assert (wanted and wanted.required) == required
 

@@ -65,8 +65,8 @@ def test_numpy_arrays_are_buffers_there_and_arrays_again_here() -> None:
         return a.shape, len(a), sum(a.data), [sum(row) for row in a], a[0][1:].tolist(), a[::-1][0], type(scale) is int
 
     *numbers, row, is_plain = call(use, grid, np.int64(2))
-    assert (numbers, row.tolist(), is_plain) == ([(2, 3), 2, 20.0, [3.0, 17.0], [1.0, 2.0]], [3.0, 4.0, 10.0], True)
-    with pytest.raises(AttributeError, match="no numpy"):
+    assert (numbers, row.tolist(), is_plain) == ([(2, 3), 2, 20.0, [3.0, 17.0], [1.0, 2.0]], [3.0, 4.0, 10.0], False)
+    with pytest.raises(TypeError, match="no numpy"):
         call(lambda a: a.mean(), grid)
 
 

@@ -94,7 +94,7 @@ def test_it_reaches_no_listener_and_no_other_process(science):
             f"open('/proc/{other.pid}/environ')",
             f"ctypes.CDLL(None).ptrace(0x4206, {other.pid}, 0, 0) == -1 and os.fork()",
             "os.execv(sys.executable, ['python', '-V'])",
-            "threading.Thread().start()",
+            "os.fork()",
             "checked(c.memfd_create(b'more', 0))",
             "mmap.mmap(-1, 4096)",
             "os.nice(1)",
@@ -158,7 +158,6 @@ def test_nothing_lets_it_cancel_a_stop_or_hold_memory_that_is_not_counted(scienc
         "fcntl.fcntl(os.open('/tmp', os.O_RDONLY), fcntl.F_NOTIFY, fcntl.DN_CREATE)",
         "os.pipe()",
         "os.mkfifo('pipe')",
-        "select.epoll().register(3)",
         "checked(c.shmget(0, 4096, 0o600))",
     ]
     text = CHECKED + (

@@ -16,12 +16,14 @@ from .system import call
 
 __all__ = [
     "ALLOW",
+    "ASK",
     "REFUSE",
     "SKIP",
     "Rule",
     "fail",
     "forbid_new_privileges",
     "install",
+    "install_asking",
     "is_supported",
     "number_of",
     "on_argument",
@@ -52,7 +54,8 @@ _NUMBERS = {
     "seccomp": (317, 277), "select": (23, None), "sendto": (44, 206), "setitimer": (38, 103), "sigaltstack": (131, 132),
     "socket": (41, 198), "stat": (4, None), "statx": (332, 291), "sysinfo": (99, 179), "tgkill": (234, 131),
     "times": (100, 153), "umask": (95, 166), "uname": (63, 160), "unlink": (87, None), "unlinkat": (263, 35),
-    "utimensat": (280, 88), "write": (1, 64), "writev": (20, 66),
+    "clone": (56, 220), "clone3": (435, 435), "epoll_ctl": (233, 21), "eventfd2": (290, 19), "rseq": (334, 293),
+    "set_robust_list": (273, 99), "utimensat": (280, 88), "write": (1, 64), "writev": (20, 66),
 }
 """The number of a system call on each of _ARCHITECTURES, or None if that has no such call."""
 # fmt: on
@@ -61,7 +64,7 @@ _NUMBERS = {
 _LOAD, _AND, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x54, 0x15, 0x06
 _NUMBER, _ARCHITECTURE, _ARGUMENTS = 0, 4, 16
 _ALLOW, _ERRNO, _KILL = 0x7FFF_0000, 0x0005_0000, 0x8000_0000
-_SET_MODE_FILTER, _ALL_THREADS, _SET_NO_NEW_PRIVS = 1, 1, 38
+_SET_MODE_FILTER, _ALL_THREADS, _NEW_LISTENER, _SET_NO_NEW_PRIVS = 1, 1, 8, 38
 
 Rule = list[tuple[int, int, int, int]]
 """Each step is an operation, the steps skipped if true, those skipped if false, and an operand."""
@@ -73,6 +76,8 @@ def fail(code: int) -> Rule:
 
 
 ALLOW: Rule = [(_RETURN, 0, 0, _ALLOW)]
+ASK: Rule = [(_RETURN, 0, 0, 0x7FC0_0000)]
+"""The system call waits for the answer of whoever has the descriptor from `install_asking`."""
 REFUSE = fail(errno.EPERM)
 SKIP = fail(0)
 """The system call succeeds and does nothing."""
@@ -113,6 +118,16 @@ def forbid_new_privileges() -> None:
 
 def install(*rules: Rule) -> None:
     """Add a filter to all threads of this process, for good. The last rule must return. Raises OSError."""
+    if _add_filter(_ALL_THREADS, rules):
+        raise OSError(errno.ESRCH, "a thread has a filter of its own")
+
+
+def install_asking(*rules: Rule) -> int:
+    """Like `install`, for rules with ASK and a process with one thread. Return the descriptor of seccomp_unotify(2)."""
+    return _add_filter(_NEW_LISTENER, rules)
+
+
+def _add_filter(flags: int, rules: Iterable[Rule]) -> int:
     steps = [
         (_LOAD, 0, 0, _ARCHITECTURE),
         (_JUMP_IF_EQUAL, 1, 0, _ARCHITECTURES[platform.machine()]),
@@ -122,5 +137,4 @@ def install(*rules: Rule) -> None:
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
     program = struct.pack("HP", len(steps), ctypes.addressof(code))
     forbid_new_privileges()
-    if call("syscall", number_of("seccomp"), _SET_MODE_FILTER, _ALL_THREADS, program):
-        raise OSError(errno.ESRCH, "a thread has a filter of its own")
+    return call("syscall", number_of("seccomp"), _SET_MODE_FILTER, flags, program)

@@ -11,6 +11,7 @@ service    takes tasks from a socket
 warm       the warm process, as the service sees it
 child      watches one task's process, and keeps it to its limits
 sleep      how long that process sleeps
+threads    how many threads it may start, and whether they are blocked
 memory     how much memory it holds
 scratch    a task's files
 guest/     what runs in the warm process and in its children

@@ -1,11 +1,12 @@
 """Watches the process of one task, and keeps it to its limits.
 
-Whatever the task's code does leads to an ending that is paid. Its time is the processor time of the process and of
-this thread, and the time in which it sleeps. Waiting for a processor does not count.
+Whatever the task's code does leads to an ending that is paid. Its time is the processor time of all its threads, divided
+by its cores, that of this thread, and the time in which it sleeps. Waiting for a processor does not count.
 """
 
 import errno
 import os
+import re
 import select
 import signal
 import socket
@@ -19,7 +20,7 @@ import msgspec
 from edgora.compute.priority import LONG_RUN_MS, lower_process_priority
 from edgora.compute.runtimes.children.process import TIMEOUT_S
 from edgora.compute.runtimes.children.system import open_process, signal_process
-from edgora.compute.runtimes.environments.guest.places import ANSWERED, CONFINED, OUT_OF_MEMORY
+from edgora.compute.runtimes.environments.guest.places import ANSWERED, CONFINED, OUT_OF_MEMORY, QUESTIONS, SHOW_STACK
 from edgora.compute.runtimes.environments.memory import MemoryMeter
 from edgora.compute.runtimes.environments.messages import (
     Call,
@@ -34,10 +35,12 @@ from edgora.compute.runtimes.environments.messages import (
     tail_of,
 )
 from edgora.compute.runtimes.environments.scratch import ENTRY_BYTES, Scratch, ScratchSpace
-from edgora.compute.runtimes.environments.sleep import SleepMeter, state_of
+from edgora.compute.runtimes.environments.sleep import SleepMeter, processor_ns
+from edgora.compute.runtimes.environments.threads import Gate, states_of, threads_of, waits_without_end
 from edgora.compute.runtimes.environments.warm import Warm
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.environments import STACK_HEADING
 
 __all__ = ["Child"]
 
@@ -48,6 +51,11 @@ _LEAST_MEMORY_BYTES: Final = 2**24
 """With less, a child could fail before it is confined, which would not be paid."""
 _BLOCK_BYTES: Final = 512
 _TIME_IS_UP: Final = "it used all of its time"
+_BLOCKED_US, _IDLE_US = 300_000, 10_000
+"""A run counts as idle if it has computed no longer than the second in as long as the first."""
+_AHEAD_US: Final = 40_000
+"""By so much its threads may get ahead of its cores before they are stopped for a while."""
+_FRAME: Final = re.compile(rb'^  File "(?!<edgora |<string>|.*/environments/guest/).*\n', re.MULTILINE)
 
 
 class Child:
@@ -60,11 +68,17 @@ class Child:
         self._pid = self._slept_us = self._cpu_us = self._before_us = self._counted_us = self._file_bytes = 0
         self._status: int | None = None
         self._free: object = None
+        self._is_blocked = False
+        self._gate: Gate | None = None
+        self._active = self._paced = 0, 0
+        """Its processor time, with the time of the run when it last computed, and with the time until which that lasts."""
         self._given_bytes = size_of(files.tree)
 
     def answer(self, call: Call, node: socket.socket) -> End:
         """Let the program run until it has answered this call, or has ended."""
         end = (self._resume() if self._pid else self._begin()) or self._watch(call, node)
+        if end.code is ResultCode.OUT_OF_FUEL and self._is_blocked:
+            end = self._show_stack()
         if not end.awaits_call:
             self._reap()
         end.used_us, end.stderr = self._used_us(), tail_of(self._stderr)
@@ -91,13 +105,17 @@ class Child:
             files.command.fileno(),
         ]
         memory_bytes = max(start.memory_bytes, _LEAST_MEMORY_BYTES)
-        self._pid = self._warm.fork(given, memory_bytes, max(memory_bytes, start.output_bytes) + 1)
+        self._pid = self._warm.fork(given, memory_bytes, max(memory_bytes, start.output_bytes) + 1, start.cores)
         theirs.close()
         self._handle = open_process(self._pid)
         stack.callback(os.close, self._handle)
         stack.callback(self._reap)
         self._control.settimeout(TIMEOUT_S)
-        if self._word() != CONFINED:
+        word, listeners, _, _ = socket.recv_fds(self._control, 1, 1)
+        for listener in listeners:
+            stack.callback(os.close, listener)
+            self._gate = Gate(listener, self._pid, start.cores)
+        if (self._word() if word == QUESTIONS else word) != CONFINED:
             raise Unavailable(f"a task cannot be confined: {tail_of(self._stderr).decode(errors='replace').strip()}")
         self._control.setblocking(False)
         self._memory = MemoryMeter(self._pid)
@@ -113,15 +131,20 @@ class Child:
         events = select.poll()
         for source in (self._handle, self._control, node):
             events.register(source, select.POLLIN)
-        self._sleep = SleepMeter(self._pid)
+        if self._gate is not None:
+            events.register(self._gate.listener, select.POLLIN)
+        self._sleep, self._active = SleepMeter(self._pid, self._start.cores), (self._cpu_us, 0)
+        self._is_blocked = False
         while True:
-            ready = dict(events.poll(max(1, min(_LOOK_US, call.time_us - self._used_us()) // 1000)))
+            ready = self._wait(events, min(_LOOK_US, call.time_us - self._used_us()))
             self._slept_us += self._sleep.look()
             woke_ns = time.monotonic_ns()
             if self._handle in ready:
                 return self._exited(call)
             if node.fileno() in ready:
                 return End(ResultCode.CANCELLED, "cancelled")
+            if states_of(self._pid).get(self._pid) == "Z":  # without its first thread, /proc shows no memory or files
+                return self._exited(call)
             if ready:
                 word = self._word()
                 if not word:
@@ -136,11 +159,57 @@ class Child:
                     self._resume()
             if (used_us := self._used_us()) >= call.time_us:
                 return End(ResultCode.OUT_OF_FUEL, _TIME_IS_UP)
-            if end := self._excess(call):
+            if self._cpu_us > self._active[0] + _IDLE_US:
+                self._active, self._is_blocked = (self._cpu_us, used_us), False
+            elif used_us > self._active[1] + _BLOCKED_US and "R" not in states_of(self._pid).values():
+                self._is_blocked = waits_without_end(self._pid)
+            if end := self._keep_to_cores(call) or self._excess(call):
                 return end
-            if used_us > 1000 * LONG_RUN_MS:
-                lower_process_priority(self._pid)
+            for thread in threads_of(self._pid) if used_us > 1000 * LONG_RUN_MS else ():
+                lower_process_priority(thread)
             report(node, Report(used_us))
+
+    def _wait(self, events: "select.poll", most_us: int) -> dict[int, int]:
+        """Return what is ready. Meanwhile, answer what the task asks at the gate."""
+        end_ns = time.monotonic_ns() + 1000 * most_us
+        while True:
+            ready = dict(events.poll(max(1, (end_ns - time.monotonic_ns()) // 10**6)))
+            if self._gate is None or self._gate.listener not in ready:
+                return ready
+            if ready.pop(self._gate.listener) & select.POLLIN:
+                self._gate.answer()
+            else:
+                events.unregister(self._gate.listener)
+            if ready or time.monotonic_ns() >= end_ns:
+                return ready
+
+    def _keep_to_cores(self, call: Call) -> End | None:
+        """Stop a task for as long as its threads have run on more cores than it has bought."""
+        now_us, (cpu_us, until_us) = time.monotonic_ns() // 1000, self._paced
+        until_us = max(now_us, until_us + (self._cpu_us - cpu_us) // self._start.cores)
+        self._paced = self._cpu_us, until_us
+        if until_us > now_us + _AHEAD_US:
+            with self._sleep.paused():
+                if end := self._stop(call):
+                    return end
+                time.sleep((until_us - now_us) / 1e6)
+            self._signal(signal.SIGCONT)
+        return None
+
+    def _show_stack(self) -> End:
+        """End a run that more time would not help, and put where it stands into its standard error."""
+        size = size_of(self._stderr)
+        self._signal(signal.SIGCONT)
+        self._signal(SHOW_STACK)
+        for _ in range(100):
+            time.sleep(0.005)
+            if size_of(self._stderr) > size and states_of(self._pid).get(self._pid) == "S":
+                break
+        self._reap()
+        frames = _FRAME.findall(os.pread(self._stderr.fileno(), 2**16, size))
+        self._stderr.seek(self._stderr.truncate(size))
+        self._stderr.write(b"".join((f"{STACK_HEADING}\n".encode(), *reversed(frames))))
+        return End(ResultCode.TRAP, "it was blocked, and used no processor, when its time ran out")
 
     def _word(self) -> bytes:
         try:
@@ -150,8 +219,8 @@ class Child:
 
     def _used_us(self) -> int:
         if self._pid and self._status is None:
-            self._cpu_us = time.clock_gettime_ns(~self._pid << 3 | 2) // 1000  # as clock_getcpuclockid makes it
-        return self._cpu_us + self._slept_us + time.thread_time_ns() // 1000 - self._before_us
+            self._cpu_us = processor_ns(self._pid) // 1000
+        return self._cpu_us // self._start.cores + self._slept_us + time.thread_time_ns() // 1000 - self._before_us
 
     def _signal(self, number: int) -> None:
         signal_process(self._handle, number)
@@ -191,7 +260,7 @@ class Child:
     def _stop(self, call: Call) -> End | None:
         """Stop the process, or return why it must end instead. It stops only after the system call that it is in."""
         end_s = time.monotonic() + TIMEOUT_S
-        while self._status is None and state_of(self._pid) not in "TZ":
+        while self._status is None and not all(state in "TZX" for state in states_of(self._pid).values()):
             if self._used_us() >= call.time_us:
                 return End(ResultCode.OUT_OF_FUEL, _TIME_IS_UP)
             if time.monotonic() > end_s:
@@ -203,7 +272,7 @@ class Child:
     def _count(self, *, with_copies: bool) -> End | None:
         """Measure what cannot be measured while the process runs."""
         try:
-            is_alive = self._status is None and state_of(self._pid) == "T"
+            is_alive = self._status is None and states_of(self._pid).get(self._pid) == "T"
             self._file_bytes = self._count_files(is_alive=is_alive)
             is_near_limit = self._held_bytes() + self._memory.inherited_bytes > self._start.memory_bytes
             if with_copies and is_alive and is_near_limit:

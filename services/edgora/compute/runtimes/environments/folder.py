@@ -2,26 +2,35 @@
 
 environments/NAME.lock          the lock file that was last installed under this name
 environments/DIGEST-PYTHON/     its packages, for one version of Python. They appear by a single rename
+environments/with-DIGEST/       the lock that was made for `science` with some further packages
 """
 
+import hashlib
+import json
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from importlib import metadata
 from pathlib import Path
 from typing import Final
+
+from packaging.requirements import InvalidRequirement, Requirement
+from packaging.utils import canonicalize_name
 
 from edgora.compute.runtimes.environments.lock import Lock, read_lock
 from edgora.compute.runtimes.environments.warm import Warm
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.stop import Stop
 from edgora.outbound.environment import child_environment
-from edgora.wire.errors import NotFound, Unavailable
+from edgora.wire.errors import NotFound, Refused, Unavailable
 from edgora.wire.tasks.environments import SCIENCE
 
 __all__ = ["EnvironmentFolder"]
 
 _NAME: Final = "environments"
+_EXTENDED: Final = "science-plus"
 _PIP_OPTIONS: Final = (
     "--quiet --no-input --disable-pip-version-check --retries 1 --timeout 10 --require-hashes --only-binary :all: "
     "--no-compile --no-warn-conflicts"
@@ -50,6 +59,24 @@ class EnvironmentFolder:
         fix = f"run `edgora runtime install {name if name == SCIENCE else f'{Path(name).stem}.lock'}` as this user"
         raise NotFound(f"no environment {name!r} is installed in {self.path}", field="name", fix=fix)
 
+    def extended(self, packages: Sequence[str], report: Callable[[str], None] = lambda _: None) -> Path:
+        """Return a lock file for this machine with `science` and these packages. Raises Refused or Unavailable.
+
+        A package without a version gets the one that this Python has. The file is kept, so the index is asked once.
+        """
+        science = read_lock(SCIENCE)
+        pins = {name: f"{name}=={version}" for name, version in science.environment.packages.items()}
+        wanted = sorted((pins | dict(map(_requirement, packages))).values())
+        digest = hashlib.sha256(repr((wanted, science.imports, sys.implementation.cache_tag)).encode()).hexdigest()
+        path = self.path / f"with-{digest[:16]}" / f"{_EXTENDED}.lock"
+        if not path.exists():
+            report("choosing versions")
+            lines = f"# import: {' '.join(science.imports)} *", *_resolved(wanted, packages), ""
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.with_suffix(".new").write_text("\n".join(lines))
+            path.with_suffix(".new").replace(path)
+        return path
+
     def install(self, lock: Lock, report: Callable[[str], None] = lambda _: None) -> None:
         """Raises Unavailable, and then leaves what was installed as it is."""
         if lock in self.installed():
@@ -69,6 +96,36 @@ class EnvironmentFolder:
         except OSError as error:
             fix = "free some disk space there, or name another folder in EDGORA_RUNTIMES_DIR"
             raise Unavailable(f"{error.filename or self.path}: {error.strerror}", fix=fix) from None
+
+
+def _requirement(text: str) -> tuple[str, str]:
+    """Return a package's name, and what to ask pip for."""
+    try:
+        wanted = Requirement(text)
+    except InvalidRequirement:
+        wanted = None
+    if wanted is None or wanted.url or wanted.marker:
+        raise Refused(f"{text!r} is not a package", field="with", fix="give one name, as in --with polars==1.30")
+    with suppress(metadata.PackageNotFoundError):
+        text += "" if wanted.specifier else f"=={metadata.version(wanted.name)}"
+    return canonicalize_name(wanted.name), text
+
+
+def _resolved(wanted: Sequence[str], named: Sequence[str]) -> list[str]:
+    """Return the lines of a lock, with the wheels that pip would install."""
+    options = _PIP_OPTIONS.replace("--require-hashes", "--dry-run --ignore-installed --report -")
+    ended = _python("pip", "install", *options.split(), *wanted)
+    if ended.returncode:
+        cause = " ".join(ended.stderr.rpartition("ERROR: ")[2].split())[:500]
+        fix = "check the names, that each has a wheel for this Python, and that pip reaches its index"
+        raise Refused(f"pip cannot add {', '.join(named)} to {SCIENCE}: {cause}", field="with", fix=fix)
+    lines = []
+    for wheel in json.loads(ended.stdout)["install"]:
+        pin = "{name}=={version}".format_map(wheel["metadata"])
+        if (digest := wheel["download_info"].get("archive_info", {}).get("hashes", {}).get("sha256")) is None:
+            raise Unavailable(f"pip's index gives no SHA-256 for {pin}", fix="make a lock file with `uv pip compile`")
+        lines.append(f"{pin} --hash=sha256:{digest}")
+    return lines
 
 
 def _fill(folder: Path, pins: Path, lock: Lock, report: Callable[[str], None]) -> None:

@@ -12,8 +12,11 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.environments import DIGEST_LENGTH, NAME, SCIENCE, Environment
 from edgora.wire.tasks.runtimes import RUNTIMES
 
-__all__ = ["Lock", "read_lock"]
+__all__ = ["FIRST_SCIENCE", "SHIPPED", "Lock", "read_lock"]
 
+FIRST_SCIENCE: Final = "science-1"
+SHIPPED: Final = (SCIENCE, FIRST_SCIENCE)
+"""The locks that come with Edgora, newest first. Each is a version of the environment `science`."""
 _MAX_BYTES: Final = 2**22
 _MAX_ADVERT_LINES: Final = 4
 _PIN: Final = re.compile(r"(\w[\w.-]*)(?:\[[\w, .-]*\])?==([\w.+!]+)((?:\s+--hash[= ]sha256:[0-9a-f]{64})+)", re.ASCII)
@@ -25,14 +28,14 @@ _FIX: Final = "make it with `uv pip compile --generate-hashes`, for one platform
 class Lock(NamedTuple):
     environment: Environment
     imports: tuple[str, ...]
-    """What the warm process imports. Without any, it takes the top-level module of each package."""
+    """What the warm process imports. Without any, or with "*", it takes the top-level module of each package."""
     text: str
     """All that matters of the file, in one spelling."""
 
 
 def read_lock(source: str | Path) -> Lock:
-    """`source` is "science", or a file whose stem names the environment. Raises Refused."""
-    path = Path(__file__).with_name(f"{SCIENCE}.lock") if source == SCIENCE else Path(source)
+    """`source` is one of SHIPPED, or a file whose stem names the environment. Raises Refused."""
+    path = Path(__file__).with_name(f"{source}.lock") if source in SHIPPED else Path(source)
     content = read_file(path, _MAX_BYTES, "lock")
     if not NAME.fullmatch(path.stem) or path.stem in _TAKEN:
         fix = "rename the file: up to 32 small letters, digits, - and _, as in deep.lock"
@@ -50,7 +53,9 @@ def read_lock(source: str | Path) -> Lock:
     if not versions:
         raise Refused(f"{path} names no package", field="lock", fix=_FIX)
     text = "\n".join([f"# import: {' '.join(imports)}", *sorted(lines), ""])
-    environment = Environment(path.stem, hashlib.sha256(text.encode()).hexdigest()[:DIGEST_LENGTH], versions)
+    environment = Environment(
+        SCIENCE if source in SHIPPED else path.stem, hashlib.sha256(text.encode()).hexdigest()[:DIGEST_LENGTH], versions
+    )
     if len(environment.approval) > _MAX_ADVERT_LINES:
         fix = "leave out those in pure Python that no other needs; they travel with a function"
         raise Refused(f"{path} has {len(versions)} packages, more than an advert can list", field="lock", fix=fix)

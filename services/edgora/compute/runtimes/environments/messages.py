@@ -49,6 +49,7 @@ class Start(msgspec.Struct):
     memory_bytes: int
     output_bytes: int
     listing_bytes: int
+    cores: int = 1
 
 
 class Files(NamedTuple):

@@ -2,7 +2,7 @@
 
 A run's fuel stands for the time that it used. What is filed and paid is the signed time instead (`node.runs.signed_time`).
 
-  OK, TRAP      it exited, or ended by a signal
+  OK, TRAP      it exited, ended by a signal, or was blocked when its time ran out
   OUT_OF_FUEL   it used its time
   MEMORY        it ended by a MemoryError, or its heap and its files together are larger than its memory
   OUTPUT        its output is longer than the limit
@@ -153,7 +153,7 @@ class _NativeProcess:
             end = self._give(given) if has_begun else self._start(given, limits)
             own_us = (time.thread_time_ns() - began_ns) // 1000
             if end is None:
-                send(self._service, Call(limits.fuel // _FUEL_PER_US - own_us, limits.output_octets))
+                send(self._service, Call(limits.fuel // (_FUEL_PER_US * limits.cores) - own_us, limits.output_octets))
                 end = self._attend(limits, stop, progress)
             end.used_us += own_us
             output = self._output(end, limits)
@@ -181,7 +181,7 @@ class _NativeProcess:
         self._write(files.command, msgspec.json.encode((task.argv, task.env, seed, self._on_piece is not None)))
         self._write(files.stdin, task.stdin)
         self._write(files.tree, listing, *_joined(extents))
-        send(self._service, Start(limits.memory_pages * PAGE, limits.output_octets, len(listing)), files)
+        send(self._service, Start(limits.memory_pages * PAGE, limits.output_octets, len(listing), limits.cores), files)
         return None
 
     def _give(self, call: bytes) -> End | None:
@@ -211,7 +211,9 @@ class _NativeProcess:
                 message: Report | End = receive(self._service, Report | End)
                 if isinstance(message, End):
                     return message
-                progress.advance(min(limits.fuel, message.used_us * _FUEL_PER_US), message.used_us // 1000)
+                progress.advance(
+                    min(limits.fuel, message.used_us * _FUEL_PER_US * limits.cores), message.used_us // 1000
+                )
                 if self._on_piece is not None and (count := message.sent_bytes - len(self._sent)) > 0:
                     self._sent += (piece := os.pread(self._files.stdout.fileno(), count, len(self._sent)))
                     self._on_piece(piece)
@@ -263,5 +265,5 @@ def _result(end: End, output: bytes, limits: Limits) -> RunResult:
     }.get(end.code, end.reason)
     figures = wanted.get(ResultCode.MEMORY, 0), wanted.get(ResultCode.OUTPUT, 0), cpu_ms
     log = RunLog(reason, end.exit_status, end.stderr, 0, *figures)
-    fuel = Fuel(min(limits.fuel, max(1, end.used_us * _FUEL_PER_US)))
+    fuel = Fuel(min(limits.fuel, max(1, end.used_us * _FUEL_PER_US * limits.cores)))
     return RunResult(end.code, output, fuel, reason=reason, log=log, cpu_ms=cpu_ms)

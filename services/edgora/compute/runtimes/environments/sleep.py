@@ -3,21 +3,29 @@
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
-__all__ = ["SleepMeter", "state_of"]
+from edgora.compute.runtimes.environments.threads import of_each_thread, states_of
+
+__all__ = ["SleepMeter", "processor_ns"]
+
+_CREDIT_NS = 20_000_000
 
 
-def state_of(pid: int) -> str:
-    """Return the letter of proc_pid_stat(5). Raises OSError."""
-    return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0]
+def processor_ns(pid: int) -> int:
+    """Return the processor time of all threads of a process, also of those that have ended. Raises OSError."""
+    return time.clock_gettime_ns(~pid << 3 | 2)  # as clock_getcpuclockid makes it
 
 
 class SleepMeter:
-    """Sleep is the time in which a process neither runs nor waits for a processor. Its methods raise OSError."""
+    """Sleep is the time in which a process neither runs nor waits for a processor. Its methods raise OSError.
 
-    def __init__(self, pid: int) -> None:
-        self._pid = pid
+    With several cores, it is the mean over them: one thread that runs on two cores leaves half of the time asleep.
+    """
+
+    def __init__(self, pid: int, cores: int = 1) -> None:
+        self._pid, self._cores = pid, cores
+        self._waits_ns: dict[int, int] = {}
+        self._waited_ns = 0
         self._awake_ns = self._read_awake_ns()
         self._looked_ns = time.monotonic_ns()
         self._origin_ns = self._looked_ns - self._awake_ns
@@ -28,13 +36,15 @@ class SleepMeter:
         before_us = self._slept_us
         now_ns, is_asleep, awake_ns = (
             until_ns or time.monotonic_ns(),
-            state_of(self._pid) in "STZ",
+            all(state in "STZ" for state in states_of(self._pid).values()),
             self._read_awake_ns(),
         )
         # The scheduler adds a wait only when it is over. If the process has run since the last look, those until then are.
         if is_asleep or awake_ns > self._awake_ns:
             known_ns = now_ns if is_asleep else self._looked_ns
             self._slept_us = max(before_us, (known_ns - self._origin_ns - awake_ns) // 1000)
+        if len(self._waits_ns) > 1:  # their waits overlap, and must not add up to a credit for later sleep
+            self._origin_ns = min(self._origin_ns, now_ns - awake_ns - 1000 * self._slept_us + _CREDIT_NS)
         self._looked_ns, self._awake_ns = now_ns, awake_ns
         return self._slept_us - before_us
 
@@ -48,5 +58,8 @@ class SleepMeter:
             self._origin_ns += time.monotonic_ns() - began_ns
 
     def _read_awake_ns(self) -> int:
-        ran_ns, waited_ns, _ = map(int, Path(f"/proc/{self._pid}/schedstat").read_text().split())
-        return ran_ns + waited_ns
+        """Of the threads' waits since the last look, the longest counts."""
+        waits_ns = {thread: int(sums.split()[1]) for thread, sums in of_each_thread(self._pid, "schedstat").items()}
+        self._waited_ns += max([0, *(ns - self._waits_ns.get(thread, 0) for thread, ns in waits_ns.items())])
+        self._waits_ns = waits_ns
+        return processor_ns(self._pid) // self._cores + self._waited_ns

@@ -4,6 +4,7 @@ import hashlib
 import json
 import platform
 import sys
+import tempfile
 import threading
 from collections.abc import Sequence
 from pathlib import Path
@@ -11,23 +12,30 @@ from typing import Any, Final
 
 from edgora.compute.processor import vector_features
 from edgora.compute.runtimes.children.process import ChildProcess
-from edgora.compute.runtimes.environments.guest import confinement
+from edgora.compute.runtimes.environments.guest import confinement, pools
 from edgora.compute.runtimes.environments.messages import memory_file, tail_of
 from edgora.wire.errors import Unavailable
 
 __all__ = ["Warm", "require_confinement"]
 
-_REVISION: Final = 2
+_REVISION: Final = 3
 """Raise it with any change to the output of a run. Servers of two releases are then in two classes."""
 _START: Final = (
     "import site, sys; site.setquit(); guest = sys.modules['_edgora'] = type(sys)('_edgora'); "
     "guest.__path__ = sys.argv[1:2]; from _edgora.environments.guest import forks; forks.main(sys.argv[2:])"
 )
 """There, the folder of the runtimes is the package `_edgora`."""
+_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - in a private folder
 _IMPORT_TIMEOUT_S: Final = 900
 _MAX_ANSWER_BYTES: Final = 256
 _VARIABLES: Final = {
-    **{f"{library}_NUM_THREADS": "1" for library in ("OMP", "OPENBLAS", "MKL", "NUMEXPR", "NUMBA", "RAYON")},
+    **dict.fromkeys((*pools.VARIABLES, "NUMBA_NUM_THREADS"), "1"),
+    "OMP_WAIT_POLICY": "PASSIVE",  # a thread that spins while it waits uses paid time
+    "OPENBLAS_THREAD_TIMEOUT": "20",
+    "MALLOC_ARENA_MAX": "1",  # these two would reserve more address space than a task has
+    "ARROW_DEFAULT_MEMORY_POOL": "system",
+    "MPLBACKEND": "agg",
+    "MPL_IGNORE_SYSTEM_FONTS": "1",  # a task could not read them
     "JOBLIB_MULTIPROCESSING": "0",  # any `n_jobs` then means one after the other
     "ORT_DISABLE_TELEMETRY": "1",
     "PYTHONHASHSEED": "0",
@@ -54,9 +62,10 @@ class Warm:
     def __init__(self, packages: Path, imports: Sequence[str]) -> None:
         self._lock = threading.Lock()
         arguments = ["-SB", "-c", _START, str(Path(__file__).parents[1]), str(packages.absolute()), *imports]
-        with memory_file() as log:
+        with memory_file() as log, tempfile.TemporaryDirectory(dir=_MEMORY if _MEMORY.is_dir() else None) as caches:
+            variables = {**_VARIABLES, "MPLCONFIGDIR": caches}  # matplotlib writes there while it is imported
             self._child = ChildProcess(
-                "the environment's warm process", arguments, variables=_VARIABLES, output=log.fileno(), is_detached=True
+                "the environment's warm process", arguments, variables=variables, output=log.fileno(), is_detached=True
             )
             try:
                 with self._child.attended():
@@ -74,9 +83,9 @@ class Warm:
     def is_alive(self) -> bool:
         return self._child.is_alive
 
-    def fork(self, files: Sequence[int], memory_bytes: int, file_bytes: int) -> int:
+    def fork(self, files: Sequence[int], memory_bytes: int, file_bytes: int, cores: int = 1) -> int:
         """Return the id of a child with these descriptors. No other process gets that id before `reap`."""
-        child: int = self._ask("fork", [memory_bytes, file_bytes], files)[0]
+        child: int = self._ask("fork", [memory_bytes, file_bytes, cores], files)[0]
         if not child:
             raise Unavailable("the system cannot start another process")
         return child

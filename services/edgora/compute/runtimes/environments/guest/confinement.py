@@ -3,13 +3,15 @@
 import errno
 import os
 import platform
+import socket
 import struct
 from collections.abc import Iterable
 from contextlib import suppress
 
 from ...children import seccomp  # noqa: TID252 - see this package
-from ...children.seccomp import ALLOW, REFUSE, SKIP, fail, on_argument, on_calls  # noqa: TID252
+from ...children.seccomp import ALLOW, ASK, REFUSE, SKIP, fail, on_argument, on_calls  # noqa: TID252
 from ...children.system import call  # noqa: TID252
+from .places import CONTROL, QUESTIONS
 
 __all__ = ["confine", "lack"]
 
@@ -19,9 +21,14 @@ _ALLOWED = """
     ftruncate fsync fdatasync dup dup2 dup3 umask munmap mremap mprotect madvise msync brk futex poll ppoll select
     pselect6 epoll_create1 epoll_wait epoll_pwait nanosleep clock_nanosleep clock_gettime clock_getres gettimeofday
     times getrusage alarm setitimer rt_sigaction rt_sigprocmask rt_sigreturn sigaltstack restart_syscall getpid gettid
-    getuid geteuid getgid getegid getrandom uname sysinfo sched_getaffinity exit exit_group
+    getuid geteuid getgid getegid getrandom uname sysinfo sched_getaffinity exit exit_group rseq set_robust_list
+    eventfd2
 """
-"""None of these gives a task kernel memory that is not counted, as pipes, timers and epoll_ctl would."""
+"""None of these gives a task kernel memory that is not counted, as pipes and timers would."""
+_COUNTED = "clone epoll_ctl"
+"""These take kernel memory too, so the service is asked each time."""
+_NEW_THREAD, _IGNORED_CLONE_FLAG = 0x3D0F00, 0x400000
+"""The flags of pthread_create. Such a thread shares the memory, the descriptors and the folder that are measured."""
 _SKIPPED = "chmod fchmod fchmodat utimensat listxattr llistxattr flistxattr sched_yield"
 """These succeed and do nothing. Copying a file needs them, and Landlock would let them reach any file. A task that
 yielded its processor all the time would make its server late."""
@@ -73,7 +80,11 @@ def confine(readable: Iterable[str], own_folder: str) -> None:
     call("syscall", seccomp.number_of("capset"), struct.pack("Ii", _CAPABILITIES_3, 0), bytes(24))
     call("prctl", _SET_PARENT_DEATH_SIGNAL, 9, 0, 0, 0)
     to_itself = on_argument(0, [os.getpid()], ALLOW)
+    counted = ALLOW if _have_service_count() else REFUSE
     seccomp.install(
+        on_calls("clone", on_argument(0, [_NEW_THREAD], counted, mask=2**32 - 1 - _IGNORED_CLONE_FLAG)),
+        on_calls("clone3", fail(errno.ENOSYS)),  # a filter cannot read its flags. The C library then tries clone
+        on_calls("epoll_ctl", counted),
         on_calls("mmap", on_argument(3, [_SHARED_ANONYMOUS], REFUSE, mask=_SHARED_ANONYMOUS), ALLOW),
         on_calls(_ALLOWED, ALLOW),
         on_calls(_SKIPPED, SKIP),
@@ -84,3 +95,15 @@ def confine(readable: Iterable[str], own_folder: str) -> None:
         on_calls("prlimit64", on_argument(2, [0], on_argument(2, [0], ALLOW, high=True))),  # only to read a limit
         REFUSE,
     )
+
+
+def _have_service_count() -> bool:
+    """Return False where that cannot be: a process has one listener, and some container managers have taken it."""
+    try:
+        listener = seccomp.install_asking(on_calls(_COUNTED, ASK), ALLOW)
+    except OSError:
+        return False
+    with socket.socket(fileno=os.dup(CONTROL)) as service:
+        socket.send_fds(service, [QUESTIONS], [listener])
+    os.close(listener)
+    return True

@@ -21,14 +21,16 @@ from importlib import import_module
 
 from ...children.channel import Channel  # noqa: TID252 - see this package
 from ...children.system import be_killed_first, forbid_core_dumps  # noqa: TID252
-from . import confinement, surroundings, task
-from .places import CONFINED, CONTROL, PACKAGES, PACKAGES_FD, ROOT
+from . import confinement, pools, surroundings, task
+from .places import CONFINED, CONTROL, PACKAGES, PACKAGES_FD, ROOT, THREAD_BYTES, most_threads
 
 _STANDARD = "asyncio bz2 csv dataclasses decimal fractions gzip lzma pathlib pickle pyexpat sqlite3 ssl statistics tempfile uuid"
 _SYSTEM_LIBRARIES = "libstdc++.so.6 libgcc_s.so.1 libdl.so.2 librt.so.1 libpthread.so.0 libutil.so.1 libz.so.1"
 """What modules and wheels may need of the system. It is loaded now, because a task cannot read the system's folders."""
-_ABOUT_ITSELF = ("/proc/self/maps", "/proc/cpuinfo", "/sys/devices/system/cpu", "/dev/urandom")
+_ABOUT_ITSELF = ("/proc/self/maps", "/proc/self/schedstat", "/proc/cpuinfo", "/sys/devices/system/cpu", "/dev/urandom")
 _MAX_OPEN_FILES = 256
+_BUFFER_BYTES = 2**26
+"""The address space that the BLAS of numpy and that of scipy take for each further core."""
 
 
 def main(arguments: list[str]) -> None:
@@ -38,8 +40,10 @@ def main(arguments: list[str]) -> None:
     os.dup2(os.open(packages, os.O_PATH), PACKAGES_FD)
     forbid_core_dumps()
     readable = [*sys.path, sysconfig.get_path("stdlib"), PACKAGES, os.path.realpath(packages), *_ABOUT_ITSELF]
+    readable += pools.limit_files()
     sys.path.append(PACKAGES)
     surroundings.prepare()
+    pools.prepare()
     _import(imports)
     service = Channel(0)
     service.send(json.dumps(_self_test()).encode())
@@ -61,13 +65,12 @@ def _import(named: list[str]) -> None:
     for library in _SYSTEM_LIBRARIES.split():
         with suppress(OSError):
             ctypes.CDLL(library)
-    found = (
-        [] if named else [each.name for each in pkgutil.iter_modules([PACKAGES]) if each.ispkg and each.name[0] != "_"]
-    )
+    tops = (each.name for each in pkgutil.iter_modules([PACKAGES]) if each.ispkg and each.name[0] != "_")
+    found = tops if not named or "*" in named else ()
     for name in (*_STANDARD.split(), *found):
         with suppress(Exception):  # a task that needs it gets the error
             import_module(name)
-    for name in named:
+    for name in filter("*".__ne__, named):
         import_module(name)
 
 
@@ -83,7 +86,7 @@ def _self_test() -> str:
     return hashlib.sha256(repr(results).encode()).hexdigest()
 
 
-def _fork(files: list[int], readable: list[str], memory_bytes: int, file_bytes: int) -> int:
+def _fork(files: list[int], readable: list[str], memory_bytes: int, file_bytes: int, cores: int) -> int:
     """Return the child's id, or 0 if the system has no room for one. `files` become its descriptors from 0 on."""
     try:
         with warnings.catch_warnings(action="ignore"):  # of a library's idle thread, which the child does not have
@@ -102,14 +105,15 @@ def _fork(files: list[int], readable: list[str], memory_bytes: int, file_bytes: 
         be_killed_first()
         with open("/proc/self/statm") as sizes:
             address_bytes = int(sizes.read().split()[0]) * resource.getpagesize() + memory_bytes
+        address_bytes += (cores - 1) * _BUFFER_BYTES
         resource.setrlimit(resource.RLIMIT_FSIZE, (file_bytes, file_bytes))
         resource.setrlimit(resource.RLIMIT_NOFILE, (_MAX_OPEN_FILES, _MAX_OPEN_FILES))
         resource.setrlimit(resource.RLIMIT_SIGPENDING, (64, 64))
-        resource.setrlimit(resource.RLIMIT_AS, (address_bytes, address_bytes))
+        resource.setrlimit(resource.RLIMIT_AS, (address_bytes, address_bytes + most_threads(cores) * THREAD_BYTES))
         confinement.confine(readable, ROOT)
         os.write(CONTROL, CONFINED)
         os.read(CONTROL, 1)  # the service first measures what the process has inherited
-        os._exit(task.run(readable))
+        os._exit(task.run(readable, cores))
     except BaseException as error:
         os.write(2, f"{error!r}\n".encode())
     finally:

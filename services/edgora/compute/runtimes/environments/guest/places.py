@@ -4,7 +4,16 @@ CONTROL, ROOT_FD, COMMAND, PACKAGES_FD = 3, 4, 5, 6
 ROOT, PACKAGES = f"/proc/self/fd/{ROOT_FD}", f"/proc/self/fd/{PACKAGES_FD}"
 """These paths are the same on every server, and so are the warnings and tracebacks that show them."""
 
-CONFINED, PIECE, ANSWERED = b"c", b"p", b"a"
-"""Only the first is said before the task's code runs, so only that one can be believed."""
+QUESTIONS, CONFINED, PIECE, ANSWERED = b"q", b"c", b"p", b"a"
+"""Only the first two are said before the task's code runs, so only these can be believed."""
 OUT_OF_MEMORY = 12
 """The exit status after a MemoryError."""
+SHOW_STACK = 62
+"""The signal at which a task writes where it stands to standard error. It is a real-time one that no library uses."""
+THREAD_BYTES = 9 * 2**20
+"""The address space that a thread adds to a task's: its stack. Only the part that it uses counts as memory."""
+
+
+def most_threads(cores: int) -> int:
+    """Each library has a pool of its own, of a thread for each core."""
+    return 56 + 8 * cores

@@ -10,9 +10,9 @@ import io
 import itertools
 import os
 import random
+import selectors
 import sys
 import time
-from asyncio import selector_events
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial, update_wrapper
@@ -54,8 +54,6 @@ def prepare() -> None:
     vars(builtins)["open"] = vars(io)["open"] = _Replaceable(open)
     vars(random)["_urandom"] = os.urandom
     vars(os)["cpu_count"] = lambda: 1
-    for name in ("_make_self_pipe", "_close_self_pipe", "_write_to_self"):  # for threads, and made of sockets
-        setattr(selector_events.BaseSelectorEventLoop, name, lambda _: None)
 
 
 def enter(readable: Iterable[str], seed: bytes | None, start_ms: int) -> None:
@@ -65,6 +63,7 @@ def enter(readable: Iterable[str], seed: bytes | None, start_ms: int) -> None:
     _replacements.update(dict.fromkeys(("rename", "replace"), partial(_in_root, outside, 2)))
     _replacements["scandir"] = partial(_scan, _replacements["scandir"])
     vars(sys.modules["tempfile"])["tempdir"] = os.environ["TMPDIR"] = os.path.join(ROOT, "tmp")
+    os.environ["MPLCONFIGDIR"] = os.path.join(ROOT, "tmp")
     if seed is not None:
         _repeat_clocks(start_ms)
         _repeat_chance(seed)
@@ -148,7 +147,7 @@ def _repeat_clocks(start_ms: int) -> None:
             partial(read, first_ns, False),
         )
     _replacements["sleep"] = sleep
-    sys.modules["selectors"].DefaultSelector.select = select  # asyncio sleeps by it
+    type.__setattr__(selectors.DefaultSelector, "select", select)  # asyncio sleeps by it
 
 
 def _repeat_chance(seed: bytes) -> None:

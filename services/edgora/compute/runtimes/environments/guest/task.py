@@ -1,6 +1,7 @@
 """Does in a confined child what `python ARGUMENTS` does."""
 
 import atexit
+import faulthandler
 import gc
 import io
 import json
@@ -8,13 +9,14 @@ import linecache
 import os
 import runpy
 import sys
+import threading
 import traceback
 from contextlib import suppress
 from types import ModuleType
 from typing import Any
 
-from . import surroundings
-from .places import ANSWERED, COMMAND, CONTROL, OUT_OF_MEMORY, PIECE, ROOT
+from . import pools, surroundings
+from .places import ANSWERED, COMMAND, CONTROL, OUT_OF_MEMORY, PIECE, ROOT, SHOW_STACK
 
 __all__ = ["run"]
 
@@ -22,10 +24,12 @@ _YEAR_2000_MS = 946_684_800_000
 """Where the sandbox's clock starts too."""
 
 
-def run(readable: list[str]) -> int:
+def run(readable: list[str], cores: int) -> int:
     """Return the exit status."""
     with open(COMMAND, "rb") as command:
         argv, variables, seed, is_resident = json.load(command)
+    faulthandler.register(SHOW_STACK, 2, all_threads=False)
+    pools.use_cores(cores)
     os.environ.update(variable.split("=", 1) for variable in variables)
     start_ms = int(os.environ.pop("EDGORA_TIME_MS", _YEAR_2000_MS))
     surroundings.enter(readable, bytes.fromhex(seed) or None, start_ms)
@@ -34,6 +38,7 @@ def run(readable: list[str]) -> int:
     sys.path[:0] = [f"{ROOT}/{folder.lstrip('/')}" for folder in os.environ.get("PYTHONPATH", "").split(":") if folder]
     atexit._clear()  # noqa: SLF001 - no public way
     status = _status_of(argv)
+    vars(threading)["_shutdown"]()  # waits for the threads that are no daemons
     atexit._run_exitfuncs()  # noqa: SLF001 - no public way
     kinds = {io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom}
     _flush([each for each in gc.get_objects() if type(each) in kinds])

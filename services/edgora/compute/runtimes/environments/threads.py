@@ -1,0 +1,87 @@
+"""The threads of a task's process, as its service sees them: how many it may start, and whether they are blocked."""
+
+import errno
+import fcntl
+import os
+import resource
+import struct
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from edgora.compute.runtimes.children.seccomp import number_of
+from edgora.compute.runtimes.environments.guest.places import THREAD_BYTES, most_threads
+
+__all__ = ["Gate", "of_each_thread", "states_of", "threads_of", "waits_without_end"]
+
+# From linux/seccomp.h and sys/epoll.h.
+_RECEIVE, _SEND, _CONTINUE, _EPOLL_ADD = 0xC0502100, 0xC0182101, 1, 1
+_QUESTION, _ANSWER = struct.Struct("QIIiIQ6Q"), struct.Struct("QqiI")
+_MOST_WATCHES: Final = 16_384
+"""Each descriptor that is added to an epoll takes about 200 bytes of the kernel."""
+
+
+def threads_of(pid: int) -> list[int]:
+    """Raises OSError."""
+    return list(map(int, os.listdir(f"/proc/{pid}/task")))  # noqa: PTH208 - names are all that is needed
+
+
+def of_each_thread(pid: int, name: str) -> dict[int, str]:
+    """Return a file of /proc for each thread. One that ends meanwhile is left out."""
+    texts = {}
+    for thread in threads_of(pid):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            texts[thread] = Path(f"/proc/{pid}/task/{thread}/{name}").read_text(errors="replace")
+    return texts
+
+
+def states_of(pid: int) -> dict[int, str]:
+    """Return the letter of proc_pid_stat(5) for each thread. Raises OSError."""
+    return {thread: text.rpartition(") ")[2][:1] for thread, text in of_each_thread(pid, "stat").items()}
+
+
+def waits_without_end(pid: int) -> bool:
+    """Whether the first thread waits for another without a timeout, while none runs or sleeps for a set time.
+
+    The others' timeouts say nothing, because the idle threads of libraries have them too.
+    """
+    try:
+        calls = {thread: text.split() for thread, text in of_each_thread(pid, "syscall").items()}
+    except OSError:  # the system lets no process look at another
+        return False
+    going_on = {"running", *(str(number_of(name)) for name in ("nanosleep", "clock_nanosleep"))}
+    if any(call[0] in going_on for call in calls.values()) or len(first := calls.get(pid, [])) < 5:
+        return False
+    number, timeout = int(first[0]), int(first[4], 16)
+    if number in map(number_of, ("epoll_wait", "epoll_pwait")):
+        return bool(timeout & 2**31)
+    return number == number_of("futex") and not timeout
+
+
+class Gate:
+    """Answers a task that wants another thread or another watch of epoll. The kernel has no such limits for one process."""
+
+    def __init__(self, listener: int, pid: int, cores: int) -> None:
+        self.listener, self._pid, self.most_threads = listener, pid, most_threads(cores)
+        self._stacks = self._watches = 0
+
+    def answer(self) -> None:
+        with suppress(FileNotFoundError, ProcessLookupError):  # a signal has interrupted the call, or it has ended
+            question = fcntl.ioctl(self.listener, _RECEIVE, bytes(_QUESTION.size))
+            key, _, _, number, _, _, _, operation, *_ = _QUESTION.unpack(question)
+            if number == number_of("clone"):
+                is_allowed = self._make_room()
+            else:
+                self._watches += operation % 2**32 == _EPOLL_ADD
+                is_allowed = self._watches <= _MOST_WATCHES
+            verdict = (0, _CONTINUE) if is_allowed else (-errno.EAGAIN, 0)
+            fcntl.ioctl(self.listener, _SEND, _ANSWER.pack(key, 0, *verdict))
+
+    def _make_room(self) -> bool:
+        """Threads that ask at the same moment can each get one too many, so there are never twice the most."""
+        count = len(threads_of(self._pid))
+        if self._stacks < count < self.most_threads:
+            soft, hard = resource.prlimit(self._pid, resource.RLIMIT_AS)
+            soft, self._stacks = soft + (count - self._stacks) * THREAD_BYTES, count
+            resource.prlimit(self._pid, resource.RLIMIT_AS, (min(soft, hard), hard))
+        return count < self.most_threads
