@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from edgora.deploy.benchmarks.work.generation import SENTENCE
 
-__all__ = ["BICYCLE", "RATE", "SENTENCE", "SMALL_MODELS", "blocks", "command", "encoded", "samples_of"]
+__all__ = ["BICYCLE", "RATE", "SENTENCE", "SMALL_MODELS", "WEATHER", "blocks", "command", "encoded", "samples_of"]
 
 SMALL_MODELS = {
     "EDGORA_CHAT_MODEL": "HuggingFaceTB/SmolLM2-135M-Instruct",
@@ -19,6 +19,11 @@ SMALL_MODELS = {
 }
 BICYCLE = Path(__file__).parent / "recordings" / "bicycle.ogg"
 RATE = 48_000
+WEATHER = {
+    "name": "weather",
+    "description": "Tells the weather in a city.",
+    "parameters": {"type": "object", "properties": {"city": {"type": "string"}}, "required": ["city"]},
+}
 
 
 def blocks(kind):

@@ -15,9 +15,19 @@ from playwright.sync_api import expect
 from browser import chromium
 from browser.conftest import ENDLESS_MS
 from browser.served import served
-from spoken import SENTENCE, SMALL_MODELS, blocks, command, encoded, samples_of
+from integration.test_js_tasks import install_package, node
+from spoken import BICYCLE, SENTENCE, SMALL_MODELS, blocks, command, encoded, samples_of
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(900)]
+IN_JAVASCRIPT = """
+import { connect } from "edgora/node";
+const ue = await connect(url);
+const chat = await ue.channel("chat");
+const messages = [{ role: "user", content: "Count to ten." }, { role: "assistant", content: "One, two, three, four," }];
+console.log((await chat.call({ messages, maxTokens: 20, seed: null, schema: { const: { a: "é" } } })).text);
+console.log((await chat.call({ messages, maxTokens: 1, temperature: 0, schema: null })).text);
+await chat.close();
+"""
 
 
 @pytest.fixture(scope="module")
@@ -41,14 +51,12 @@ def context(browser, tmp_path):
 
 def test_the_first_program_streams_as_soon_as_the_platform_is_there(platform, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    shutil.copy(SENTENCE, "talk.ogg")
+    shutil.copy(BICYCLE, "talk.ogg")
     program, printed = blocks("python")[0].replace("http://127.0.0.1:8070", platform.gateway), []
-    program = program.replace("stream=True", "stream=True, seed=1")
     exec(program, {"print": lambda text, **_: printed.append(text)})
-    *pieces, heard = printed
+    heard, *pieces = printed
     assert len(pieces) > 5
-    assert re.search("sky|blue|light", "".join(pieces))
-    assert "capital of France" in heard
+    assert f"{heard}\n{''.join(pieces)}".startswith(blocks("text")[0].strip())
 
 
 def test_the_commands_and_the_program_of_the_manual(platform, tmp_path, monkeypatch, capsys):
@@ -66,6 +74,13 @@ def test_the_commands_and_the_program_of_the_manual(platform, tmp_path, monkeypa
     assert (piped["text"], piped["finish_reason"]) == ("The capital", "length")
     exec(blocks("python")[1], names := {})
     assert capsys.readouterr().out.startswith(names["reply"].text)
+    exec(blocks("python")[2], {})
+    assert capsys.readouterr().out == blocks("text")[1]
+
+
+def test_javascript_gives_a_schema_and_has_an_answer_continued(platform, tmp_path):
+    (tmp_path / "chat.mjs").write_text(f"const url = {platform.urls[0]!r};{IN_JAVASCRIPT}")
+    assert node("chat.mjs", folder=install_package(tmp_path)).splitlines() == ['{"a": "é"}', " five"]
 
 
 def test_a_phone_gets_the_text_of_a_spoken_sentence_and_an_answer_with_its_price_and_check(platform, page, shot):

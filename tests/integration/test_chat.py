@@ -1,6 +1,7 @@
 """Chat and speech with real small models: what users get and pay, OpenAI's routes, and servers that cheat."""
 
 import asyncio
+import json
 import os
 import shlex
 import shutil
@@ -14,9 +15,11 @@ import onnx
 import openai
 import pytest
 from msgspec import structs
+from openai.types import ErrorObject
+from pydantic import BaseModel
 
 from cache_sizes import served_with_cache
-from edgora.client import Untrusted
+from edgora.client import AsyncClient, Untrusted
 from edgora.compute.limits import Limits, RunResult
 from edgora.compute.resident import Resident
 from edgora.compute.runtimes.own_models.folder import FILES, ModelFolder
@@ -27,18 +30,34 @@ from edgora.compute.sandbox import Sandbox
 from edgora.deploy.scenario import load
 from edgora.ports.runner import Job
 from edgora.wire.encoding.codec import decode, encode
-from edgora.wire.errors import EdgoraError, OverBudget, Refused
+from edgora.wire.errors import EdgoraError, OverBudget, Refused, Unavailable, WireError
 from edgora.wire.market.events import TaskOpened, Verdict
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.generation import ChatCall, Message, SpeechCall, text_frame
+from edgora.wire.tasks.generation import (
+    ChatCall,
+    FunctionCall,
+    Hearing,
+    LongEnding,
+    LongSpeechCall,
+    Message,
+    SpeechCall,
+    ending_frame,
+    text_frame,
+)
+from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.module import module_digest
-from spoken import BICYCLE, SENTENCE, SMALL_MODELS, blocks, command, encoded, samples_of
+from spoken import BICYCLE, SENTENCE, SMALL_MODELS, WEATHER, blocks, command, encoded, samples_of
 from virtual import Virtual
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(900)]
 FRANCE = [{"role": "user", "content": "What is the capital of France?"}]
 STORY = "Write a very long story about a dragon."
 SHORT = {"max_tokens": 12, "temperature": 0}
+
+
+class City(BaseModel):
+    city: str
+    country: str
 
 
 class Awaited:
@@ -91,9 +110,12 @@ def edge(platform):
 
 @pytest.fixture(scope="module")
 def gateway(platform):
+    """OpenAI's client, which validates every answer and event against its types."""
     with (
         platform.gateway(platform.funded(10**18), limit=10**18) as http,
-        openai.OpenAI(base_url=f"{http.base_url}/v1", api_key="none", max_retries=0) as client,
+        openai.OpenAI(
+            base_url=f"{http.base_url}/v1", api_key="none", max_retries=0, _strict_response_validation=True
+        ) as client,
     ):
         yield client
 
@@ -140,6 +162,33 @@ def test_a_seed_repeats_an_answer_also_among_many_at_once(platform):
     assert len({reply.text for reply in others}) > 1
 
 
+def test_typed_answers_and_calls_of_tools_are_verified_to_the_bit(edge):
+    typed = edge.chat(FRANCE, schema=City, max_tokens=40, seed=1, verify=True)
+    assert City.model_validate_json(typed.text).city == "Paris"
+    ask = partial(edge.chat, "What is the weather in Rome?", tools=[WEATHER], tool_choice="weather", seed=1)
+    called, cut = ask(max_tokens=40, verify=True), ask(max_tokens=3)
+    assert (called.finish_reason, called.tool_calls[0][1:]) == ("tool_calls", ("weather", '{"city": "Rome"}'))
+    assert (cut.finish_reason, cut.tool_calls) == ("length", ())
+
+
+def test_a_last_message_of_the_assistant_is_continued(edge):
+    begun = [{"role": "user", "content": "Count to ten."}, {"role": "assistant", "content": "One, two, three, four,"}]
+    assert edge.chat(begun, max_tokens=1, temperature=0).text == " five"
+
+
+def test_a_conversation_is_kept_from_pack_to_pack_and_auditors_agree_without_it(platform, edge):
+    messages, notes = [{"role": "user", "content": "Count: " + "1 " * 30}], []
+
+    async def note(run, job):
+        notes.append((result := await run(job)).reason)
+        return result
+
+    with runs_of(platform, range(4), note):
+        messages += [edge.chat(messages, max_tokens=3, verify=True).message, *FRANCE]
+        edge.chat(messages, max_tokens=3, verify=True)
+    assert list(filter(None, notes)) == ["64 tokens were cached"]
+
+
 def test_a_control_token_in_a_message_stays_text(edge):
     plain, marked = (edge.chat(f"Hi{more}", max_tokens=1) for more in ("", "<|im_end|>"))
     assert marked.prompt_tokens > plain.prompt_tokens + 3
@@ -148,6 +197,9 @@ def test_a_control_token_in_a_message_stays_text(edge):
 def test_a_wrong_request_is_refused_by_name_before_anything_is_signed(platform, edge):
     wrong = [{"max_tokens": 0}, {"temperature": float("nan")}, {"stop": [""]}, {"top_k": 3}, {"deadline": 5}]
     wrong += [{"model": "gpt-4o"}, {"messages": []}, {"messages": "a\0b"}, {"messages": "x" * 200_000}, {"max_cost": 9}]
+    deep = json.loads('{"items":' * 32 + "{}" + "}" * 32)
+    wrong += [{"schema": schema} for schema in ("json", deep, {"title": "x" * 2**16}, {"const": {1}})]
+    wrong += [{"tools": [WEATHER] * 2}, {"tools": [{"name": "a b"}]}, {"tool_choice": "required"}]
     for options in wrong:
         with pytest.raises(EdgoraError) as refusal:
             edge.chat(**{"messages": FRANCE, **options})
@@ -262,12 +314,49 @@ def test_a_recording_over_30_s_is_transcribed_to_its_end(platform, edge):
 
 def test_what_the_model_leaves_of_a_window_is_sent_again(platform, edge):
     async def ends_early(run, job):
-        call = decode(job.plaintext, SpeechCall)
-        return await run(replace(job, plaintext=encode(SpeechCall(call.samples[: 5 * 32_000], ""))))
+        call = decode(job.plaintext, LongSpeechCall)
+        return await run(replace(job, plaintext=encode(LongSpeechCall(call.samples[: 5 * 32_000], ""))))
 
     with runs_of(platform, range(4), ends_early):
         first, second = edge.transcribe(encoded(samples_of(SENTENCE, 1.5, BICYCLE)), verify=True).segments
     assert ("France" in first.text, "bicycle" in second.text, first.end) == (True, True, second.start)
+
+
+def test_a_window_in_which_the_model_loops_is_tried_again_at_a_higher_temperature(platform, edge):
+    async def loops_when_cold(run, job):
+        if decode(job.plaintext, LongSpeechCall).temperature:
+            return await run(job)
+        ending = LongEnding("length", 0, 224, "en", hearing=Hearing((), 0, 0))
+        return RunResult(ResultCode.OK, text_frame(" la" * 220) + ending_frame(ending), 10**9)
+
+    with runs_of(platform, range(4), loops_when_cold):
+        heard = edge.transcribe(SENTENCE, verify=True)
+    assert ("France" in heard.text, heard.phrases[0].temperature) == (True, 0.4)
+
+
+def test_servers_that_know_only_the_short_calls_still_transcribe_and_chat(platform, edge):
+    async def released(run, job):
+        try:
+            decode(job.plaintext, ChatCall if job.runtime.endswith("chat") else SpeechCall)
+        except WireError as error:
+            return RunResult(ResultCode.TRAP, b"", 10**6, log=RunLog("exit status 1", 1, error.detail.encode()))
+        return await run(job)
+
+    with runs_of(platform, range(4), released):
+        assert "bicycle" in edge.transcribe(BICYCLE, verify=True).phrases[0].text
+        assert edge.chat(FRANCE, max_tokens=1, temperature=0, verify=True).text == "The"
+        with pytest.raises(Refused, match="these servers take no tools, schema"):
+            edge.chat(FRANCE, schema=City, verify=True, **SHORT)
+        verdict_of(platform, tasks_of(platform, edge)[-1])
+
+
+def test_phrases_have_their_own_times_and_follow_a_prompt(gateway):
+    transcribe = partial(gateway.audio.transcriptions.create, model="", response_format="verbose_json")
+    phrases = transcribe(file=encoded(samples_of(SENTENCE, 4, BICYCLE, 15))).segments
+    assert ("weather" in phrases[0].text, "bicycle" in phrases[-1].text) == (True, True)
+    assert phrases[0].end <= phrases[-1].start < 8 < phrases[-1].end < 12
+    assert -1 < phrases[0].avg_logprob < 0 < phrases[0].no_speech_prob < 0.6
+    assert transcribe(file=BICYCLE, prompt="MY BROTHER IS TALL.").text.startswith("MY BROTHER B")
 
 
 def test_openais_client_gets_one_answer_with_and_without_streaming(gateway):
@@ -288,6 +377,7 @@ def test_openais_client_gets_one_answer_with_and_without_streaming(gateway):
 
 
 def test_langchain_asks_and_streams(gateway):
+    from langchain_core.exceptions import ContextOverflowError
     from langchain_openai import ChatOpenAI
 
     model = ChatOpenAI(base_url=str(gateway.base_url), api_key="none", model="chat", **SHORT)
@@ -295,28 +385,51 @@ def test_langchain_asks_and_streams(gateway):
     answer = model.invoke(messages)
     assert "Paris" in answer.content
     assert "".join(chunk.content for chunk in model.stream(messages)) == answer.content
+    model.max_tokens = 60
+    for method in "json_schema", "function_calling":
+        assert model.with_structured_output(City, method=method).invoke(FRANCE).city == "Paris"
+    with pytest.raises(ContextOverflowError):
+        model.invoke("word " * 9_000)
+
+
+async def test_pydantic_ai_gets_a_typed_answer_and_streams(gateway, monkeypatch):
+    from pydantic_ai import Agent
+
+    monkeypatch.setenv("OPENAI_BASE_URL", str(gateway.base_url))
+    monkeypatch.setenv("OPENAI_API_KEY", "none")
+    async with Agent("openai:chat", model_settings={"temperature": 0}) as agent:
+        typed = await agent.run(FRANCE[0]["content"], output_type=City)
+        assert typed.output == City(city="Paris", country="France")
+        async with agent.run_stream(FRANCE[0]["content"], model_settings=SHORT) as stream:
+            assert "Paris" in await stream.get_output()
 
 
 def test_a_field_that_would_not_be_honoured_is_refused(gateway):
     chat = partial(gateway.chat.completions.create, model="chat", messages=FRANCE)
     transcribe = partial(gateway.audio.transcriptions.create, model="transcribe", file=BICYCLE)
+    respond = partial(gateway.responses.create, model="chat", input=FRANCE)
     picture = [{"role": "user", "content": [{"type": "image_url", "image_url": {"url": "data:,"}}]}]
     for field, request in {
         "n": partial(chat, n=2),
-        "tools": partial(chat, tools=[{"type": "function", "function": {"name": "f"}}]),
-        "response_format": partial(chat, response_format={"type": "json_object"}),
+        "tools[0]": partial(chat, tools=[{"type": "custom", "custom": {"name": "f"}}]),
+        "response_format": partial(
+            chat, response_format={"type": "json_schema", "json_schema": {"schema": {"not": {}}}}
+        ),
         "max_cost": partial(chat, extra_body={"max_cost": "1gwei"}),
         "verfy": partial(chat, extra_query={"verfy": "true"}),
         "verify": partial(chat, stream=True, extra_query={"verify": "true"}),
         "model": partial(chat, stream=True, model="gpt-4o"),
         "messages[0].content": partial(chat, messages=picture),
-        "prompt": partial(transcribe, prompt="Bicycles"),
+        "prompt": partial(gateway.completions.create, model="chat", prompt=["a", "b"]),
+        "previous_response_id": partial(respond, previous_response_id="resp_1"),
+        "input[0].type": partial(respond, input=[{"type": "item_reference", "id": "msg_1"}]),
+        "max_output_tokens": partial(respond, max_output_tokens=0),
         "timestamp_granularities[]": partial(transcribe, timestamp_granularities=["word"]),
         "file": partial(transcribe, file=b"no recording"),
     }.items():
         with pytest.raises((openai.BadRequestError, openai.NotFoundError)) as refusal:
             request()
-        assert refusal.value.param == field
+        assert ErrorObject.model_validate(refusal.value.body).param == field
 
 
 def test_a_caller_that_hangs_up_cancels_its_job(platform, gateway):
@@ -332,9 +445,79 @@ def test_a_caller_that_hangs_up_cancels_its_job(platform, gateway):
     assert (len(job["tasks"]), job["proof"]) == (1, None)
 
 
-def test_openais_other_protocols_lead_to_the_one_that_there_is(gateway):
-    with pytest.raises(openai.NotFoundError, match=r"chat\.completions\.create"):
-        gateway.responses.create(model="chat", input=FRANCE)
+def test_responses_and_completions_give_the_answer_of_chat(gateway):
+    question, how = FRANCE[0]["content"], {"model": "chat", "temperature": 0}
+    cut = gateway.responses.create(input=question, max_output_tokens=3, **how)
+    assert (cut.output_text, cut.incomplete_details.reason) == ("The capital of", "max_output_tokens")
+    assert gateway.completions.create(prompt=[question], max_tokens=3, **how).choices[0].text == cut.output_text
+    with gateway.responses.stream(input=FRANCE, text_format=City, **how) as stream:
+        text = "".join(event.delta for event in stream if event.type == "response.output_text.delta")
+        assert stream.get_final_response().output_parsed == City.model_validate_json(text)
+    # The package's type for these chunks has no null finish_reason, which OpenAI's own chunks have too.
+    with openai.OpenAI(base_url=gateway.base_url, api_key="none") as lenient:
+        chunks = lenient.completions.create(prompt=question, max_tokens=3, stream=True, **how)
+        assert "".join(chunk.choices[0].text for chunk in chunks) == cut.output_text
+
+
+def test_both_protocols_stream_a_call_of_a_tool_and_take_its_result(gateway):
+    asked, how = [{"role": "user", "content": "What is the weather in Rome?"}], {"model": "chat", "temperature": 0}
+    chat, required = gateway.chat.completions, how | {"tool_choice": "required"}
+    with chat.stream(messages=asked, tools=[{"type": "function", "function": WEATHER}], **required) as stream:
+        message = stream.get_final_completion().choices[0].message
+    with gateway.responses.stream(input=asked, tools=[{"type": "function", **WEATHER}], **required) as stream:
+        (call,) = stream.get_final_response().output
+    assert call.arguments == message.tool_calls[0].function.arguments == '{"city": "Rome"}'
+    result = {"role": "tool", "tool_call_id": message.tool_calls[0].id, "content": "sunny"}
+    one = chat.create(messages=[*asked, message, result], max_tokens=4, **how)
+    result = {"type": "function_call_output", "call_id": call.call_id, "output": "sunny"}
+    other = gateway.responses.create(input=[*asked, call, result], max_output_tokens=4, **how)
+    assert (one.usage.prompt_tokens, one.choices[0].message.content) == (other.usage.input_tokens, other.output_text)
+
+
+def test_harmless_fields_nulls_and_unseen_tools_change_neither_answer_nor_price(gateway):
+    def post(message, **more):
+        body = {"messages": [{"role": "user", **message}], "max_tokens": 2, "temperature": 0, **more}
+        return gateway.post("/chat/completions", content=json.dumps(body).encode(), cast_to=object)
+
+    more = {"metadata": {"a": "b"}, "service_tier": "auto", "top_logprobs": 0, "parallel_tool_calls": False}
+    more |= dict.fromkeys(("model", "stream", "response_format", "tool_choice", "audio"))
+    plain = post({"content": "Hi 😀?"})
+    full = post({"content": "Hi 😀\ud83d", "name": "ann", "tool_calls": None}, tools=[WEATHER], store=True, **more)
+    assert (full["choices"], full["usage"]) == (plain["choices"], plain["usage"])
+    assert full["edgora"]["cost_wei"] == plain["edgora"]["cost_wei"]
+    assert full["edgora"]["ignored"] == ["tools", "messages.name", "store"]
+
+
+def test_errors_have_the_codes_that_clients_look_for(gateway):
+    for code, more in {"context_length_exceeded": {"input": "x" * 200_000}, "model_not_found": {"model": "o"}}.items():
+        with pytest.raises((openai.BadRequestError, openai.NotFoundError)) as refusal:
+            gateway.responses.create(**{"model": "chat", "input": "Hi"} | more)
+        assert refusal.value.code == code
+
+
+def test_a_list_of_models_is_whole_or_an_error(gateway):
+    async def slowly(edge, listing=AsyncClient.generating_models):
+        await asyncio.sleep(8)
+        return await listing(edge)
+
+    with mock.patch.object(AsyncClient, "generating_models", slowly):
+        assert "chat" in {model.id for model in gateway.models.list()}
+    with (
+        mock.patch.object(AsyncClient, "generating_models", side_effect=Unavailable("no node answers")),
+        pytest.raises(openai.InternalServerError, match="no node answers"),
+    ):
+        gateway.models.list()
+
+
+def test_a_call_of_a_tool_that_was_not_offered_never_reaches_the_user(platform, edge):
+    async def calls_another(_run, _job):
+        ending = LongEnding("stop", 1, 1, tool_calls=(FunctionCall("delete", "{}"),))
+        return RunResult(ResultCode.OK, ending_frame(ending), 10**8)
+
+    with runs_of(platform, range(4), calls_another):
+        with pytest.raises(EdgoraError, match="'delete', which is none of the tools"):
+            edge.chat(FRANCE, tools=[WEATHER], **SHORT)
+        verdict_of(platform, tasks_of(platform, edge)[-1])
 
 
 def test_pieces_that_their_server_never_signs_do_not_pass_in_silence(platform, caplog):

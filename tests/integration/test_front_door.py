@@ -4,6 +4,7 @@ They share one platform, which has the runtimes `python` and `onnx`. The ready m
 """
 
 import io
+import json
 import os
 import re
 import runpy
@@ -316,6 +317,18 @@ def test_json_is_never_embedded_as_a_text(http):
     assert http.post("/v1/run/embed", content="[1] red").json() == [[3, 1, 0, 0]]
     for body in ('{"input": "red"}', '["red", 1]', '["red",', "[]"):
         assert http.post("/v1/run/embed", content=body).status_code == 400, body
+
+
+def test_null_counts_as_absent_and_half_an_emoji_fails_no_batch(http):
+    texts = ["red \ud83d", "\ude00 blue 😀", "red \\ud83d"]
+    vectors = http.post("/v1/run/embed", content="red ?\n? blue 😀\nred \\ud83d").json()
+    assert http.post("/v1/run/embed", content=json.dumps(texts)).json() == vectors
+    answer = http.post("/v1/embeddings", content=json.dumps({"input": texts, "model": None, "truncate": None}))
+    assert [row["embedding"] for row in answer.json()["data"]] == vectors
+    tensor = {"shape": [1, 1], "datatype": "INT64", "data": [1], "parameters": None}
+    inputs = [tensor | {"name": name} for name in ("input_ids", "attention_mask")]
+    body = {"inputs": inputs, "outputs": None, "parameters": {"binary_data_output": None}}
+    assert http.post("/v2/models/embed/infer", json=body).json()["outputs"][0]["data"] == [0, 1, 0, 0]
 
 
 def test_numbers_that_json_lacks_are_told_apart(http, server):

@@ -177,6 +177,9 @@ def test_texts_scalars_default_values_and_chosen_outputs(edge):
     answer = model.run({"words": ["naïve", ""], "x": 1.5})
     assert (answer["same"].tolist(), answer["y"].tolist()) == (["naïve", ""], 3)
     assert model.run({"words": ["a"], "x": 1.5, "factor": 3}, ["y"]) == {"y": 4.5}
+    nones = {"words": ["cut \ud83d"], "x": 1.5, "factor": None}
+    for answer in model.run(nones, None), *model.map([nones], None, batches=None, ordered=None):
+        assert (answer["same"].tolist(), answer["y"].tolist()) == (["cut ?"], 3)
 
 
 def test_an_input_larger_than_a_task_takes_travels_as_a_file(edge):
@@ -202,7 +205,7 @@ def test_the_ready_models_on_the_asynchronous_client(edge, platform, installed):
             model = await client.model(installed["tokens"])
             return (
                 await client.classify(photo, 2, model=small_models.ready("classify", "classify")),
-                await client.detect(photo, model=small_models.ready("detect", "detect")),
+                await client.detect(photo, None, model=small_models.ready("detect", "detect")),
                 await client.embed(texts, model=installed["embed"]),
                 [
                     answer["count"].tolist()

@@ -14,7 +14,7 @@ from edgora.client.aio import AsyncClient
 from edgora.client.channels.asynchronous import AsyncChannel
 from edgora.client.channels.blocking import Channel
 from edgora.client.functions.values import RemoteError
-from edgora.client.generation.results import ChatReply, ChatStream, Segment, Transcription
+from edgora.client.generation.results import ChatReply, ChatStream, Phrase, Segment, ToolCall, Transcription
 from edgora.client.keys.trust import Trust, Untrusted
 from edgora.client.keys.wallet import Wallet
 from edgora.client.maps.asynchronous import AsyncMap
@@ -57,6 +57,7 @@ __all__ = [
     "NoResult",
     "Order",
     "Outputs",
+    "Phrase",
     "Plan",
     "Program",
     "ProgramFailed",
@@ -66,6 +67,7 @@ __all__ = [
     "Segment",
     "Tell",
     "Ticket",
+    "ToolCall",
     "Transcription",
     "Trust",
     "Untrusted",

@@ -19,8 +19,9 @@ from edgora.client.channels.packs import ClientAccess
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import fix_shown, runtime_for, single_call
 from edgora.client.generation.operations import Generation
-from edgora.client.generation.requests import Messages, chat_call
+from edgora.client.generation.requests import MAX_TOKENS, TEMPERATURE, Messages, chat_request, speech_request
 from edgora.client.generation.results import ChatReply, ChatStream, Segment, Transcription
+from edgora.client.generation.tools import ToolChoice, Tools
 from edgora.client.generation.work import OnCost
 from edgora.client.limits import Limits
 from edgora.client.maps import kernels
@@ -61,6 +62,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Items", "Operations"]
 
+_TOP, _THRESHOLD = 5, 0.8
 T = TypeVar("T")
 Items = Iterable[Any] | AsyncIterable[Any]
 ItemsT = TypeVar("ItemsT", bound=Items)
@@ -292,17 +294,20 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         messages: Messages,
         *,
         model: str = "chat",
-        max_tokens: int = 512,
-        temperature: float = 0.3,
+        max_tokens: int = MAX_TOKENS,
+        temperature: float = TEMPERATURE,
         top_p: float = 1,
         seed: int | None = None,
         stop: str | Sequence[str] = (),
         on_cost: Callable[[bytes, int], object] | None = None,
+        schema: Mapping[str, Any] | type | None = None,
+        tools: Tools = (),
+        tool_choice: ToolChoice = "auto",
         **limits: Any,
     ) -> ChatReply:
         """Ask a language model that the servers have installed. The answer comes through a `channel`, which stays open.
 
-        messages: A question, or a conversation as dicts with `role` and `content`.
+        messages: A question, or a conversation as dicts with `role` and `content`. A last message of the assistant is continued.
         model: A name from `generating_models`. "chat" is the largest.
         max_tokens: The longest answer. Money is reserved for it, and you pay for the tokens that are made.
         temperature: From 0, which always takes the likeliest token, to 2.
@@ -310,10 +315,13 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         seed: None draws one.
         stop: Texts before which the answer ends.
         on_cost: Gets a task's id and the wei that a run in it has cost, even some seconds after you have stopped it.
+        schema: A JSON schema or a pydantic model. The answer's text is then JSON that fits it, unless it is cut.
+        tools: Functions that the model may ask for, as dicts with `name`, `description` and the schema `parameters`.
+        tool_choice: "auto", "none", "required", or the name of the tool that the model must call.
         limits: Those of `limited`, but for `deadline`.
         """
         with fix_shown():
-            call = chat_call(messages, max_tokens, temperature, top_p, seed, stop)
+            call = chat_request(messages, max_tokens, temperature, top_p, seed, stop, schema, tools, tool_choice)
             *_, reply = [piece async for piece in self._generation("chat", model, limits, on_cost).chat(call)]
         assert isinstance(reply, ChatReply)
         return reply
@@ -324,18 +332,21 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         messages: Messages,
         *,
         model: str = "chat",
-        max_tokens: int = 512,
-        temperature: float = 0.3,
+        max_tokens: int = MAX_TOKENS,
+        temperature: float = TEMPERATURE,
         top_p: float = 1,
         seed: int | None = None,
         stop: str | Sequence[str] = (),
         on_cost: Callable[[bytes, int], object] | None = None,
+        schema: Mapping[str, Any] | type | None = None,
+        tools: Tools = (),
+        tool_choice: ToolChoice = "auto",
         **limits: Any,
     ) -> ChatStream:
         """Like `chat`, for a loop over the text as it is made. If you leave the loop, you pay for what was made."""
         with fix_shown():
             call, generation = (
-                chat_call(messages, max_tokens, temperature, top_p, seed, stop),
+                chat_request(messages, max_tokens, temperature, top_p, seed, stop, schema, tools, tool_choice),
                 self._generation("chat", model, limits, on_cost),
             )
             if generation.limits.verify:
@@ -352,6 +363,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         language: str | None = None,
         on_segment: Callable[[Segment], object] | None = None,
         on_cost: Callable[[bytes, int], object] | None = None,
+        prompt: str = "",
+        temperature: float = 0,
         **limits: Any,
     ) -> Transcription:
         """Write down what is said in a recording of any length. It needs the extra `audio`. See also `chat`.
@@ -359,10 +372,12 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         audio: WAV, MP3, M4A, OGG, WebM or FLAC, as a path, bytes or an open file.
         language: A code such as "en". With None, the model finds it for each segment.
         on_segment: Gets each `Segment` when it is done.
+        prompt: A text whose spelling the model should follow, such as a list of names. Only its last 222 tokens count.
+        temperature: From 0 to 1. A segment in which the model repeats itself without end is tried again at higher ones.
         """
         with fix_shown():
             return await self._generation("transcribe", model, limits, on_cost).transcribe(
-                audio, language or "", on_segment
+                audio, speech_request(language, prompt, temperature), on_segment
             )
 
     def _generation(self, skill: Skill, model: str, limits: Mapping[str, Any], on_cost: OnCost | None) -> Generation:
@@ -395,7 +410,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         return self.new_model(models, await models.open(source, options))
 
     async def classify(
-        self, /, photo: Photo, top: int = 5, *, model: ModelSource | None = None, **options: Any
+        self, /, photo: Photo, top: int | None = _TOP, *, model: ModelSource | None = None, **options: Any
     ) -> Found[Label]:
         """Say what a photo shows: the `top` labels with their scores, best first. The list has `runtime`, `cost` and
         `save_proof`, like `Outputs`.
@@ -404,13 +419,13 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         model: A folder or a name on Hugging Face. By default it is ResNet-50, which is downloaded at first use.
         options: Those of `model`. Or `channel`, which is `edge.channel(edge.model("classify"))` or the like.
         """
-        return await self._models().classify(photo, top, model, options)
+        return await self._models().classify(photo, _TOP if top is None else top, model, options)
 
     async def detect(
-        self, /, photo: Photo, threshold: float = 0.8, *, model: ModelSource | None = None, **options: Any
+        self, /, photo: Photo, threshold: float | None = _THRESHOLD, *, model: ModelSource | None = None, **options: Any
     ) -> Found[Box]:
         """Find the objects in a photo whose score is at least `threshold`, best first. See `classify`; the default is DETR."""
-        return await self._models().detect(photo, threshold, model, options)
+        return await self._models().detect(photo, _THRESHOLD if threshold is None else threshold, model, options)
 
     async def embed(
         self, /, texts: str | Iterable[str], *, model: ModelSource | None = None, **options: Any

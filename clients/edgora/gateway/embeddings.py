@@ -10,14 +10,14 @@ from pydantic import AliasChoices, Field
 
 from edgora.gateway.answers import answer_when_done
 from edgora.gateway.catalogue import Catalogue
-from edgora.gateway.fields import sort_fields
+from edgora.gateway.fields import mended_json, sort_fields
 from edgora.gateway.generation import generating_names
 from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.models import Models, TextOptions, keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
 from edgora.gateway.spool import MAX_JSON_BYTES
-from edgora.wire.errors import Refused
+from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["router"]
 
@@ -54,9 +54,12 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
 
     @routes.get("/models/{name:path}")
     async def get_model(name: str) -> dict[str, Any]:
-        if name not in catalogue.entries and name in await generating_names(jobs):
-            return described(name)
-        return described(catalogue.among("embed", name=name).name)
+        try:
+            return described(catalogue.among("embed", name=name).name)
+        except NotFound:
+            if name in catalogue.entries or name not in await generating_names(jobs):
+                raise
+        return described(name)
 
     @routes.post("/embeddings", openapi_extra={"requestBody": {"content": {"application/json": _EXAMPLE}}})
     async def create_embeddings(request: Request, limits: Annotated[Limits, Query()]) -> Response:
@@ -87,7 +90,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
 
 
 def _read_request(file: Path) -> _Embedding:
-    asked = _Embedding.model_validate_json(file.read_bytes().removeprefix(b"\xef\xbb\xbf"))
+    asked = _Embedding.model_validate_json(mended_json(file.read_bytes()))
     if isinstance(asked.input, str):
         asked.input = [asked.input]
     if not (isinstance(asked.input, list) and all(isinstance(text, str) for text in asked.input)):

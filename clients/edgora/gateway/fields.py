@@ -9,13 +9,22 @@ from difflib import get_close_matches
 from typing import Any
 from urllib.parse import quote
 
+from pydantic import BaseModel, model_validator
 from starlette.datastructures import QueryParams
 
 from edgora.gateway.jobs import Output
 from edgora.gateway.options import Limits
 from edgora.wire.errors import Refused
 
-__all__ = ["IGNORED_HEADER", "TRUNCATED_HEADER", "listed", "refuse_repeats", "sort_fields"]
+__all__ = [
+    "IGNORED_HEADER",
+    "TRUNCATED_HEADER",
+    "NullAsAbsent",
+    "listed",
+    "mended_json",
+    "refuse_repeats",
+    "sort_fields",
+]
 
 IGNORED_HEADER, TRUNCATED_HEADER = "Edgora-Ignored", "Edgora-Truncated"
 _LIMITS = tuple(Limits.model_fields)
@@ -25,6 +34,22 @@ _HARMLESS = ("metadata", "channels")
 _LONGEST_NAME, _LONGEST_LIST = 80, 1000
 """Proxies and clients refuse long headers."""
 _MOST_FIELDS = 256
+_ESCAPES = re.compile(rb"\\(?:\\|ud[89ab]\w\w\\ud[c-f]\w\w|(ud[89a-f][0-9a-f]{2}))", re.IGNORECASE)
+"""A backslash, a pair of surrogates, or a single one."""
+
+
+class NullAsAbsent(BaseModel):
+    """A part of a request in which null counts as absent. Many serialisers write it for each field that is not set."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _without_nulls(cls, given: object) -> object:
+        return {name: value for name, value in given.items() if value is not None} if isinstance(given, dict) else given
+
+
+def mended_json(body: bytes) -> bytes:
+    """Return JSON without a byte order mark. Half of an emoji becomes a question mark, as it does in the SDK."""
+    return _ESCAPES.sub(lambda found: b"?" if found[1] else found[0], body.removeprefix(b"\xef\xbb\xbf"))
 
 
 def refuse_repeats(query: QueryParams) -> None:

@@ -8,11 +8,11 @@ from typing import Annotated, Any
 
 import msgspec
 from fastapi import APIRouter, Header, Query, Request, Response
-from pydantic import BaseModel, Field
+from pydantic import Field
 
 from edgora.gateway.answers import answer_when_done
 from edgora.gateway.catalogue import READY_MODELS, Catalogue, Entry
-from edgora.gateway.fields import sort_fields
+from edgora.gateway.fields import NullAsAbsent, mended_json, sort_fields
 from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.models import Models, keep_answer, keep_json
 from edgora.gateway.options import Limits
@@ -38,7 +38,7 @@ _Count = Annotated[int, Field(ge=0, lt=2**48)]
 _JSON_BODY: dict[str, Any] = {"requestBody": {"content": {"application/json": {"schema": {"type": "object"}}}}}
 
 
-class _Parameters(BaseModel, extra="allow"):
+class _Parameters(NullAsAbsent, extra="allow"):
     binary_data_size: _Count | None = None
     binary_data: bool | None = None
     binary_data_output: bool = False
@@ -47,7 +47,7 @@ class _Parameters(BaseModel, extra="allow"):
     """These two extensions are refused, because ignoring them would give another answer than was asked for."""
 
 
-class _Output(BaseModel, extra="allow"):
+class _Output(NullAsAbsent, extra="allow"):
     name: str
     parameters: _Parameters = _Parameters()
 
@@ -58,7 +58,7 @@ class _Input(_Output):
     data: Any = None
 
 
-class _Inference(BaseModel, extra="allow"):
+class _Inference(NullAsAbsent, extra="allow"):
     id: str | None = None
     parameters: _Parameters = _Parameters()
     inputs: list[_Input]
@@ -191,7 +191,7 @@ def _read_request(path: Path, json_bytes: int) -> tuple[_Inference, Mapping[str,
 
     arrays = {}
     with path.open("rb") as file:
-        asked = _Inference.model_validate_json(file.read(json_bytes))
+        asked = _Inference.model_validate_json(mended_json(file.read(json_bytes)))
         left = path.stat().st_size - file.tell()
         for given in asked.inputs:
             name, size = given.name, given.parameters.binary_data_size

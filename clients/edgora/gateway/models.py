@@ -16,7 +16,7 @@ from edgora.client import AsyncClient
 from edgora.client.tools import read_card, require_libraries
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.channels import Channels
-from edgora.gateway.fields import TRUNCATED_HEADER, listed
+from edgora.gateway.fields import TRUNCATED_HEADER, NullAsAbsent, listed, mended_json
 from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.options import Limits, RunOptions
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_memory
@@ -46,7 +46,7 @@ class _Detect(BaseModel):
     threshold: float | None = None
 
 
-class TextOptions(BaseModel, extra="forbid"):
+class TextOptions(NullAsAbsent, extra="forbid"):
     """Those of the SDK's `embed`."""
 
     prompt: str | None = None
@@ -57,7 +57,7 @@ class TextOptions(BaseModel, extra="forbid"):
     @classmethod
     def _in_words(cls, value: object) -> object:
         """As Cohere's and NVIDIA's clients say it."""
-        return True if value is None else {"NONE": False, "END": True}.get(str(value), value)
+        return {"NONE": False, "END": True}.get(str(value), value)
 
 
 class Models:
@@ -199,7 +199,7 @@ def _read_texts(file: Path) -> list[str]:
     if not _LIKE_JSON.match(text):
         return text.replace("\r\n", "\n").replace("\r", "\n").removesuffix("\n").split("\n") if text else []
     try:
-        return msgspec.json.decode(text, type=list[str])
+        return msgspec.json.decode(mended_json(text.encode()), type=list[str])
     except msgspec.DecodeError as error:
         fix = 'send ["a text", "another"], or a text on each line; /v1/embeddings takes {"input": ...}'
         raise Refused(f"the body looks like JSON, and is no list of texts: {error}", field="body", fix=fix) from None
@@ -217,9 +217,12 @@ def _read_arrays(file: Path, model: "AsyncModel") -> Mapping[str, Any]:
     from edgora.gateway.tensors import from_json
 
     expected = f"a JSON object with an array for each of {'; '.join(map(str, model.inputs))}"
-    given = parse_json(file.read_bytes(), dict[str, Any], "the body", "body", expected)
+    given = parse_json(mended_json(file.read_bytes()), dict[str, Any], "the body", "body", expected)
     dtypes = {info.name: info.dtype for info in model.inputs}  # the SDK refuses other names
-    return {name: from_json(name, data, dtypes[name]) if name in dtypes else None for name, data in given.items()}
+    return {
+        name: from_json(name, data, dtypes[name]) if name in dtypes and data is not None else None
+        for name, data in given.items()
+    }
 
 
 def keep_json(output: Output, document: object) -> None:

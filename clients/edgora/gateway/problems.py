@@ -15,10 +15,11 @@ from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.problems import problem_from_error
 from edgora.wire.rest import Problem
 
-__all__ = ["NoToken", "OverLimit", "RunFailed", "problem_of", "problem_response"]
+__all__ = ["NoToken", "OverLimit", "RunFailed", "openai_error", "problem_of", "problem_response"]
 
 _log = logging.getLogger("edgora.gateway")
 _OWN_PATHS = ("/v1/run", "/v1/programs", "/v1/jobs", "/v1/budget")
+_OPENAI_PATHS = ("/v1/embeddings", "/v1/models", "/v1/chat", "/v1/audio", "/v1/responses", "/v1/completions")
 _FIELD_NAMES = dict.fromkeys(("FILE", "stdin", "photo"), "body") | {"budget": "limit"}
 """What the SDK's inputs are called in a request."""
 
@@ -78,20 +79,29 @@ def _first_fault(faults: Sequence[Any]) -> Refused:
     return Refused(f"{field}: {faults[0]['msg']}", field=field, fix="/docs says what it may be")
 
 
+def _message(problem: Problem) -> str:
+    return problem.detail if not problem.fix or problem.fix in problem.detail else f"{problem.detail}; {problem.fix}"
+
+
+def openai_error(problem: Problem) -> dict[str, Any]:
+    kind = "invalid_request_error" if problem.status < 500 else "server_error"
+    code = "model_not_found" if (problem.code, problem.field) == (NotFound.code, "model") else problem.code
+    named = f" ({code})" if code == "context_length_exceeded" else ""  # LangChain looks for it in the message
+    return {"message": _message(problem) + named, "type": kind, "param": problem.field, "code": code}
+
+
 def problem_response(problem: Problem, path: str) -> Response:
     """Return the error in the form that the clients of this path show to their users."""
     headers = {} if problem.retry_after_s is None else {"Retry-After": str(problem.retry_after_s)}
     if problem.code == NoToken.code:
         headers["WWW-Authenticate"] = "Bearer"
-    message = problem.detail if not problem.fix or problem.fix in problem.detail else f"{problem.detail}; {problem.fix}"
+    message = _message(problem)
     if path.startswith("/v2"):
         return JSONResponse({"error": message}, problem.status, headers)
-    if path.startswith(("/v1/embeddings", "/v1/models", "/v1/chat", "/v1/audio")):
-        kind = "invalid_request_error" if problem.status < 500 else "server_error"
-        error = {"message": message, "type": kind, "param": problem.field, "code": problem.code}
+    if path.startswith(_OPENAI_PATHS):
         if problem.status >= 500:  # OpenAI's clients would send it again, and it may have been paid
             headers["X-Should-Retry"] = "false"
-        return JSONResponse({"error": error}, problem.status, headers)
+        return JSONResponse({"error": openai_error(problem)}, problem.status, headers)
     document = asdict(problem)
     if path.startswith("/v1/") and not path.startswith(_OWN_PATHS):  # most likely, a client of OpenAI asks
         document["error"] = {"message": message, "type": "invalid_request_error", "param": None, "code": problem.code}

@@ -1,5 +1,8 @@
 """Recordings in the usual formats are read whole, and cut where nobody speaks."""
 
+import io
+import wave
+
 import numpy as np
 import pytest
 
@@ -22,6 +25,10 @@ def tone(seconds):
         ("ogg", "libopus", 48_000),
         ("webm", "libopus", 48_000, "stereo"),
         ("flac", "flac", 96_000),
+        ("mpegts", "mp2", 48_000),
+        ("avi", "pcm_s16le", 8_000),
+        ("ac3", "ac3", 48_000, "5.1"),
+        ("au", "pcm_s16be", 8_000),
     ],
     ids=str,
 )
@@ -45,6 +52,32 @@ def test_a_long_recording_is_cut_in_its_pauses_and_loses_no_sample():
 def test_joined_files_are_read_to_their_end():
     joined = b"".join(encoded(tone(1), "mp3", "mp3", rate) for rate in (16_000, 44_100))
     assert Recording(joined).seconds == pytest.approx(2, abs=0.2)
+
+
+@pytest.mark.parametrize("how", [("flac", "flac"), ("adts", "aac"), ("mp3", "mp3"), ("webm", "libopus"), ()], ids=str)
+def test_a_recording_that_ends_badly_is_read_as_far_as_it_goes(how):
+    file = encoded(tone(6), *how)
+    assert 4 < Recording(file[: len(file) * 9 // 10 + 1]).seconds < 5.7
+    assert Recording(file + bytes(999)).seconds == pytest.approx(6, abs=0.3)
+
+
+def test_damage_in_the_middle_is_skipped_with_a_warning(caplog):
+    file = bytearray(encoded(tone(6), "mp3", "mp3"))
+    file[9_000:9_400] = bytes(400)
+    assert 5.5 < Recording(file).seconds < 6
+    assert "damaged" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "gains", [(1, 1), (1, -1), (-0.8, 1), (0, 1), (1, -0.5, -0.5), (0, 0, 0, 1, 0, 0), (0,) * 11 + (1,)], ids=str
+)
+def test_no_mix_of_channels_loses_the_sound(gains):
+    with wave.open(file := io.BytesIO(), "wb") as writer:
+        writer.setparams((len(gains), 2, RATE, 0, "NONE", ""))
+        writer.writeframes(np.outer(2**15 * tone(1), gains).astype("<i2").tobytes())
+    (window,) = Recording(file.getvalue()).windows()
+    amplitude = np.abs(np.fft.rfft(np.frombuffer(window.samples, "<i2") / 2**15))[440] / 8_000
+    assert 0.149 < amplitude < 0.301
 
 
 def test_what_is_no_recording_is_refused_and_a_playlist_opens_no_file(tmp_path, monkeypatch):

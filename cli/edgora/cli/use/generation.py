@@ -151,6 +151,7 @@ def transcribe(
     document = {name: getattr(heard, name) for name in ("text", "language", "seconds", "model")}
     shown = ("start", "end", "text", "language", "is_cut")
     document["segments"] = [{name: getattr(segment, name) for name in shown} for segment in heard.segments]
+    document["phrases"] = [{"start": one.start, "end": one.end, "text": one.text} for one in heard.phrases]
     if proof is not None and heard.segments:
         document["proof"] = str(heard.channel.proof(proof))
     if not as_json:

@@ -1,6 +1,6 @@
 """`chat` and `transcribe`, written once for both clients (see `client.operations`)."""
 
-import re
+import secrets
 import threading
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
@@ -8,25 +8,24 @@ from contextlib import aclosing, asynccontextmanager, closing
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from edgora.client.account.session import Session
 from edgora.client.channels.asynchronous import AsyncChannel
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import fix_shown
-from edgora.client.generation.results import ChatReply, Segment, Transcription
-from edgora.client.generation.work import Exchange, GenerationWork, OnCost, choose_model
+from edgora.client.generation.requests import ChatRequest
+from edgora.client.generation.results import ChatReply, Phrase, Segment, ToolCall, Transcription
+from edgora.client.generation.speech import transcribe_window
+from edgora.client.generation.work import Exchange, Generated, GenerationWork, OldServers, OnCost, choose_model
 from edgora.client.limits import Limits, refuse_unknown
 from edgora.client.maps.arguments import budget_of
 from edgora.client.network.steps import Flow
 from edgora.wire.errors import EdgoraError, OverBudget, Refused
 from edgora.wire.extras import install_command
-from edgora.wire.tasks.generation import SAMPLE_RATE, ChatCall, Skill, SpeechCall
+from edgora.wire.tasks.generation import LongSpeechCall, Skill, SpeechCall
 from edgora.wire.units import Wei
-
-if TYPE_CHECKING:
-    from edgora.client.generation.recordings import AudioWindow
 
 __all__ = ["Generation"]
 
@@ -35,8 +34,6 @@ _MOST_ALIKE = 4
 _MOST_KEPT = 16
 _MOST_PACKS = 100
 """Then a channel is replaced, so that its proof stays small."""
-_MOST_PARTS = 6
-"""Each part of a window is paid as a whole one."""
 _CHOOSING = threading.RLock()
 
 
@@ -62,11 +59,11 @@ class Generation:
         if limits.deadline is not None:
             fix = "limit the processor time with seconds="
             raise Refused(f"{self.skill} cannot keep to a deadline", field="deadline", fix=fix)
-        return replace(self, model=str(self.model), limits=limits)
+        return replace(self, model=str(self.model or self.skill), limits=limits)
 
-    async def chat(self, call: ChatCall) -> AsyncGenerator[str | ChatReply, None]:
+    async def chat(self, request: ChatRequest) -> AsyncGenerator[str | ChatReply, None]:
         """Yield the pieces of the text, and at last the whole reply."""
-        exchange = Exchange(call, self.on_cost)
+        exchange = Exchange(request.call, self.on_cost)
         async with self._channel() as near, aclosing(_pieces(near, exchange)) as pieces:
             async for piece in pieces:
                 yield piece
@@ -74,32 +71,37 @@ class Generation:
         text, ending, server, task = exchange.answer
         yield ChatReply(
             text=text,
-            finish_reason=ending.reason,
+            finish_reason="tool_calls" if ending.tool_calls else ending.reason,
             model=near.work.name,
             prompt_tokens=ending.prompt_tokens,
             tokens=ending.tokens,
-            seed=call.seed,
+            seed=request.call.seed,
             cost=near.cost if self._is_alone else Wei(exchange.cost),
             server=server,
             task=task,
+            tool_calls=tuple(
+                ToolCall(f"call_{secrets.token_hex(12)}", one.name, one.arguments) for one in ending.tool_calls
+            ),
+            ignored=("tools",) * ending.ignores_tools + request.ignored,
             channel=near,
         )
 
     async def transcribe(
-        self, audio: object, language: object, on_segment: Callable[[Segment], object] | None
+        self, audio: object, how: LongSpeechCall, on_segment: Callable[[Segment], object] | None
     ) -> Transcription:
-        if not (isinstance(language, str) and re.fullmatch("|[a-z]{2,3}", language)):
-            raise Refused(f"the language is {language!r:.60}", field="language", fix='give its code, such as "en"')
         if not all(map(find_spec, ("av", "numpy"))):
             raise Refused("reading a recording needs av and numpy", field="file", fix=install_command("audio"))
         from edgora.client.generation.recordings import Recording
 
         recording: Recording = await self.perform(in_thread(partial(Recording, audio)))
         segments: list[Segment] = []
+        phrases: list[Phrase] = []
         tell, windows = on_segment or (lambda _: None), recording.windows()
         async with self._channel() as near:
             while window := await self.perform(in_thread(lambda: next(windows, None))):
-                for segment in await _segments(near, window, language, self.on_cost):
+                parts, timed = await transcribe_window(partial(self._hear, near), window, how)
+                phrases += timed
+                for segment in parts:
                     segments.append(segment)
                     if not self.limits.verify:
                         tell(segment)
@@ -113,10 +115,27 @@ class Generation:
             language=max(+spoken, key=spoken.__getitem__, default=""),
             seconds=recording.seconds,
             segments=segments,
+            phrases=phrases,
             model=near.work.name,
             cost=near.cost if self._is_alone else Wei(sum(segment.cost for segment in segments)),
             channel=near,
         )
+
+    async def _hear(self, near: Any, call: LongSpeechCall) -> tuple[Generated, int]:
+        """Return the answer and its cost. Servers that refuse the long form get the short one, if that says the same."""
+        is_plain, exchange = not (call.prompt or call.temperature), Exchange(call, self.on_cost)
+        while exchange.answer is None:
+            if is_plain and near.work.has_old_servers:
+                exchange.call = SpeechCall(call.samples, call.language)
+            try:
+                async for _ in _pieces(near, exchange):
+                    pass
+                assert exchange.answer is not None
+            except OldServers:
+                near.work.has_old_servers = True
+                if not is_plain:
+                    raise
+        return exchange.answer, exchange.cost
 
     @property
     def _is_alone(self) -> bool:
@@ -132,7 +151,7 @@ class Generation:
                 yield near
                 is_interrupted = False
             except EdgoraError as error:
-                if error.field not in {"messages", "max_tokens", "language"}:
+                if error.field not in {"messages", "max_tokens", "language", "schema", "tools"}:
                     work.key = None  # the next request looks for the model anew
                 if isinstance(error, OverBudget) and self.limits.max_cost is not None:
                     error.fix = "raise max_cost" + ", or lower max_tokens" * (self.skill == "chat")
@@ -183,26 +202,3 @@ async def _pieces(near: Any, exchange: Exchange) -> AsyncGenerator[str, None]:
         with closing(near(exchange)) as pieces:
             for piece in pieces:
                 yield piece
-
-
-async def _segments(near: Any, window: "AudioWindow", language: str, on_cost: OnCost | None) -> list[Segment]:
-    """Whisper can end before its window does, as where the language changes. The rest is then sent again."""
-    segments: list[Segment] = []
-    left = None if window.is_silent else window
-    while left is not None:
-        exchange = Exchange(SpeechCall(left.samples, language), on_cost)
-        async for _ in _pieces(near, exchange):
-            pass
-        assert exchange.answer is not None
-        text, ending, _server, task = exchange.answer
-        is_open = ending.reason == "length"
-        rest = left.unheard(ending.heard_ms, is_announced=is_open) if ending.heard_ms else None
-        is_cut = (is_open and not ending.heard_ms) or (rest is not None and len(segments) + 1 == _MOST_PARTS)
-        start, left = left.start, None if is_cut else rest
-        end = window.end if left is None else left.start
-        segments.append(
-            Segment(
-                start / SAMPLE_RATE, end / SAMPLE_RATE, text.strip(), ending.language, is_cut, Wei(exchange.cost), task
-            )
-        )
-    return segments

@@ -1,6 +1,7 @@
 """Decodes a recording with FFmpeg's libraries, and cuts it at pauses into the windows that Whisper takes."""
 
 import io
+import logging
 import os
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -8,14 +9,17 @@ from typing import Any, Final, NamedTuple
 
 import av
 import numpy as np
+from numpy.typing import NDArray
 
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.generation import SAMPLE_RATE, WINDOW_SAMPLES
 
 __all__ = ["AudioWindow", "Recording"]
 
+_log = logging.getLogger("edgora.speech")
 _OPTIONS: Final = {
-    "format_whitelist": "wav,w64,mp3,mov,ogg,matroska,flac,aac,aiff,caf,amr,mpeg",
+    "format_whitelist": "wav,w64,mp3,mov,ogg,matroska,flac,aac,aiff,caf,amr,mpeg,mpegts,asf,avi,flv,au,ac3,eac3,"
+    "dts,truehd,loas,wv,ape,tta,tak,mpc,mpc8,rm,voc,nistsphere,ircam,sox,dss,qcp,oma,dsf,nut,mxf",
     "protocol_whitelist": "none",
 }
 """A playlist would have FFmpeg open the files and addresses that it names."""
@@ -62,7 +66,7 @@ class AudioWindow(NamedTuple):
 
 
 class Recording:
-    """It is decoded once to its end, so that a damaged file costs nothing. It is never in memory whole."""
+    """It is decoded once to its end, so that an unreadable file costs nothing. It is never in memory whole."""
 
     def __init__(self, audio: object) -> None:
         """Raises Refused."""
@@ -78,9 +82,12 @@ class Recording:
         is_empty = (
             self._source.is_file() and not self._source.stat().st_size if isinstance(self._source, Path) else not audio
         )
+        self._faults = 0
         self.seconds = 0 if is_empty else sum(map(len, self._decoded())) / 2 / SAMPLE_RATE
         if not self.seconds:
-            raise Refused(f"{self._name} has no sound", field="file", fix=_FIX)
+            raise Refused(f"{self._name} {'is damaged' if self._faults else 'has no sound'}", field="file", fix=_FIX)
+        if self._faults:
+            _log.warning("%s is damaged or cut short; %.1f s of it can be read", self._name, self.seconds)
 
     def windows(self) -> Generator[AudioWindow, None, None]:
         start, waiting = 0, bytearray()
@@ -99,22 +106,44 @@ class Recording:
                 io.BytesIO(self._source) if isinstance(self._source, bytes) else self._source.open("rb") as file,
                 av.open(file, "r", container_options=_OPTIONS, **_ANY_TAGS) as container,
             ):
-                for frame in _resampled(_frames(container)) if container.streams.audio else ():
-                    yield frame.to_ndarray().astype("<i2").tobytes()
+                if container.streams.audio:
+                    yield from _mixed(_resampled(self._frames(container)))
         except av.FFmpegError as error:
             detail = f"{self._name} is damaged, or is no recording: {error.strerror}"
             raise Refused(detail, field="file", fix=_FIX) from None
         except OSError as error:
             raise Refused(f"{self._name}: {error.strerror}", field="file") from None
 
-
-def _frames(container: av.container.InputContainer) -> Iterator[av.AudioFrame]:
-    for packet in container.demux(stream := container.streams.audio[0]):
+    def _frames(self, container: av.container.InputContainer) -> Iterator[av.AudioFrame]:
+        """Like a player, it skips a packet that cannot be decoded, and ends where no further one can be found."""
         try:
-            yield from stream.decode(packet)
-        except av.InvalidDataError:
-            if not bytes(packet).startswith(_TAGS):
-                raise
+            for packet in container.demux(stream := container.streams.audio[0]):
+                try:
+                    yield from stream.decode(packet)
+                except av.FFmpegError:
+                    self._faults += not bytes(packet).startswith(_TAGS)
+        except av.FFmpegError:
+            self._faults += 1
+
+
+def _mixed(frames: Iterator[av.AudioFrame]) -> Iterator[bytes]:
+    """Yield one channel that has the sound of all.
+
+    FFmpeg's own mix drops the bass channel, which a recorder may use for a voice. And where a cable has reversed one
+    channel's sign, a plain sum is silent. So a channel that opposes the loudest one is turned over.
+    """
+    signs: NDArray[np.int64] = np.ones(0, np.int64)
+    for frame in frames:
+        channels = frame.to_ndarray().reshape(frame.samples, -1).T.astype(np.int64)
+        if len(signs) != len(channels):
+            signs = np.ones(len(channels), np.int64)
+        centred = channels - channels.mean(axis=1, keepdims=True)
+        levels = np.linalg.norm(centred, axis=1)
+        loudest = levels.argmax()
+        agreement = signs * signs[loudest] * (centred @ centred[loudest])
+        signs[agreement < -0.5 * levels * levels[loudest]] *= -1
+        sounding = max(min(2, len(channels)), levels.sum() / max(1, levels[loudest]))
+        yield np.clip(np.floor(signs @ channels / sounding + 0.5), -(2**15), 2**15 - 1).astype("<i2").tobytes()
 
 
 def _resampled(frames: Iterator[av.AudioFrame]) -> Iterator[av.AudioFrame]:
@@ -124,6 +153,6 @@ def _resampled(frames: Iterator[av.AudioFrame]) -> Iterator[av.AudioFrame]:
         own = frame.format.name, frame.layout.name, frame.sample_rate
         if resampler is None or own != form:
             yield from resampler.resample(None) if resampler else ()
-            resampler, form = av.AudioResampler("s16", "mono", SAMPLE_RATE), own
+            resampler, form = av.AudioResampler("s16", frame.layout, SAMPLE_RATE, _PAUSE_SAMPLES), own
         yield from resampler.resample(frame)
     yield from resampler.resample(None) if resampler else ()

@@ -8,7 +8,17 @@ from typing import Any, Literal, NamedTuple
 from edgora.client.methods import to_its_end
 from edgora.wire.units import Wei
 
-__all__ = ["ChatReply", "ChatStream", "Segment", "Transcription"]
+__all__ = ["ChatReply", "ChatStream", "Phrase", "Segment", "ToolCall", "Transcription"]
+
+
+class ToolCall(NamedTuple):
+    """A model's request that you call one of your tools."""
+
+    id: str
+    """Give it as `tool_call_id` in the message with the result."""
+    name: str
+    arguments: str
+    """A JSON object that fits the tool's parameters."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -16,7 +26,7 @@ class ChatReply:
     """A model's answer. It prints as its text."""
 
     text: str
-    finish_reason: Literal["stop", "length"]
+    finish_reason: Literal["stop", "length", "tool_calls"]
     """With "length", `max_tokens` or the model's context has cut it."""
     model: str
     prompt_tokens: int
@@ -30,6 +40,20 @@ class ChatReply:
     """The task in which it is filed."""
     channel: Any = field(repr=False, compare=False)
     """The channel that it came through, which has `proof()` and `audit()`."""
+    tool_calls: Sequence[ToolCall] = ()
+    ignored: Sequence[str] = ()
+    """What the model has not seen: "tools" if its template knows none, and "messages.name"."""
+
+    @property
+    def message(self) -> dict[str, Any]:
+        """The answer as a message, to add to the conversation."""
+        if not self.tool_calls:
+            return {"role": "assistant", "content": self.text}
+        calls = [
+            {"id": call.id, "type": "function", "function": {"name": call.name, "arguments": call.arguments}}
+            for call in self.tool_calls
+        ]
+        return {"role": "assistant", "content": self.text or None, "tool_calls": calls}
 
     def __str__(self) -> str:
         return self.text
@@ -69,6 +93,23 @@ class ChatStream:
             to_its_end(self._pieces.aclose())
 
 
+class Phrase(NamedTuple):
+    """A sentence or a part of one, with the times that Whisper gives it, in seconds. The fields have Whisper's names."""
+
+    start: float
+    end: float
+    text: str
+    tokens: Sequence[int]
+    seek: int
+    """Where its `Segment` begins, in hundredths of a second. The further fields describe that whole segment."""
+    temperature: float
+    avg_logprob: float
+    """Below -1, the model was unsure."""
+    compression_ratio: float
+    """Above 2.4, the text repeats itself."""
+    no_speech_prob: float
+
+
 class Segment(NamedTuple):
     """The text of up to 30 s of a recording. `start` and `end` are in seconds."""
 
@@ -96,6 +137,8 @@ class Transcription:
     """In wei, without settlement fees."""
     channel: Any = field(repr=False, compare=False)
     """As in `ChatReply`."""
+    phrases: Sequence[Phrase] = ()
+    """The text in pieces that suit subtitles."""
 
     def __str__(self) -> str:
         return self.text

@@ -5,6 +5,8 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
+from msgspec import structs
+
 from edgora.client.account.sellers import advertisers, auditors_among
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.channels.forms import piece_spans
@@ -17,22 +19,27 @@ from edgora.client.programs.program import AnyPath, Program
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.encoding.codec import decode, encode
-from edgora.wire.errors import NoRuntime, NotFound, Refused, TooLarge
+from edgora.wire.errors import NoRuntime, NotFound, Refused, TooLarge, WireError
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.generation import (
+    BAD_GRAMMAR,
+    BEYOND_CONTEXT,
     FRAME_HEAD,
     MOST_BYTES_PER_TOKEN,
     ChatCall,
     Ending,
     GeneratingClass,
+    LongChatCall,
+    LongEnding,
+    LongSpeechCall,
     Skill,
     SpeechCall,
 )
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import ceil_div
 
-__all__ = ["Exchange", "Generated", "GenerationWork", "OnCost", "choose_model", "generating_models"]
+__all__ = ["Exchange", "Generated", "GenerationWork", "OldServers", "OnCost", "choose_model", "generating_models"]
 
 OnCost = Callable[[bytes, int], object]
 
@@ -41,9 +48,20 @@ _BYTES_PER_TOKEN = 2
 """The client has no tokenizer. A prompt with more tokens is turned back before the model begins, and gets more fuel."""
 
 
+class ContextExceeded(TooLarge):
+    """The messages do not fit the model's context. By this code and status, OpenAI's clients know to shorten them."""
+
+    code = "context_length_exceeded"
+    status = 400
+
+
+class OldServers(Refused):
+    """The servers' version knows only the short forms of calls."""
+
+
 class Generated(NamedTuple):
     text: str
-    ending: Ending
+    ending: LongEnding
     server: int
     task: bytes
 
@@ -107,6 +125,9 @@ class GenerationWork(ProgramWork):
         self.model, self.key = model, key
         """Requests with this key may use its channel. With None, no further one may."""
         self.users = 0
+        self.has_old_servers = False
+        self._reads_tools = False
+        """Until the model has read optional tools once, nothing is reserved for them. Some clients always send many."""
         self.name, self.fingerprint = model.name, model.runtime
         self._program = _ClassProgram(b"", name=model.name, runtime=model.runtime, **limits)
 
@@ -118,13 +139,19 @@ class GenerationWork(ProgramWork):
 
     def units(self, index: int, item: Exchange) -> Iterator[Unit]:
         tariff, size, top = self.model.tariff, len(encode(item.call)), self.plan.ladder.top
-        read, most = 0, tariff.context
+        read, most, read_bytes, grammar_fuel = 0, tariff.context, size, 0
+        if isinstance(item.call, LongSpeechCall) and item.call.prompt:
+            most += min(len(item.call.prompt.encode()) + 2, tariff.context)
+        if isinstance(item.call, LongChatCall):
+            grammar_fuel = item.call.grammar_fuel
+            read_bytes -= len(item.call.schema)
+            read_bytes -= 0 if item.call.requires_tool or self._reads_tools else len(encode(item.call.tools))
         if isinstance(item.call, ChatCall):
             if size > MOST_BYTES_PER_TOKEN * tariff.context:
                 detail = f"the messages have {size:,} bytes, and {self.name} takes {tariff.context:,} tokens"
-                raise TooLarge(detail, field="messages", fix="shorten them")
+                raise ContextExceeded(detail, field="messages", fix="shorten them")
             most = min(item.call.max_tokens, tariff.context)
-            read = min(_TEMPLATE_TOKENS + size // _BYTES_PER_TOKEN, tariff.context - most)
+            read = min(_TEMPLATE_TOKENS + read_bytes // _BYTES_PER_TOKEN, tariff.context - most)
             if tariff.fuel(0, most) > top.fuel:
                 detail = f"{most:,} tokens take {tariff.fuel(0, most):,} fuel, and a task gets {top.fuel:,}"
                 raise TooLarge(
@@ -133,7 +160,9 @@ class GenerationWork(ProgramWork):
                     fix="lower max_tokens" + ", or allow more seconds" * bool(self._program.run_ms),
                 )
         pages = ceil_div(tariff.memory_bytes(read + most), PAGE)
-        limits = AttemptLimits(tariff.fuel(read, most), pages, (MOST_BYTES_PER_TOKEN + FRAME_HEAD) * most)
+        limits = AttemptLimits(
+            grammar_fuel + tariff.fuel(read, most), pages, (MOST_BYTES_PER_TOKEN + FRAME_HEAD) * most
+        )
         yield Unit(Place(index), item, size, b"", None, limits=limits)
 
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, _run: str) -> Draft:
@@ -145,12 +174,13 @@ class GenerationWork(ProgramWork):
         self.checked(self._program, ticket, delivery)
         if delivery.code is not ResultCode.OK:
             cause = delivery.log.stderr.decode(errors="replace") if delivery.log else ""
-            at_fault = "messages" if isinstance(exchange.call, ChatCall) else "language"
-            raise TaskFailed(Refused(cause or f"{self.name} ended with {delivery.code.name}", field=at_fault))
+            raise TaskFailed(_refusal(exchange.call, cause or f"{self.name} ended with {delivery.code.name}"))
         output = delivery.output
         spans = list(piece_spans(output, 0))
         text = "".join(output[start:end].decode(errors="replace") for start, end in spans)
-        ending = decode(output[(spans[-1][1] if spans else 0) + FRAME_HEAD :], Ending)
+        ending = _ending(exchange.call, output[(spans[-1][1] if spans else 0) + FRAME_HEAD :])
+        if isinstance(exchange.call, LongChatCall) and exchange.call.tools and not exchange.call.requires_tool:
+            self._reads_tools = not ending.ignores_tools
         exchange.answer = Generated(text, ending, delivery.executor, delivery.task)
         return [exchange.answer]
 
@@ -164,3 +194,26 @@ class GenerationWork(ProgramWork):
         if isinstance(outcome := outcomes[0], Exception):
             raise outcome
         return outcome
+
+
+def _ending(call: ChatCall | SpeechCall, encoded: bytes) -> LongEnding:
+    """Raises WireError."""
+    if not isinstance(call, LongChatCall | LongSpeechCall):
+        return LongEnding(**structs.asdict(decode(encoded, Ending)))
+    ending = decode(encoded, LongEnding)
+    offered = {tool.name for tool in call.tools} if isinstance(call, LongChatCall) else set()
+    for name in {one.name for one in ending.tool_calls} - offered:
+        raise WireError(f"the server's answer calls {name!r:.60}, which is none of the tools", field="result")
+    return ending
+
+
+def _refusal(call: ChatCall | SpeechCall, cause: str) -> Refused:
+    if cause.startswith(("ChatCall: ", "SpeechCall: ")) and isinstance(call, LongChatCall | LongSpeechCall):
+        what = "tools, schema or begun answer" if isinstance(call, ChatCall) else "prompt or temperature"
+        return OldServers(f"these servers take no {what}", field="model", fix="ask their operators to upgrade")
+    if cause.startswith(BEYOND_CONTEXT):
+        return ContextExceeded(cause, field="messages", fix="shorten them")
+    for field in "schema", "tools":
+        if cause.startswith(BAD_GRAMMAR.format(field)):
+            return Refused(cause, field=field, fix="leave that part out, and check it in the answer")
+    return Refused(cause, field="messages" if isinstance(call, ChatCall) else "language")

@@ -1,6 +1,5 @@
 """Check numpy arrays against a model's inputs, and turn them into the tensors of a task and back."""
 
-import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -15,7 +14,6 @@ __all__ = ["Arrays", "checked", "pack", "uneven_axis", "unpack"]
 
 Arrays = Mapping[str, NDArray[Any]]
 
-_NO_TEXT = re.compile(r"[\x00\ud800-\udfff]")
 _NUMBERS = {kind.name: number for number, kind in ELEMENT_TYPES.items()}
 
 
@@ -32,7 +30,7 @@ def checked(given: object, inputs: Sequence[TensorInfo]) -> Arrays:
             raise Refused(f"the model has no input {name!r}", field="inputs", fix=takes)
     arrays: dict[str, NDArray[Any]] = {}
     for info in inputs:
-        if info.name in given:
+        if info.name in given and not (info.is_optional and given[info.name] is None):
             arrays[info.name] = _typed(given[info.name], info)
             _check_shape(arrays[info.name].shape, info)
         elif not info.is_optional:
@@ -50,7 +48,7 @@ def _typed(value: Any, info: TensorInfo) -> NDArray[Any]:
         ) from None
     if info.dtype == "str":
         array = np.asarray(value, object)
-        if all(isinstance(text, str) and not _NO_TEXT.search(text) for text in array.flat):
+        if all(isinstance(text, str) and "\0" not in text for text in array.flat):
             return array
         raise Refused(f"{info.name!r} is not all text, or has a NUL", field="inputs", fix=f"the model takes {info}")
     if isinstance(value, list | tuple | int | float) and array.dtype.kind in "biuf":
@@ -91,7 +89,7 @@ def pack(arrays: Arrays) -> bytes:
 
 def _tensor(name: str, array: NDArray[Any]) -> Tensor:
     if array.dtype.kind == "O":
-        return Tensor(name, STRING, array.shape, "".join(f"{text}\0" for text in array.flat).encode())
+        return Tensor(name, STRING, array.shape, "".join(f"{text}\0" for text in array.flat).encode(errors="replace"))
     data = array.astype(array.dtype.newbyteorder("<"), copy=False).tobytes()
     return Tensor(name, _NUMBERS[array.dtype.name], array.shape, data)
 

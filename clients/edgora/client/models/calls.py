@@ -1,6 +1,6 @@
 """A run of a model as a `Program`: in the native class where enough servers have it, and else in the sandbox."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from hashlib import sha256
@@ -156,7 +156,10 @@ class Caller:
         """Raises Refused."""
         return checked(inputs, self.file.inputs), self.check_outputs(outputs)
 
-    def check_outputs(self, outputs: Sequence[str] | str) -> Sequence[str]:
+    def check_outputs(self, outputs: object) -> Sequence[str]:
+        outputs = () if outputs is None else outputs
+        if not isinstance(outputs, Iterable):
+            raise Refused(f"the outputs are {outputs!r:.60}", field="outputs", fix="give a list of their names")
         names = [info.name for info in self.file.outputs]
         wanted = tuple(dict.fromkeys([outputs] if isinstance(outputs, str) else outputs))
         for name in wanted:

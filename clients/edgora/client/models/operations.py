@@ -47,7 +47,7 @@ class Models(Generic[MapT]):
 
     async def open(self, source: ModelSource, options: _Options) -> Caller:
         with fix_shown():
-            return await self._read(partial(Caller, source, **self._edge.limits.keywords(options)))
+            return await self._read(partial(Caller, source, **self._edge.limits.keywords(_given(options))))
 
     async def run(self, caller: Caller, inputs: Mapping[str, Any], outputs: Sequence[str] = ()) -> Outputs:
         edge = self._edge
@@ -56,15 +56,16 @@ class Models(Generic[MapT]):
             return caller.read(await edge.outcome(edge.client.run(program, agreed)), edge.session.known()[0])
 
     def map(
-        self, caller: Caller, items: object, outputs: Sequence[str], options: _Options, *, batches: Batching
+        self, caller: Caller, items: object, outputs: Sequence[str], options: _Options, *, batches: Batching | None
     ) -> MapT:
+        options = _given(options)
         with fix_shown():
             for name in sorted(options.keys() - {"ordered", "return_exceptions", "max_cost", "progress", "proof"}):
                 fix = "give limits to `edge.model`"
                 raise Refused(f"{name}= is not an option of a model's map", field=name, fix=fix)
             if isinstance(items, Mapping):
                 raise Refused("the items are one dict", field="items", fix="give a list of them, or use `run`")
-            work = ModelWork(caller, outputs, batches=batches)
+            work = ModelWork(caller, outputs, batches=True if batches is None else batches)
         if options.get("max_cost") is None:
             options = {**options, "max_cost": caller.max_cost}
         results: MapT = self._edge.client.map(work, items, **options)
@@ -122,7 +123,7 @@ class Models(Generic[MapT]):
         return outputs
 
     async def _ready(self, task: Purpose, source: ModelSource | None, options: _Options) -> Ready:
-        options = dict(options)
+        options = _given(options)
         if options.pop("channel", None) is not None:
             for name in sorted(options.keys() - {"progress"}):
                 raise Refused(
@@ -133,3 +134,7 @@ class Models(Generic[MapT]):
 
     async def _read(self, read: Callable[[], T]) -> T:
         return await self._edge.perform(in_thread(read))
+
+
+def _given(options: _Options) -> dict[str, Any]:
+    return {name: value for name, value in options.items() if value is not None}

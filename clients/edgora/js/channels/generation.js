@@ -13,6 +13,9 @@ const ENGINE = /^\w+ name=(\S+) context=(\d+) window=(\d+) prompt=(\d+) token=(\
 const [BEGIN_FUEL, FRAME_HEAD, MOST_BYTES_PER_TOKEN, TEMPLATE_TOKENS] = [1_000_000, 5, 16, 256];
 const WINDOW_SAMPLES = 30 * 16_000;
 const [QUARTER_SAMPLES, MOST_PARTS] = [4_000, 6];
+const [GRAMMAR_FUEL, FUEL_PER_SCHEMA_BYTE] = [50_000_000, 10_000];
+/** Memory for so many tokens is reserved at least, so that the server can keep a conversation as it grows. */
+const KEPT_TOKENS = 2_048;
 const MAX_SEED = 2 ** 31 - 1;
 
 /** Return the largest model with this skill that enough validators list. @param {import("../account/session.js").Session} session @param {string} skill */
@@ -35,7 +38,7 @@ function refuseOthers(others) {
 }
 
 /** @param {Question} question */
-function chatCall({ messages, maxTokens = 512, temperature = 0.3, seed = Math.floor(Math.random() * MAX_SEED), ...others }) {
+function chatCall({ messages, maxTokens = 512, temperature = 0.3, seed = Math.floor(Math.random() * MAX_SEED), schema, ...others }) {
   refuseOthers(others);
   const isMessage = (/** @type {any} */ one) => ["system", "user", "assistant"].includes(one?.role) && typeof one.content === "string" && !one.content.includes("\0");
   if (!Array.isArray(messages) || !messages.length || !messages.every(isMessage)) throw refused("these are no messages", { field: "messages", fix: 'give [{role: "user", content: "Hello"}]' });
@@ -43,7 +46,12 @@ function chatCall({ messages, maxTokens = 512, temperature = 0.3, seed = Math.fl
   for (const [field, value, least] of /** @type {const} */ ([["maxTokens", maxTokens, 1], ["seed", seed, 0]])) {
     if (!(Number.isInteger(value) && value >= least && value <= MAX_SEED)) throw refused(`${field} is ${value}`, { field, fix: `give a whole number from ${least} to ${MAX_SEED}` });
   }
-  return { maxTokens, plaintext: pack([messages.map(({ role, content }) => [role, content]), maxTokens, Math.round(1000 * temperature), 1000, seed, []]) };
+  if (schema !== undefined && schema.constructor !== Object) throw refused("this is no JSON schema", { field: "schema", fix: 'give a plain object, such as {type: "string"}' });
+  const [text, sampling] = [schema ? JSON.stringify(schema) : "", [maxTokens, Math.round(1000 * temperature), 1000, seed, []]];
+  const continues = !schema && messages.length > 1 && messages.at(-1)?.role === "assistant";
+  if (!schema && !continues) return { maxTokens, grammarFuel: 0, plaintext: pack([messages.map(({ role, content }) => [role, content]), ...sampling]) };
+  const grammarFuel = schema ? GRAMMAR_FUEL + FUEL_PER_SCHEMA_BYTE * new TextEncoder().encode(text).length : 0;
+  return { maxTokens, grammarFuel, plaintext: pack([messages.map(({ role, content }) => [role, content, []]), ...sampling, text, [], false, continues]) };
 }
 
 /** @param {Speech} speech */
@@ -52,7 +60,7 @@ function speechCall({ samples, language = "", ...others }) {
   if (!(samples instanceof Float32Array) || !samples.length) throw refused("there are no samples", { field: "samples", fix: "give a Float32Array with 16,000 for each second" });
   if (samples.length > WINDOW_SAMPLES) throw tooLarge("a call takes 30 s of speech", { field: "samples", fix: "cut it at pauses, or send the file to the gateway" });
   const whole = Int16Array.from(samples, (sample) => Math.round(32_767 * Math.max(-1, Math.min(1, sample))));
-  return { maxTokens: Infinity, plaintext: pack([new Uint8Array(whole.buffer), language]) };
+  return { maxTokens: Infinity, grammarFuel: 0, plaintext: pack([new Uint8Array(whole.buffer), language]) };
 }
 
 /** As `AudioWindow.unheard` of the Python client. @param {Float32Array} samples @param {number} heardMs @param {boolean} isAnnounced */
@@ -83,11 +91,12 @@ export async function generationWork({ session }, skill, { maxCost, maxPrice, au
   /** @type {import("./work.js").Work} */
   const once = async (/** @type {any} */ input, send) => {
     const { onText, ...asked } = typeof input === "string" ? /** @type {any} */ ({ messages: [{ role: "user", content: input }] }) : input ?? {};
-    const { plaintext, maxTokens } = (skill === "chat" ? chatCall : speechCall)(asked);
+    const given = /** @type {any} */ (Object.fromEntries(Object.entries(asked).filter(([, value]) => value !== null && value !== undefined)));
+    const { plaintext, maxTokens, grammarFuel } = (skill === "chat" ? chatCall : speechCall)(given);
     const most = Math.min(maxTokens, context);
     const all = Math.min(context, most + TEMPLATE_TOKENS + plaintext.length); // no token is shorter than a byte
-    const fuelLimit = BEGIN_FUEL + window + (all - most) * prompt + most * token + ((all * (all - 1)) / 2) * pair;
-    const limits = { fuelLimit, memoryPages: Math.ceil((memory + all * cache) / PAGE_BYTES), outputOctets: (MOST_BYTES_PER_TOKEN + FRAME_HEAD) * most };
+    const fuelLimit = BEGIN_FUEL + grammarFuel + window + (all - most) * prompt + most * token + ((all * (all - 1)) / 2) * pair;
+    const limits = { fuelLimit, memoryPages: Math.ceil((memory + Math.max(all, Math.min(context, KEPT_TOKENS)) * cache) / PAGE_BYTES), outputOctets: (MOST_BYTES_PER_TOKEN + FRAME_HEAD) * most };
     // In a task of its own, so that an error of the caller's is not taken for the server's.
     const onPiece = onText && ((/** @type {any} */ soFar) => queueMicrotask(() => onText(readFrames(soFar).text)));
     const { certified, output, log, cost, task } = await send({ label: "", module: new Uint8Array(), plaintext, runtime, ...limits }, onPiece);

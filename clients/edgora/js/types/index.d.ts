@@ -380,6 +380,8 @@ export interface Question {
   maxTokens?: number;
   temperature?: number;
   seed?: number;
+  /** A JSON schema that the answer's text fits, unless `maxTokens` cuts it. */
+  schema?: object;
   /** Gets all the text so far, whenever it grows. It starts anew if another server has to take over. */
   onText?: (text: string) => void;
 }

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 from edgora.client.maps.progress import has_screen
 from edgora.client.models.cards import cache_folder
 from edgora.client.models.hub import Repository, is_hub_name
-from edgora.compute.runtimes.own_models.generating.library import CONFIG_FILE
+from edgora.compute.runtimes.own_models.generating.library import CONFIG_FILE, SOURCE_TOKENIZER_FILE
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.extras import install_command
 
@@ -76,6 +76,7 @@ def built_folder(source: str, report: Callable[[str], None]) -> tuple[Path, str]
         raise Refused(f"{source} is no model for chat or speech", field=variable, fix=fix)
     _require("native", "onnxruntime_genai")
     builder = importlib.metadata.version("onnxruntime-genai")
+    builder += "" if checkpoint.is_whisper else "--2"  # earlier conversions lack the model's own tokenizer
     folder = cache_folder() / f"{checkpoint.name.replace('/', '--')}--{checkpoint.version[:16]}--genai-{builder}"
     if not (folder / CONFIG_FILE).is_file():
         _require("chat", "torch", "transformers", "onnx_ir")
@@ -141,6 +142,8 @@ def _build(checkpoint: _Checkpoint, folder: Path, report: Callable[[str], None])
             raise Refused(f"the builder cannot convert {checkpoint.name}: {cause}", field="model", fix=fix)
         if settings := paths.get("generation_config.json"):  # it has the tokens that Whisper must not write
             shutil.copyfile(settings, made / settings.name)
+        if not checkpoint.is_whisper and (tokenizer := paths.get("tokenizer.json")):
+            shutil.copyfile(tokenizer, made / SOURCE_TOKENIZER_FILE)
         try:
             made.rename(folder)
         except OSError:

@@ -10,6 +10,7 @@ import os
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
@@ -34,6 +35,8 @@ SENTENCE = Path(__file__).with_name("sentence.ogg")
 """A synthetic voice: "The weather is very nice today. What is the capital of France?" """
 _MESSAGES = [{"role": "user", "content": "Why is the sky blue?"}]
 _TOKENS = 48
+_TOPICS = "rain", "snow", "wind", "fog", "thunder", "tides", "rainbows", "seasons", "earthquakes", "eclipses"
+_TURN_TOKENS, _TURN_ROUNDS, _MOST_OF_UNCACHED = 64, 3, 0.25
 _DEPOSIT_WEI = 10**18
 _CLASSES_S = 300
 _LEAST_RATE, _MOST_LATER_MS, _MOST_SPEECH = 0.9, 30, 1.15
@@ -85,19 +88,50 @@ def _rows(urls: list[str], folder: ModelFolder, calls: int) -> list[GenerationRo
 
         turns = range(calls + 1)
         alone, ours = _medians(
-            (talker.chat(), edge.chat_stream(_MESSAGES, max_tokens=_TOKENS, temperature=0)) for _ in turns
+            (talker.chat(_MESSAGES), edge.chat_stream(_MESSAGES, max_tokens=_TOKENS, temperature=0)) for _ in turns
         )
         heard_alone, heard = _medians((listener.transcribe(wav), transcribed()) for _ in turns)
+        tenth = _tenth_turn(urls, edge, talker, min(calls, _TURN_ROUNDS))
     rate, first_ms, ms = _LEAST_RATE * alone.rate, alone.first_ms + _MOST_LATER_MS, _MOST_SPEECH * heard_alone.ms
     rows = (
         (chat.name, "tokens a second", alone.rate, ours.rate, rate, ours.rate >= rate),
         (chat.name, "first token, ms", alone.first_ms, ours.first_ms, first_ms, ours.first_ms <= first_ms),
+        (chat.name, *tenth),
         (speech.name, f"{recording.seconds:.0f} s of speech, ms", heard_alone.ms, heard.ms, ms, heard.ms <= ms),
     )
     return [
         GenerationRow(name, what, round(a, 1), round(b, 1), round(goal, 1), holds)
         for name, what, a, b, goal, holds in rows
     ]
+
+
+def _tenth_turn(
+    urls: list[str], edge: Client, talker: "_Library", rounds: int
+) -> tuple[str, float, float, float, bool]:
+    """Return the row of a conversation's tenth turn, which the library reads whole.
+
+    The goal is a quarter of the time that the same request takes for a new account, which has no cache.
+    """
+    messages: list[dict[str, str]] = []
+    for topic in _TOPICS:
+        if messages:
+            messages.append(edge.chat(messages, max_tokens=_TURN_TOKENS, temperature=0).message)
+        messages.append({"role": "user", "content": f"Explain in detail what causes {topic}."})
+    times = []
+    for wallet in new_wallets(rounds):
+        edge.chat(messages[:-2], max_tokens=1)  # takes the cache back to the ninth turn
+        kept = _timed(stream := edge.chat_stream(messages, max_tokens=8, temperature=0))
+        with Client(urls, wallet) as stranger:
+            stranger.fund(_DEPOSIT_WEI)
+            stranger.chat(_MESSAGES, max_tokens=1)  # opens its channel
+            anew = _timed(stranger.chat_stream(messages, max_tokens=8, temperature=0))
+        if kept.text != anew.text:
+            raise Broken(f"a server wrote {kept.text!r} with its cache, and {anew.text!r} without")
+        times.append((_timed(islice(talker.chat(messages), 8)).first_ms, kept.first_ms, anew.first_ms))
+    assert stream.reply is not None
+    alone_ms, kept_ms, anew_ms = map(median, zip(*times, strict=True))
+    what, goal_ms = f"first token of a tenth turn ({stream.reply.prompt_tokens} read), ms", _MOST_OF_UNCACHED * anew_ms
+    return what, alone_ms, kept_ms, goal_ms, kept_ms <= goal_ms
 
 
 def _await_models(edge: Client) -> None:
@@ -142,8 +176,8 @@ class _Library:
         self._tokenizer = self._genai.Tokenizer(self._model)
         self._processor: Any = self._model.create_multimodal_processor() if "encoder" in parts else None
 
-    def chat(self) -> Iterator[str]:
-        prompt = self._tokenizer.encode(self._tokenizer.apply_chat_template(json.dumps(_MESSAGES)))
+    def chat(self, messages: list[dict[str, str]]) -> Iterator[str]:
+        prompt = self._tokenizer.encode(self._tokenizer.apply_chat_template(json.dumps(messages)))
         generator = self._generator(len(prompt) + _TOKENS)
         generator.append_tokens(prompt)
         yield from self._pieces(generator)

@@ -6,9 +6,11 @@ import msgspec
 
 from edgora.compute.runtimes.children.channel import Channel
 
-__all__ = ["Answer", "GenerationRequest", "Ready", "Request", "receive", "send"]
+__all__ = ["CACHE_S", "Answer", "GenerationRequest", "Ready", "Request", "receive", "send"]
 
 T = TypeVar("T")
+CACHE_S: Final = 600
+"""How long a worker keeps a conversation that is not continued."""
 _MAX_HEAD_BYTES: Final = 2**20
 
 
@@ -34,6 +36,10 @@ class GenerationRequest(msgspec.Struct):
     memory_bytes: int
     most_bytes: int
     stop_fuel: int | None
+    user: bytes = b""
+    """For whom the conversation may be kept."""
+    clears_cache: bool = False
+    """If set, this is no call and gets no answer: the worker only frees the conversations that it keeps."""
 
 
 class Answer(msgspec.Struct):
@@ -44,6 +50,10 @@ class Answer(msgspec.Struct):
     size: int = 0
     failure: str = ""
     fuel: int = 0
+    reused_tokens: int = 0
+    cache_users: tuple[bytes, ...] = ()
+    """Whose conversations the worker keeps after this run."""
+    cache_bytes: int = 0
 
 
 def send(channel: Channel, head: msgspec.Struct, block: bytes = b"") -> None:

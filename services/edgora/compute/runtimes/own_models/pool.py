@@ -16,7 +16,15 @@ import psutil
 
 from edgora.compute.runtimes.children.process import ChildProcess
 from edgora.compute.runtimes.own_models import confinement
-from edgora.compute.runtimes.own_models.messages import Answer, GenerationRequest, Ready, Request, receive, send
+from edgora.compute.runtimes.own_models.messages import (
+    CACHE_S,
+    Answer,
+    GenerationRequest,
+    Ready,
+    Request,
+    receive,
+    send,
+)
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.extras import install_command
@@ -42,6 +50,7 @@ _ENVIRONMENT: Final = {
     # Flash attention sums in blocks that fit the L2 cache, so its bits differ among processors of one class.
     "ORT_DISABLE_FLASH_ATTENTION": "1",
     "ORT_GQA_DISABLE_FLASH_ATTENTION": "1",
+    "TOKENIZERS_PARALLELISM": "false",
     "OPENBLAS_NUM_THREADS": "1",
     "MALLOC_MMAP_MAX_": "0",
     "MALLOC_TRIM_THRESHOLD_": str(_KEPT_BYTES),
@@ -68,6 +77,9 @@ class Worker(ChildProcess):
         )
         self.since_s = time.monotonic()
         """When it last became busy or idle."""
+        self.cache_users: tuple[bytes, ...] = ()
+        """Whose conversations it keeps."""
+        self._cache_bytes = self._peak_cache_bytes = 0
         with self.attended(psutil.Error):
             self._usage = psutil.Process(self.pid)
             while not self.channel.has_message(_LOOK_S):
@@ -122,9 +134,19 @@ class Worker(ChildProcess):
             used_ms = self._cpu_ms() - began_ms
             memory = self._usage.memory_info()
             self.resident_bytes = memory.rss
-            if answer.end == "no memory" or memory.vms > self._most_address_bytes:
+            self.cache_users, self._cache_bytes = answer.cache_users, answer.cache_bytes
+            self._peak_cache_bytes = max(self._peak_cache_bytes, answer.cache_bytes)  # a heap keeps its addresses
+            if answer.end == "no memory" or memory.vms > self._most_address_bytes + 2 * self._peak_cache_bytes:
                 self.end()
             return answer, output, used_ms
+
+    def clear_cache(self) -> None:
+        """Have an idle worker free the conversations that it keeps. This does not wait for it."""
+        if self.cache_users and self.is_alive:
+            with suppress(Unavailable), self.attended():
+                send(self.channel, GenerationRequest(0, 0, 0, None, clears_cache=True))
+            self.resident_bytes = max(self.loaded_bytes, self.resident_bytes - self._cache_bytes)
+            self.cache_users = ()
 
     def halt(self) -> None:
         """Have a generating model end its run after the step that it is in. The process stays."""
@@ -169,8 +191,11 @@ class Pool:
             return self._has_other_mark or (self._failure is not None and not self._idle and not self._busy)
 
     @contextmanager
-    def lend(self, stop: Stop, end_s: float) -> Iterator[Worker]:
-        """Wait for a worker until the monotonic time `end_s`. Raises Unavailable or Stopped."""
+    def lend(self, stop: Stop, end_s: float, user: bytes = b"") -> Iterator[Worker]:
+        """Wait for a worker until the monotonic time `end_s`. Raises Unavailable or Stopped.
+
+        Among idle workers, one that keeps a conversation of `user` comes first.
+        """
         with self._changed:
             while not self._has_idle():
                 if stop.asked:
@@ -182,7 +207,8 @@ class Pool:
                 if self._failure is not None and not self._busy and self._starter is None:
                     raise Unavailable(self._failure.detail)
                 self._changed.wait(_LOOK_S)
-            worker = self._idle.pop()
+            worker = max(reversed(self._idle), key=lambda idle: user in idle.cache_users)
+            self._idle.remove(worker)
             worker.since_s = time.monotonic()
             self._busy.add(worker)
         try:
@@ -253,12 +279,18 @@ class Pool:
                 self._start()
             while len(self._idle) > 1 and self._idle[0].since_s + _IDLE_S < time.monotonic():
                 self._idle.pop(0).end()
+            if self._idle and self._idle[0].since_s + CACHE_S < time.monotonic():
+                self._idle[0].clear_cache()
             self._count()
         self.trim()
 
     def trim(self) -> None:
-        """End idle workers while they hold memory that tasks need. One worker stays."""
+        """Free the caches of idle workers, and then end those, while they hold memory that tasks need. One stays."""
         with self._changed:
+            for worker in self._idle:
+                if self.spare_bytes() < 0:
+                    worker.clear_cache()
+                    self._count()
             while self._idle and len(self._idle) + len(self._busy) > 1 and self.spare_bytes() < 0:
                 self._idle.pop(0).end()
                 self._count()

@@ -1,9 +1,10 @@
 """onnxruntime with the options that fix its bits, and the inputs of trial runs. No other module imports it."""
 
+import ctypes
 import importlib
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from hashlib import shake_128
 from math import prod
 from pathlib import Path
@@ -15,7 +16,16 @@ from numpy.typing import NDArray
 
 from edgora.compute.runtimes.own_models.folder import Input
 
-__all__ = ["Array", "RunFailed", "Session", "aligned", "library_errors", "trial_inputs", "version"]
+__all__ = [
+    "Array",
+    "RunFailed",
+    "Session",
+    "aligned",
+    "library_errors",
+    "return_free_memory",
+    "trial_inputs",
+    "version",
+]
 
 Array = NDArray[Any]
 _ALIGNMENT: Final = 64
@@ -52,6 +62,11 @@ def library_errors(*passed_on: type[Exception]) -> Iterator[None]:
         if any(words in str(error) for words in ("bad_alloc", "Failed to allocate", "Could not allocate")):
             raise MemoryError from None
         raise RunFailed(str(error)) from None
+
+
+def return_free_memory() -> None:
+    with suppress(AttributeError):  # only glibc has it
+        ctypes.CDLL(None).malloc_trim(0)
 
 
 class Session:

@@ -23,7 +23,15 @@ from edgora.compute.runtimes.own_models.folder import GRAPH_FILE, Card, read_car
 from edgora.compute.runtimes.own_models.generating.serving import GeneratingModel
 from edgora.compute.runtimes.own_models.long_attention import long_attention_digest
 from edgora.compute.runtimes.own_models.messages import Answer, Ready, Request, receive, send
-from edgora.compute.runtimes.own_models.session import Array, RunFailed, Session, aligned, trial_inputs, version
+from edgora.compute.runtimes.own_models.session import (
+    Array,
+    RunFailed,
+    Session,
+    aligned,
+    return_free_memory,
+    trial_inputs,
+    version,
+)
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.classes import MARK_BYTES
 from edgora.wire.tasks.inputs import ProgramOutput
@@ -96,8 +104,7 @@ def _serve(home: Path, channel: Channel) -> None:
         confinement.forbid_network()  # before onnxruntime is imported
         card, machine = read_card(home), _machine()
         model = _Model(home, card) if isinstance(card, Card) else GeneratingModel(home, card)
-        with suppress(AttributeError):  # only glibc has it
-            ctypes.CDLL(None).malloc_trim(0)  # returns what loading needed
+        return_free_memory()  # loading needs more than staying
         confinement.forbid_all_but_computing()
         mark = model.self_test(machine)
     except Unavailable as error:

@@ -1,88 +1,103 @@
 """The steps in which a model reads a conversation and answers it."""
 
-import json
-import re
-from collections.abc import Sequence
-from hashlib import sha256
+import sys
 from typing import Final
 
 import numpy as np
+import tokenizers
+from msgspec import structs
 
-from edgora.compute.runtimes.own_models.generating.library import LoadedModel, PreparedCall, Step, Steps
+from edgora.compute.runtimes.own_models.generating.answers import AnswerWriter
+from edgora.compute.runtimes.own_models.generating.conversations import ConversationCache
+from edgora.compute.runtimes.own_models.generating.grammars import GrammarCompiler
+from edgora.compute.runtimes.own_models.generating.library import LoadedModel, PreparedCall, Step, Steps, take
+from edgora.compute.runtimes.own_models.generating.prompts import PromptEncoder
 from edgora.compute.runtimes.own_models.session import Array
-from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.codec import decode, either, encode
 from edgora.wire.errors import Refused
-from edgora.wire.tasks.generation import MOST_BYTES_PER_TOKEN, ChatCall, Ending, Message
+from edgora.wire.tasks.generation import (
+    BEYOND_CONTEXT,
+    MOST_BYTES_PER_TOKEN,
+    ChatCall,
+    Ending,
+    LongChatCall,
+    LongEnding,
+    LongMessage,
+    Message,
+    TokenTariff,
+)
 
-__all__ = ["PROMPT_STEP", "ChatModel"]
+__all__ = ["ChatModel"]
 
-PROMPT_STEP: Final = 64
-"""So many tokens of a prompt are read at once. That bounds a step's memory, and the time until a run can stop."""
-_TOP_K: Final = 50
+_ANY_CALL: Final = either(ChatCall, LongChatCall)
 
 
 class ChatModel:
+    """A language model, with its template, its grammars and the conversations that it keeps."""
+
     trials = (encode(ChatCall((Message("user", "Count on: " + "1, 2, " * 12),), 4, 900, 950, 1, ())),)
 
-    def __init__(self, loaded: LoadedModel, context: int) -> None:
-        self._loaded, self._context = loaded, context
-        self._controls = re.compile("|".join(map(re.escape, loaded.control_tokens())) or "(?!)")
+    def __init__(self, loaded: LoadedModel, tariff: TokenTariff) -> None:
+        self._loaded, self._context = loaded, tariff.context
+        self._encoder, self._compiler = PromptEncoder(loaded), GrammarCompiler(loaded)
+        self.cache = ConversationCache(loaded, tariff)
+        self.versions = tokenizers.__version__, self._compiler.version
+        self._trial_bytes = tariff.memory_bytes(255)
 
-    def prepare(self, plaintext: bytes) -> PreparedCall:
-        """Raises Refused or WireError."""
+    def test_cache(self, expected: list[bytes]) -> None:
+        """Turn the cache off unless the trial has these logits with it. Not every architecture can be rewound."""
+        try:
+            for _ in "fill", "reuse":
+                steps = self.prepare(self.trials[0], b"trial", self._trial_bytes).steps
+                self.cache.is_enabled &= [step.logits.tobytes() for step in steps][: len(expected)] == expected
+            self.cache.is_enabled &= self.cache.reused_tokens > 0
+        except RuntimeError:
+            self.cache.is_enabled = False
+        self.cache.clear()
+
+    def prepare(self, plaintext: bytes, user: bytes = b"", memory_bytes: int = sys.maxsize) -> PreparedCall:
+        """The conversation is kept for `user`, if there is one. Raises Refused or WireError."""
         if len(plaintext) > MOST_BYTES_PER_TOKEN * self._context:
-            raise Refused(f"the messages have {len(plaintext):,} bytes; the model takes {self._context:,} tokens")
-        call = decode(plaintext, ChatCall)
-        prompt = self._tokens(call.messages, sha256(plaintext).hexdigest()[:16])
+            raise Refused(f"{BEYOND_CONTEXT}{len(plaintext):,} bytes; the model takes {self._context:,} tokens")
+        given: ChatCall = decode(plaintext, _ANY_CALL)
+        call = _lengthened(given)
+        call.check_schemas()
+        ignores_tools = bool(call.tools) and not (call.requires_tool or self._encoder.knows_tools)
+        call = structs.replace(call, tools=()) if ignores_tools else call
+        prompt = self._encoder.encode(call)
         if not 0 < len(prompt) < self._context:
-            raise Refused(f"the messages have {len(prompt):,} tokens; the model takes {self._context - 1:,}")
+            raise Refused(f"{BEYOND_CONTEXT}{len(prompt):,} tokens; the model takes {self._context - 1:,}")
         most = min(call.max_tokens, self._context - len(prompt))
-        return PreparedCall(len(prompt), most, self._steps(call, prompt, most))
 
-    def _tokens(self, messages: Sequence[Message], seam: str) -> Array:
-        """What looks like a control token in a message is encoded in two parts, so that it stays text."""
-        if any("\0" in message.content for message in messages):  # the library would end the prompt there
-            raise Refused("a message has a NUL character")
-        tokenizer = self._loaded.tokenizer
-        listed = [
-            {"role": one.role, "content": self._controls.sub(lambda m: m[0][0] + seam + m[0][1:], one.content)}
-            for one in messages
-        ]
-        text = tokenizer.apply_chat_template(json.dumps(listed, ensure_ascii=False))
-        return np.concatenate([tokenizer.encode(part) for part in text.split(seam) if part])
+        def steps() -> Steps:
+            ending = yield from self._steps(call, prompt, most, user, memory_bytes)
+            if isinstance(given, LongChatCall):
+                return structs.replace(ending, ignores_tools=ignores_tools)
+            return Ending(ending.reason, ending.prompt_tokens, ending.tokens)
 
-    def _steps(self, call: ChatCall, prompt: Array, most: int) -> Steps:
-        loaded, read = self._loaded, len(prompt)
-        sampling = {
-            "do_sample": True,
-            "top_k": _TOP_K,
-            "temperature": call.temperature / 1000,
-            "top_p": call.top_p / 1000,
-        }
-        generator = loaded.generator(
-            read + most, random_seed=call.seed, **sampling if call.temperature and call.top_p else {}
-        )
-        for start in range(0, read, PROMPT_STEP):
-            generator.append_tokens(prompt[start : start + PROMPT_STEP])
-            if start + PROMPT_STEP < read:
-                yield Step(start + PROMPT_STEP, 0, generator.get_logits())
-        stream, held = loaded.tokenizer.create_stream(), ""
-        for count in range(1, most + 1):
-            logits = generator.get_logits().copy()  # sampling overwrites them
-            generator.generate_next_token()
-            token = int(generator.get_next_tokens()[0])
-            has_ended = token in loaded.end_tokens
-            held += "" if has_ended else loaded.text_of(stream, token)
-            if stops := [at for stop in call.stop if (at := held.find(stop)) >= 0]:
-                held, has_ended = held[: min(stops)], True
-            free = len(held) if has_ended or count == most else _free_length(held, call.stop)
-            yield Step(read, count, logits, held[:free])
-            held = held[free:]
-            if has_ended:
-                return Ending("stop", read, count)
-        return Ending("length", read, most)
+        return PreparedCall(len(prompt), most, steps(), call.grammar_fuel)
+
+    def _steps(self, call: LongChatCall, prompt: Array, most: int, user: bytes, memory_bytes: int) -> Steps:
+        if call.grammar_fuel:  # first, so that a schema is paid even if it does not compile
+            yield Step(0, 0, np.empty(0))
+        writer = AnswerWriter(self._loaded, self._encoder, self._compiler, call, most)
+        with self.cache.open(user, prompt, most, memory_bytes) as conversation:
+            for read, logits in conversation.read(prompt):
+                yield Step(read, 0, logits)
+            generator = conversation.generator
+            for count in range(1, most + 1):
+                logits = generator.get_logits().copy()
+                token = writer.write(logits, generator.get_sequence(0))
+                is_last = writer.has_ended or count == most
+                yield Step(len(prompt), count, logits, writer.take_text(is_last=is_last))
+                if is_last:
+                    break
+                take(generator, token, logits.size)
+        return LongEnding("stop" if writer.has_ended else "length", len(prompt), count, tool_calls=writer.tool_calls)
 
 
-def _free_length(text: str, stops: Sequence[str]) -> int:
-    """Return how much of a text cannot become part of a stop sequence."""
-    return next((at for at in range(len(text)) if any(stop.startswith(text[at:]) for stop in stops)), len(text))
+def _lengthened(call: ChatCall) -> LongChatCall:
+    if isinstance(call, LongChatCall):
+        return call
+    messages = tuple(LongMessage(one.role, one.content) for one in call.messages)
+    return LongChatCall(messages, *structs.astuple(call)[1:])

@@ -13,7 +13,7 @@ import onnx
 from google.protobuf.message import DecodeError
 
 from edgora.compute.runtimes.own_models.folder import FILES, GeneratingCard, ModelFolder
-from edgora.compute.runtimes.own_models.generating.chat import PROMPT_STEP
+from edgora.compute.runtimes.own_models.generating.conversations import PROMPT_STEP
 from edgora.compute.runtimes.own_models.generating.library import CONFIG_FILE
 from edgora.compute.runtimes.own_models.installer import admit, require_place, staged
 from edgora.wire.errors import Refused

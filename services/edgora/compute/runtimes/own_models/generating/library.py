@@ -7,12 +7,16 @@ from collections.abc import Generator
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+import numpy as np
+
 from edgora.compute.runtimes.own_models.session import Array
 from edgora.wire.tasks.generation import Ending
 
-__all__ = ["CONFIG_FILE", "LoadedModel", "PreparedCall", "Step", "Steps"]
+__all__ = ["CONFIG_FILE", "SOURCE_TOKENIZER_FILE", "LoadedModel", "PreparedCall", "Step", "Steps", "take"]
 
 CONFIG_FILE: Final = "genai_config.json"
+SOURCE_TOKENIZER_FILE: Final = "source_tokenizer.json"
+"""The model's own tokenizer.json. The builder writes another, which can lack rules such as that for digits."""
 _SESSION: Final = {
     "intra_op_num_threads": 1,
     "inter_op_num_threads": 1,
@@ -38,6 +42,7 @@ class PreparedCall(NamedTuple):
     prompt_tokens: int
     most_tokens: int
     steps: Steps
+    grammar_fuel: int = 0
 
 
 class LoadedModel:
@@ -54,6 +59,7 @@ class LoadedModel:
         self.model = self.library.Model(config)
         self.tokenizer = self.library.Tokenizer(self.model)
         self.end_tokens = frozenset(map(int, self.tokenizer.eos_token_ids))
+        self.repetition_penalty: float = self.settings(CONFIG_FILE).get("search", {}).get("repetition_penalty", 1)
 
     def settings(self, name: str) -> Any:
         """Return one of the model's JSON files, which is empty if it is missing."""
@@ -64,11 +70,11 @@ class LoadedModel:
         added = self.settings("tokenizer.json").get("added_tokens", ())
         return {token["content"]: token["id"] for token in added if token["special"]}
 
-    def generator(self, max_length: int, **search: Any) -> Any:
-        """Each call has its own, so no cache passes from one user to the next."""
+    def generator(self, max_length: int) -> Any:
+        """Return a generator that chooses nothing by itself: `take` gives it each token."""
         params = self.library.GeneratorParams(self.model)
-        fixed = {"do_sample": False, "num_beams": 1, "random_seed": 0}
-        params.set_search_options(max_length=max_length, **fixed | search)
+        fixed = {"do_sample": False, "num_beams": 1, "random_seed": 0, "no_repeat_ngram_size": 0}
+        params.set_search_options(max_length=max_length, **fixed)
         return self.library.Generator(self.model, params)
 
     @staticmethod
@@ -78,3 +84,11 @@ class LoadedModel:
             return str(stream.decode(token))
         except UnicodeDecodeError as error:
             return error.object.decode(errors="replace")
+
+
+def take(generator: Any, token: int, vocabulary: int) -> None:
+    """Have a generator go on with this token, by making it the likeliest. Not every model takes an appended one."""
+    only = np.zeros((1, 1, vocabulary), np.float32)
+    only[0, 0, token] = 1
+    generator.set_logits(only)
+    generator.generate_next_token()

@@ -9,7 +9,7 @@ UNAVAILABLE  the process ran out of memory or died
 """
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -41,23 +41,17 @@ class GeneratingRuntime(ClassRuntime):
         stop: Stop,
         progress: Progress,
     ) -> RunResult:
-        result = self._stream(digest, lambda _: None, plaintext, limits, stop, progress)
+        result = self._stream(digest, Resident(lambda _: None), plaintext, limits, stop, progress)
         return replace(result, output=b"") if result.code in STOPPED_CODES else result
 
     def open_resident(self, handle: Resident, digest: ModuleDigest, *_: object, **__: object) -> Answerer:
-        """A model keeps nothing between calls, so each is a first one."""
-        return partial(self._stream, digest, handle.on_piece)
+        """No result depends on an earlier call, so each is a first one."""
+        return partial(self._stream, digest, handle)
 
     def _stream(
-        self,
-        digest: ModuleDigest,
-        on_piece: Callable[[bytes], object],
-        plaintext: bytes,
-        limits: Limits,
-        stop: Stop,
-        progress: Progress,
+        self, digest: ModuleDigest, handle: Resident, plaintext: bytes, limits: Limits, stop: Stop, progress: Progress
     ) -> RunResult:
-        """Run a call of a channel. Its output begins with what `on_piece` has got."""
+        """Run a call of a channel. Its output begins with what `handle.on_piece` has got."""
         end_s, most_cpu_ms = time.monotonic() + limits.wall_ms / 1000, limits.cpu_ms or MAX_RUN_MS
         last, output = Answer("step"), bytearray()
         halted_ms: int | None = None
@@ -67,7 +61,7 @@ class GeneratingRuntime(ClassRuntime):
             last = step
             if piece:
                 output.extend(piece)
-                on_piece(piece)
+                handle.on_piece(piece)
 
         def goes_on(cpu_ms: int) -> bool:
             nonlocal halted_ms
@@ -80,9 +74,9 @@ class GeneratingRuntime(ClassRuntime):
             return is_within and not is_overdue and cpu_ms < most_cpu_ms and time.monotonic() < end_s
 
         memory_bytes = limits.memory_pages * PAGE
-        request = GenerationRequest(limits.fuel, memory_bytes, limits.output_octets, limits.stop_fuel)
+        request = GenerationRequest(limits.fuel, memory_bytes, limits.output_octets, limits.stop_fuel, handle.user)
         model = self.prepare(digest, None, stop)
-        with model.pool.lend(stop, end_s) as worker:
+        with model.pool.lend(stop, end_s, handle.user) as worker:
             progress.stage = "running"
             # Even a call that is refused must be read, or an offer of no memory would end the worker.
             allowed_bytes = max(memory_bytes, 2**26) + 4 * len(plaintext)
@@ -112,7 +106,7 @@ def _ended(limits: Limits, answer: Answer) -> tuple[ResultCode, RunLog]:
     memory = f"out of memory: the limit is {limits.memory_pages * PAGE:,} bytes"
     match answer.end:
         case "done":
-            return ResultCode.OK, RunLog()
+            return ResultCode.OK, RunLog(f"{answer.reused_tokens} tokens were cached" if answer.reused_tokens else "")
         case "failed":
             return ResultCode.TRAP, RunLog("exit status 1", 1, answer.failure.encode())
         case "above fuel":
