@@ -80,7 +80,8 @@ def test_the_commands_and_the_program_of_the_manual(platform, tmp_path, monkeypa
 
 def test_javascript_gives_a_schema_and_has_an_answer_continued(platform, tmp_path):
     (tmp_path / "chat.mjs").write_text(f"const url = {platform.urls[0]!r};{IN_JAVASCRIPT}")
-    assert node("chat.mjs", folder=install_package(tmp_path)).splitlines() == ['{"a": "é"}', " five"]
+    printed = node("--experimental-websocket", "chat.mjs", folder=install_package(tmp_path))
+    assert printed.splitlines() == ['{"a": "é"}', " five"]
 
 
 def test_a_phone_gets_the_text_of_a_spoken_sentence_and_an_answer_with_its_price_and_check(platform, page, shot):

@@ -14,6 +14,7 @@ from itertools import islice
 from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
+from unittest import mock
 
 import msgspec
 from rich.console import Console
@@ -76,6 +77,9 @@ async def _on_platform(folder: ModelFolder, calls: int, progress: Console) -> li
 
 def _rows(urls: list[str], folder: ModelFolder, calls: int) -> list[GenerationRow]:
     chat, speech = folder.find("chat"), folder.find("transcribe")
+    # Servers turn flash attention off, which can change a word. So their text is compared with that of such a run.
+    with mock.patch.dict(os.environ, ORT_GQA_DISABLE_FLASH_ATTENTION="1"):
+        expected = _timed(_Library(folder.home(chat), "decoder").chat(_MESSAGES)).text
     talker, listener = _Library(folder.home(chat), "decoder"), _Library(folder.home(speech), "decoder", "encoder")
     recording = Recording(SENTENCE)
     wav = as_wav(next(recording.windows()).samples)
@@ -88,7 +92,8 @@ def _rows(urls: list[str], folder: ModelFolder, calls: int) -> list[GenerationRo
 
         turns = range(calls + 1)
         alone, ours = _medians(
-            (talker.chat(_MESSAGES), edge.chat_stream(_MESSAGES, max_tokens=_TOKENS, temperature=0)) for _ in turns
+            ((talker.chat(_MESSAGES), edge.chat_stream(_MESSAGES, max_tokens=_TOKENS, temperature=0)) for _ in turns),
+            expected,
         )
         heard_alone, heard = _medians((listener.transcribe(wav), transcribed()) for _ in turns)
         tenth = _tenth_turn(urls, edge, talker, min(calls, _TURN_ROUNDS))
@@ -152,12 +157,12 @@ def _timed(pieces: Iterable[str]) -> _Timing:
     return _Timing("".join(texts).strip(), 1000 * times[0], rate, 1000 * (time.perf_counter() - began))
 
 
-def _medians(pairs: Iterable[tuple[Iterable[str], Iterable[str]]]) -> list[_Timing]:
-    """The first pair warms up."""
+def _medians(pairs: Iterable[tuple[Iterable[str], Iterable[str]]], expected: str = "") -> list[_Timing]:
+    """The first pair warms up. A server must write the `expected` text, or else that of the library."""
     timings = [(_timed(alone), _timed(ours)) for alone, ours in pairs][1:]
     for alone, ours in timings:
-        if alone.text != ours.text:
-            raise Broken(f"the library alone wrote {alone.text!r}, and a server {ours.text!r}")
+        if (text := expected or alone.text) != ours.text:
+            raise Broken(f"the library alone wrote {text!r}, and a server {ours.text!r}")
     return [
         _Timing("", median(t.first_ms for t in side), median(t.rate for t in side), median(t.ms for t in side))
         for side in zip(*timings, strict=True)
