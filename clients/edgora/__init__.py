@@ -11,9 +11,16 @@ from pkgutil import extend_path
 from typing import TYPE_CHECKING
 
 from edgora import compat
+from edgora.compat.hook import when_imported as _when_imported
 
 __path__ = extend_path(__path__, __name__)
 compat.install()
+_when_imported(  # joblib has no entry points, and to import it here would take too long
+    "joblib.parallel",
+    lambda joblib: joblib.register_parallel_backend(
+        "edgora", lambda **options: import_module("edgora.client.joblib_backend").Backend(**options)
+    ),
+)
 __version__ = "0.3.0"
 
 __all__ = [

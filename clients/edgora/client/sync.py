@@ -29,7 +29,7 @@ from edgora.client.limits import CHOICES, refuse_unknown
 from edgora.client.maps.arguments import budget_of
 from edgora.client.maps.blocking import Map, Maps, pull_from
 from edgora.client.maps.driver import Driver
-from edgora.client.maps.executor import Executor
+from edgora.client.maps.executor import Executor, open_clients
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
 from edgora.client.maps.progress import MapProgress
 from edgora.client.methods import described_as, to_its_end
@@ -243,11 +243,14 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
                 self._http.close()
 
     def __enter__(self) -> Self:
+        open_clients.append(self)
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        if self in open_clients:
+            open_clients.remove(self)
         try:
             self._maps.close(is_interrupted=kind is not None)
         finally:

@@ -6,7 +6,7 @@ The classes do not inherit from `importlib.abc`, because importing that takes lo
 import importlib
 import importlib.util
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 from typing import Any, cast
@@ -14,7 +14,9 @@ from typing import Any, cast
 from edgora.compat import patches, withdrawn
 from edgora.compat.modules import today
 
-__all__ = ["install"]
+__all__ = ["install", "when_imported"]
+
+_awaited: dict[str, Callable[[ModuleType], None]] = {}
 
 
 class _AliasLoader:
@@ -71,13 +73,15 @@ class _PatchingLoader:
     def exec_module(self, module: Any) -> None:
         module.__loader__ = module.__spec__.loader = self._loader
         self._loader.exec_module(module)
-        patches.apply(module)
+        _awaited.get(module.__name__, patches.apply)(module)
 
 
 class _Finder:
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
+        if fullname in _awaited:
+            return self._patching_spec(fullname, path, target)
         if not fullname.startswith("edgora.") or fullname.startswith(("edgora.compat.shims", "edgora.compat.restored")):
             return None
         if fullname in withdrawn.MODULES:
@@ -88,12 +92,23 @@ class _Finder:
                 return None
             is_package = found.submodule_search_locations is not None
             return ModuleSpec(fullname, cast(Any, _AliasLoader(name)), origin=found.origin, is_package=is_package)
+        return self._patching_spec(fullname, path, target)
+
+    def _patching_spec(self, fullname: str, path: Sequence[str] | None, target: ModuleType | None) -> ModuleSpec | None:
         for finder in sys.meta_path:
             if finder is not self and (spec := finder.find_spec(fullname, path, target)) is not None:
                 if spec.loader is not None:
                     spec.loader = cast(Any, _PatchingLoader(spec.loader))
                 return spec
         return None
+
+
+def when_imported(name: str, then: Callable[[ModuleType], None]) -> None:
+    """Call `then` with another package's module, now or once it is imported."""
+    if name in sys.modules:
+        then(sys.modules[name])
+    else:
+        _awaited[name] = then
 
 
 def install() -> None:

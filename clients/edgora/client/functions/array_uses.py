@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-__all__ = ["array_among", "lacks_numpy", "names_used_as_numpy", "overlaps_earlier"]
+__all__ = ["array_among", "is_writable_map", "lacks_numpy", "names_used_as_numpy", "overlaps_earlier"]
 
 _WITHOUT_NUMPY = frozenset(("copy", "data", "dtype", "nbytes", "ndim", "shape", "size", "tobytes", "tolist"))
 _STAND_IN = re.compile(r"without numpy|has no numpy|'Array'|\"Array\"|not Array")
@@ -47,6 +47,12 @@ def overlaps_earlier(value: Any, earlier: dict[int, tuple[Any, ...]]) -> bool:
     others = earlier.get(owner := id(value if value.base is None else value.base), ())
     earlier[owner] = (*others[:1], value)  # to compare all rows of a table would take quadratic time
     return any(other is not value and numpy.may_share_memory(other, value, max_work=1000) for other in others)
+
+
+def is_writable_map(value: Any) -> bool:
+    """Whether it is an array whose changes reach a file."""
+    numpy: Any = sys.modules.get("numpy")
+    return numpy is not None and isinstance(value, numpy.memmap) and value.mode in {"r+", "w+"}
 
 
 def lacks_numpy(error: Exception | None) -> bool:

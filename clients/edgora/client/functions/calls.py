@@ -18,7 +18,7 @@ from importlib import resources
 from typing import Any, Literal, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
-from edgora.client.functions.array_uses import array_among, lacks_numpy
+from edgora.client.functions.array_uses import array_among, is_writable_map, lacks_numpy
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.imports import NeedsNative
@@ -161,6 +161,7 @@ class Function:
     files: Files and folders that it may read, as for a `Program`.
     calls: How often `encode` is called. "one" and "some" promise that the first time is at once.
     runtime: As for `Client.limited`. None takes the sandbox if that can run it.
+    data: Large objects that many calls will have among their arguments. They are sent once, with the function.
     """
 
     def __init__(
@@ -172,6 +173,7 @@ class Function:
         calls: Literal["one", "some", "many"] = "many",
         may_yield: bool = False,
         runtime: str | None = SANDBOX,
+        data: Sequence[object] = (),
     ) -> None:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
@@ -189,6 +191,7 @@ class Function:
         self._files = listed_files(files)
         self._calls, self._is_called_once, self._has_encoded = calls, calls == "one", False
         self._function, self._runtime, self._cause = function, runtime, ""
+        self._data = tuple(data)
         self._named = [packages] if isinstance(packages, str) else list(packages)
         self._capture_function()
         inner = getattr(inner, "__func__", inner)
@@ -198,12 +201,12 @@ class Function:
     def _capture_function(self) -> None:
         try:
             packages = Packages(self._named, is_native=self._runtime not in {None, SANDBOX})
-            first = capture(self._function, self.name, packages)
+            first = capture(self._function, self.name, packages, data=self._data)
         except NeedsNative as need:
             if self._runtime is not None:
                 raise
             self._runtime, self._cause = NATIVE, need.detail
-            first = capture(self._function, self.name, Packages(self._named, is_native=True))
+            first = capture(self._function, self.name, Packages(self._named, is_native=True), data=self._data)
         self._native: Function | None = None
         """The same function, for the calls whose arguments need an environment."""
         self._has_arrays = first.has_arrays
@@ -214,7 +217,7 @@ class Function:
             first.streams[0].watch()
         elif self._is_called_once:
             _warn_of_used_up(first)
-        self.identities = tuple(first.identities)
+        self.identities = (*first.identities, *map(id, self._data))
         """With the `fingerprint`, these tell whether another `Function` may stand in for this one."""
         stream = first.stream
         self._as_file = [LocalFile.pack({_CAPTURE_PATH: stream})] if len(stream) > _MAX_INLINE_BYTES else []
@@ -223,7 +226,8 @@ class Function:
         self._looks_for_files = looks_for_files(first.mentions, first.libraries)
         self._functions, self._factories = dict(first.functions), set(first.mentions.factories)
         self._lock = threading.Lock()
-        texts = (self.name, *(source.text for source in first.sources))
+        self._check_memory_maps(first, (), {})
+        texts = (self.name, *(source.text for source in first.sources), *([str(len(stream))] if self._data else ()))
         self.code = sha256("\0".join(texts).encode()).hexdigest()
         """Equal for functions with the same source, whatever their variables hold."""
 
@@ -275,6 +279,27 @@ class Function:
             if array := array_among({**given, **kwargs}, definition_of(function).uses.as_numpy):
                 raise NeedsNative(f"{self.name} uses the array {array} as only numpy can")
 
+    def _check_memory_maps(self, captured: Capture, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
+        """What a function writes to a memory map would reach only the server's copy."""
+        if not (captured.memory_maps and captured.mentions.written):
+            return
+        function: Any = self._function
+        if isinstance(function, functools.partial):
+            function, args, kwargs = function.func, (*function.args, *args), {**function.keywords, **kwargs}
+        fix = "return the values, and write them at home"
+        if inspect.isfunction(function) and function in self._functions.values():
+            code, given = function.__code__, dict[str, Any]()
+            with suppress(ValueError):  # a variable that is not yet assigned
+                given |= (outer := inspect.getclosurevars(function)).globals
+                given |= outer.nonlocals
+            given |= dict(zip(code.co_varnames[: code.co_argcount], args, strict=False), **kwargs)
+            for name in sorted(definition_of(function).uses.mentions.written):
+                if is_writable_map(given.get(name)):
+                    detail = f"{self.name} writes to the memory map {name}, of which a server has only a copy"
+                    raise Refused(detail, field="function", fix=fix)
+        if args or kwargs or not self._data:
+            warn(f"{self.name} gets a copy of the memory map {min(captured.memory_maps)}; to change the file, {fix}")
+
     def _check_paths(self, captured: Capture, arguments: Iterable[object]) -> None:
         if looks_for_files(captured.mentions, captured.libraries):
             texts = {argument for argument in arguments if type(argument) is str}
@@ -305,6 +330,7 @@ class Function:
             last, whole = self._stages[-1].capture, list(call)
             item = capture(whole, label, last, is_item=not self._is_called_once)
             self._check_paths(item, arguments)
+            self._check_memory_maps(item, *call)
             self._has_arrays |= item.has_arrays
             if self._is_called_once:  # in a stage, so that the result can refer to the arguments
                 item = capture(whole, label, self._add_stage(item), is_item=True)

@@ -27,7 +27,7 @@ from pathlib import Path, PurePath
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, UnionType
 from typing import Any
 
-from edgora.client.functions.array_uses import array_among, overlaps_earlier
+from edgora.client.functions.array_uses import array_among, is_writable_map, overlaps_earlier
 from edgora.client.functions.classes import (
     annotations_of,
     is_data_class,
@@ -75,6 +75,8 @@ _READ_ANNOTATIONS = ("annotation", "return_annotation", "__annotations__", "get_
 _CALL_NOTHING = frozenset(("builtins", "abc", "typing", "enum"))
 """A base class from any other library may call methods that the user's code never names."""
 _WORD = re.compile(r"\w+")
+_QUERY_VARIABLE = re.compile(r"(?<!\w)@(\w+)")
+_SQL_TABLE = re.compile(r"\b(?:from|join)\s+(\w+)", re.IGNORECASE)
 _IMMUTABLE_TYPE = 1 << 8
 """In `__flags__` of a class that is written in C."""
 
@@ -114,27 +116,36 @@ class _Sent:
     origins: dict[str, str] = field(default_factory=dict)
     arrays: dict[int, tuple[Any, ...]] = field(default_factory=dict)
     """The first and the latest array that was sent of each piece of memory."""
+    memory_maps: set[str] = field(default_factory=set)
+    """The files of those that can be written."""
 
     def copy(self) -> "_Sent":
         return _Sent(*(each.copy() for each in vars(self).values()))
 
 
 def capture(
-    value: object, label: str, earlier: "Capture | Packages", *, is_item: bool = False, named: Mentions | None = None
+    value: object,
+    label: str,
+    earlier: "Capture | Packages",
+    *,
+    is_item: bool = False,
+    named: Mentions | None = None,
+    data: tuple[object, ...] = (),
 ) -> "Capture":
     """Raises Refused, naming `label` or a global variable, for what cannot be sent or cannot run.
 
     earlier: A capture that the guest has loaded before, to which this one refers; or else the packages that the user named.
     is_item: Whether the guest forgets this one's objects when it loads the next item.
     named: What code that follows later mentions.
+    data: Objects that only go along so that later captures can refer to them.
     """
     try:
-        return Capture(earlier, is_item=is_item).whole(value, label)
+        return Capture(earlier, is_item=is_item).whole(value, label, data)
     except Refused as error:
         refusal = error
     named = Mentions() if named is None else named.copy()
     while True:  # the cause may be a method that is never called: send only those that the code names
-        sparing = Capture(earlier, is_item=is_item, spares=(named, refusal)).whole(value, label)
+        sparing = Capture(earlier, is_item=is_item, spares=(named, refusal)).whole(value, label, data)
         named.add(sparing.mentions)
         if not any(map(named.may_reach, sparing.spared)):
             return sparing
@@ -166,6 +177,7 @@ class Capture(pickle.Pickler):
         """The random generators and iterators, each with the label of what holds it."""
         self._sent: _Sent = earlier._sent.copy() if isinstance(earlier, Capture) else _Sent()  # noqa: SLF001 - of this class
         self.mentions, self.libraries, self.streams = self._sent.mentions, self._sent.libraries, self._sent.streams
+        self.memory_maps = self._sent.memory_maps
         self._earlier_keys, self._is_item, self._spares = len(self._sent.keys), is_item, spares
         self._pending: deque[tuple[object, str, object]] = deque()
         self._frozen: dict[int, tuple[object, tuple[object, ...]]] = {}
@@ -180,10 +192,12 @@ class Capture(pickle.Pickler):
     def stream(self) -> bytes:
         return self._stream.getvalue()
 
-    def whole(self, value: object, label: str) -> "Capture":
+    def whole(self, value: object, label: str, data: tuple[object, ...] = ()) -> "Capture":
         if not self.streams:  # the function itself, which the guest only calls
             self.handed.note_variable("", value.func if isinstance(value, functools.partial) else value)
         self._dump_with_variables(value, label)
+        if data:
+            self._dump_with_variables((calls.same, _IMPORTED, Call(calls.keep, data)), f"an argument of {label}")
         while self.sources or not self._is_item:
             extras = {name: extra for name, extra in self._extras() if name not in self._sent.extras}
             self._sent.extras.update(extras)
@@ -329,6 +343,11 @@ class Capture(pickle.Pickler):
             is_listed = getattr(sys.modules.get(value.name), "__dict__", value.variables) is value.variables
             return calls.module, (self._key(value), value.name, attributes, is_listed)
         self._has_shared_memory |= overlaps_earlier(value, self._sent.arrays)
+        if is_writable_map(value):
+            self.memory_maps.add(str(value.filename))
+        if kind.__name__ == "MemorizedFunc" and kind.__module__ == "joblib.memory":
+            warn(f"{self._user} is cached by joblib.Memory, and a server can neither read nor fill that cache")
+            return calls.same, (value.func,)
         if isinstance(value, Path):
             self.texts.add(value.as_posix())
         if (reduced := reduce_known(value, has_numpy=self.packages.is_native)) is not None:
@@ -555,6 +574,11 @@ class Capture(pickle.Pickler):
         if "globals" in names or "eval" in names:
             words = {word for text in uses.mentions.evaluated for word in _WORD.findall(text)}
             names += tuple(sorted(word for word in words if not word.startswith("__")))
+        if uses.mentions.has_call("query", "eval"):  # pandas looks these up among its caller's variables
+            names += tuple(sorted({word for text in uses.mentions.texts for word in _QUERY_VARIABLE.findall(text)}))
+        if uses.mentions.has_call("sql", "execute", "query"):  # and DuckDB and polars look up tables
+            tables = {word for text in uses.mentions.texts for word in _SQL_TABLE.findall(text)}
+            names += tuple(sorted(word for word in tables if hasattr(type(home.variables.get(word)), "columns")))
         for name in filter(home.variables.__contains__, names):
             value = home.variables[name]
             is_module = isinstance(value, ModuleType)

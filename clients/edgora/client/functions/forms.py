@@ -6,11 +6,22 @@ with a function or an address. So these checks look only at exact types, which a
 
 import sys
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NoReturn
 
 from edgora.wire.errors import Refused
 
-__all__ = ["Allowance", "Form", "array_of", "exactly", "is_library_type", "list_of", "malformed", "of", "require"]
+__all__ = [
+    "Allowance",
+    "Form",
+    "Missing",
+    "array_of",
+    "exactly",
+    "is_library_type",
+    "list_of",
+    "malformed",
+    "of",
+    "require",
+]
 
 Form = Callable[[Any], object]
 """Tells whether a field is what a builder expects."""
@@ -21,6 +32,27 @@ _SPARE_BYTES, _BYTES_PER_BYTE = 32 * 2**20, 64
 
 def malformed(why: object, fix: str = "with verify=True, several servers must agree on it") -> Refused:
     return Refused(f"the server's answer is not a function's result: {str(why)[:200]}", field="result", fix=fix)
+
+
+class Missing:
+    """Stands in a result for a part that could not come back. Any use of it raises TypeError, with the server's reason."""
+
+    __slots__ = ("_why",)
+
+    def __init__(self, why: str) -> None:
+        self._why = "".join(filter(str.isprintable, why[:300]))
+
+    def __repr__(self) -> str:
+        return f"<missing: {self._why}>"
+
+    def __call__(self, *_args: object, **_kwargs: object) -> NoReturn:
+        raise TypeError(self._why)
+
+    __bool__ = __float__ = __eq__ = __getitem__ = __call__
+    __hash__ = None  # type: ignore[assignment]
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError(name) if name.startswith("_") else TypeError(self._why)
 
 
 class Allowance:

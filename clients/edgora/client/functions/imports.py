@@ -55,6 +55,7 @@ _CANNOT_RUN = {
 }
 _NEEDS_NO_THREAD = frozenset(("threading.Lock", "threading.RLock", "threading.local"))
 _TAKES_A_PATH = re.compile(r"((os|os\.path|glob|pathlib)\.)?(Path|join|i?glob|walk|exists|isfile|isdir)")
+_SAVES = re.compile(r"save(fig|txt|z|z_compressed)?|(to|write)_(csv|parquet|json|excel|pickle|feather)")
 _FORGIVING = frozenset(("ImportError", "ModuleNotFoundError", "Exception", "BaseException"))
 
 
@@ -97,6 +98,10 @@ class Mentions:
     """The variables and attributes that are read for more than to call them; and `type`, which gives a class."""
     keywords: set[str] = field(default_factory=set)
     """The names of keyword arguments."""
+    written: set[str] = field(default_factory=set)
+    """The variables and attributes whose content is changed in place."""
+    saved: set[str] = field(default_factory=set)
+    """The paths of files that are written, and named nowhere else."""
 
     def add(self, other: "Mentions") -> None:
         for name, words in vars(other).items():
@@ -152,6 +157,7 @@ def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
                 path.append(node.attr)
             if isinstance(node, ast.Name):
                 paths.append((node.id, *reversed(path)))
+    mentions.saved = {path for path in mentions.saved if _texts_in(tree).count(path) == 1}
     dotted = dict.fromkeys(".".join((aliases.get(first, first), *rest)) for first, *rest in paths)
     return Uses(tuple(imports), tuple(dotted), mentions, names_used_as_numpy(tree), tuple(_first_imports(tree)))
 
@@ -192,7 +198,10 @@ def _note_words(node: ast.AST, mentions: Mentions, before_a_dot: set[ast.AST]) -
             mentions.texts.add(text)
         case ast.Subscript(ast.Call(ast.Name("globals")), key) | ast.Compare(key, _, [ast.Call(ast.Name("globals"))]):
             mentions.evaluated.update(_texts_in(key))
-        case ast.AugAssign() | ast.Subscript(ctx=ast.Store()) | ast.keyword("out"):
+        case ast.AugAssign(target) | ast.Subscript(target, _, ast.Store()) | ast.keyword("out", target):
+            while isinstance(target, ast.Subscript):
+                target = target.value
+            mentions.written.add(_last_word(target))
             mentions.calls.add(("__setitem__", 2))
         case ast.Call():
             _note_call(node, mentions)
@@ -210,6 +219,14 @@ def _note_call(call: ast.Call, mentions: Mentions) -> None:
     else:
         mentions.open_calls.add(word)
     match call.func, args:
+        case ast.Name("open"), [ast.Constant(str(path)), ast.Constant(str(mode)), *_] if mode.startswith(
+            ("w", "a", "x")
+        ):
+            mentions.saved.add(path)
+        case _, [ast.Constant(str(path)), *_] if _SAVES.fullmatch(word):
+            mentions.saved.add(path)
+        case (ast.Attribute(_, "copyto"), [target, *_]) | (ast.Attribute(target, "fill" | "flush"), _):
+            mentions.written.add(_last_word(target))
         case ((ast.Name("eval") | ast.Attribute(ast.Call(ast.Name("globals")), "get")), [first, *_]):
             mentions.evaluated.update(_texts_in(first))
         case ast.Name("getattr" | "hasattr"), [owner, name, *_]:

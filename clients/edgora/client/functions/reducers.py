@@ -101,6 +101,8 @@ def reduce_known(value: Any, *, has_numpy: bool = False) -> Any:
     if library == "pathlib" and isinstance(value, PurePath):
         is_foreign = kind.__name__ == "PureWindowsPath"
         return Path if isinstance(value, Path) else kind if is_foreign else PurePosixPath, (value.as_posix(),)
+    if kind.__name__ in {"Future", "Task"} and library in {"concurrent", "_asyncio", "asyncio"}:
+        raise TypeError("only the executor waits for a future, as an argument or inside a list, tuple or dict")
     if library == "queue":
         raise TypeError("a queue is for the threads of one process")
     if library == "itertools" and kind.__name__ not in {"count", "repeat"}:

@@ -28,7 +28,7 @@ from pathlib import Path, PurePosixPath
 from types import FunctionType, MappingProxyType, MemberDescriptorType, MethodType, NoneType, SimpleNamespace
 from typing import Any, NamedTuple
 
-from edgora.client.functions.forms import Allowance, exactly, is_library_type, list_of, malformed, of, require
+from edgora.client.functions.forms import Allowance, Missing, exactly, is_library_type, list_of, malformed, of, require
 from edgora.client.functions.guest import instances
 from edgora.client.functions.guest.objects import harmless
 from edgora.client.functions.guest.values import MAX_DEPTH
@@ -199,6 +199,7 @@ _FROM_FIELDS: Mapping[str, Callable[..., Any]] = {
     **{f"ipaddress.IPv{n}Address": lambda text: ipaddress.ip_address(of(str, text)) for n in "46"},
     **{f"ipaddress.IPv{n}Network": lambda text: ipaddress.ip_network(of(str, text)) for n in "46"},
     "method": _method,
+    "missing": lambda why: Missing(of(str, why)),
     "uuid.UUID": _uuid,
     "ndarray": _ndarray,
 }

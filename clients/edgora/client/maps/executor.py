@@ -5,6 +5,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import BrokenExecutor, Future, ThreadPoolExecutor
+from copy import deepcopy
 from queue import SimpleQueue
 from typing import Any, ParamSpec, TypeVar, cast
 
@@ -18,12 +19,33 @@ from edgora.client.maps.progress import MapProgress
 from edgora.client.programs.program import Files
 from edgora.wire.errors import Refused
 
-__all__ = ["Executor"]
+__all__ = ["Executor", "open_clients", "when_done"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 _KNOWN_FUNCTIONS = 64
+_CONTAINERS = frozenset((list, tuple, set, dict))
+open_clients: list[Any] = []
+"""The blocking clients whose `with` blocks are open, outermost first. joblib's backend takes the last."""
+
+
+def when_done(futures: Sequence[Future[Any]], then: Callable[[Sequence[Future[Any]]], None]) -> None:
+    """Call `then` with these futures, once the last of them is done."""
+    turns = list(range(len(futures)))
+    for future in futures:
+        future.add_done_callback(lambda _: None if turns.pop() else then(futures))
+
+
+def _futures_in(value: Any, seen: set[int]) -> Iterator[Future[Any]]:
+    if isinstance(value, Future):
+        yield value
+    elif type(value) in _CONTAINERS and id(value) not in seen:
+        seen.add(id(value))
+        parts = value.values() if type(value) is dict else value
+        if any(kind in _CONTAINERS or issubclass(kind, Future) for kind in set(map(type, parts))):
+            for part in parts:
+                yield from _futures_in(part, seen)
 
 
 class Executor(concurrent.futures.Executor):
@@ -57,6 +79,10 @@ class Executor(concurrent.futures.Executor):
         """By fingerprint. Calls share a task only if the same `Function` has encoded them."""
         self._queued = deque[tuple[Call, Future[Any]]]()
         self._running: dict[int, Future[Any]] = {}
+        self._dependent: set[Future[Any]] = set()
+        """Those of the calls that wait for futures among their arguments."""
+        self._unblocked = deque[Callable[[], None]]()
+        """Each queues such a call. The executor's thread runs them in turn, or a long chain of failures would recurse."""
         self._pulled = 0
         self._is_shut = self._has_all = False
         self._error: Exception | None = None
@@ -72,7 +98,11 @@ class Executor(concurrent.futures.Executor):
         return self._map.progress
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Return the future of `fn(*args, **kwargs)`. The function and its arguments are sent as they are now."""
+        """Return the future of `fn(*args, **kwargs)`. The function and its arguments are sent as they are now.
+
+        A future among the arguments, also inside a list, tuple or dict, stands for its result. The call waits for it,
+        and fails with its exception, unpaid, if it fails.
+        """
         if self._is_shut:
             raise RuntimeError("cannot schedule new futures after shutdown")
         if is_dask_batch(fn):
@@ -92,8 +122,8 @@ class Executor(concurrent.futures.Executor):
         self._is_shut = True
         if cancel_futures:
             with self._lock:
-                queued = list(self._queued)
-            for _, future in queued:
+                queued = [*(future for _, future in self._queued), *self._dependent]
+            for future in queued:
                 future.cancel()
         self._dask_threads.shutdown(wait, cancel_futures=cancel_futures)
         self._has_all = True
@@ -115,10 +145,10 @@ class Executor(concurrent.futures.Executor):
         finally:
             self.close()
 
-    def _captured(self, fn: Callable[..., Any] | Function) -> Function:
+    def _captured(self, fn: Callable[..., Any] | Function, data: Sequence[object] = ()) -> Function:
         if isinstance(fn, Function):
             return fn
-        function = Function(fn, self._packages, self._files, calls="some", runtime=self._runtime)
+        function = Function(fn, self._packages, self._files, calls="some", runtime=self._runtime, data=data)
         fingerprint = f"{function.fingerprint} {hash(function.identities)}"
         with self._lock:
             function = self._functions[fingerprint] = self._functions.pop(fingerprint, function)
@@ -129,26 +159,63 @@ class Executor(concurrent.futures.Executor):
     def _enqueue(self, fn: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Future[Any]:
         future = Future[Any]()
         try:
-            call = Call(*self._captured(fn).route(tuple(args), kwargs))
+            function = self._captured(fn)
+            if awaited := list(_futures_in((tuple(args), dict(kwargs)), set())):
+                return self._after(awaited, function, (tuple(args), dict(kwargs)))
+            call = Call(*function.route(tuple(args), kwargs))
         except Refused as error:  # where a process pool reports what it cannot pickle
             future.set_exception(error)
             return future
         with self._lock:
-            if self._error is not None:
-                raise BrokenExecutor(f"the executor has failed: {self._error}") from self._error
+            self._require_running()
             self._queued.append((call, future))
             if len(self._queued) == 1:
                 self._posted.put(None)
+        return future
+
+    def _require_running(self) -> None:
+        if self._error is not None:
+            raise BrokenExecutor(f"the executor has failed: {self._error}") from self._error
+
+    def _after(self, awaited: Sequence[Future[Any]], function: Function, arguments: Any) -> Future[Any]:
+        future = Future[Any]()
+        try:
+            arguments = deepcopy(arguments, {id(each): each for each in awaited})
+        except TypeError as error:
+            detail = f"an argument of {function.name} cannot be kept until its futures are done: {error}"
+            raise Refused(detail, field="function", fix="pass future.result()") from None
+
+        def queue() -> None:
+            try:
+                call = Call(*function.route(*deepcopy(arguments, {id(each): each.result() for each in awaited})))
+                with self._lock:
+                    self._queued.append((call, future))
+            except Exception as error:
+                if future.set_running_or_notify_cancel():
+                    future.set_exception(error)
+            with self._lock:
+                self._dependent.discard(future)
+
+        def unblock(_: object) -> None:
+            self._unblocked.append(queue)
+            self._posted.put(None)
+
+        with self._lock:
+            self._require_running()
+            self._dependent.add(future)
+        when_done(awaited, unblock)
         return future
 
     def _call(self, fn: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         return self._enqueue(fn, args, kwargs).result()
 
     def _pull(self, most: int) -> Pulled:
+        while self._unblocked:
+            self._unblocked.popleft()()
         with self._lock:
             taken = [self._queued.popleft() for _ in range(min(most, len(self._queued)))]
             is_dry = not self._queued
-            is_end = is_dry and self._has_all
+            is_end = is_dry and self._has_all and all(map(Future.cancelled, self._dependent))
         calls = []
         for call, future in sorted(taken, key=lambda entry: id(entry[0].function)):  # only neighbours share a task
             if future.set_running_or_notify_cancel():
@@ -173,7 +240,7 @@ class Executor(concurrent.futures.Executor):
         except Exception as failure:
             error = failure
         with self._lock:
-            self._error, queued = error, [future for _, future in self._queued]
+            self._error, queued = error, [*(future for _, future in self._queued), *self._dependent]
             self._queued.clear()
         for future in (*self._running.values(), *(f for f in queued if f.set_running_or_notify_cancel())):
             future.set_exception(error)

@@ -120,6 +120,9 @@ def honest():
         *(array.array("d", [1]), memoryview(b"ab"), Fraction(1, 3), re.compile("a"), slice(1), dt.timedelta(1)),
         *(dt.datetime(2026, 1, 2, tzinfo=dt.UTC), BlockingIOError(11, "wait", 3), SyntaxError("no", ("f", 1, 2, "t"))),
         UnicodeDecodeError("utf-8", b"\xff", 0, 1, "no"),
+        *(np.str_("a"), np.polynomial.Legendre([1, 2]), pd.Interval(1, 2), pd.offsets.Day(), pd.Series([1]).array),
+        *(pd.arrays.SparseArray([0, 1]), pd.array([1, None], "int8[pyarrow]"), [1, iter(())]),
+        pd.Series([1]).set_flags(allows_duplicate_labels=False),
     ]
     estimators = [
         tree.DecisionTreeClassifier(max_depth=1, random_state=0),

@@ -22,6 +22,8 @@ streams: list[bytes | str] = []
 """What is loaded before the items: pickles, or the paths of files with them."""
 loaded: list[Any] = []
 """The value of each stream. The first is the function, or what its loading has raised."""
+kept_data: list[object] = []
+"""Arguments of many items, which came with the function."""
 referred: list[Any] = []
 """The objects of these streams that the latest item has among its arguments."""
 indexes: dict[str, dict[int, Any]] = {"keys": {}, "places": {}}
@@ -57,6 +59,10 @@ def objects_of(stream: int) -> Any:
 
 def same(value: object) -> object:
     return value
+
+
+def keep(*data: object) -> None:
+    kept_data.extend(data)
 
 
 def array(*fields: Any) -> Any:
@@ -161,7 +167,7 @@ def load_function() -> None:
     """Load the function with all that goes with it, in the place of an earlier copy."""
     is_large = bool(made) and str in map(type, streams)
     earlier: Any
-    for earlier in (made, loaders, loaded, referred, when_loaded, *indexes.values()):
+    for earlier in (made, loaders, loaded, kept_data, referred, when_loaded, *indexes.values()):
         earlier.clear()
     try:
         for stream in streams:

@@ -5,7 +5,7 @@ from types import FunctionType, MethodType
 from typing import Any
 
 from edgora.client.functions.guest.calls import GUEST, indexes, library, loaders, made, objects_of, part, parts
-from edgora.client.functions.guest.values import blob, each, key_of, shared
+from edgora.client.functions.guest.values import blob, each, key_of, note, shared
 
 HARMLESS = {
     "builtins": "bool bytes complex dict float frozenset int list object set str tuple abs len max min sum sorted round "
@@ -28,6 +28,8 @@ def harmless() -> dict[str, Any]:
 def _zone(value: Any) -> list[Any]:
     """A zone of an unknown kind comes back as its offset."""
     is_known = _name_of(type(value.tzinfo)) in _FIELDS and getattr(value.tzinfo, "key", "") is not None
+    if value.tzinfo is not None and not is_known:
+        note(f"a time zone of the class {type(value.tzinfo).__name__} has come back as its offset")
     return [value.isoformat(), value.fold, value.tzinfo if is_known else None]
 
 
@@ -152,7 +154,9 @@ def encode(value: Any, depth: int) -> Any:
     instances = part("instances")
     if key is not None and (instances.base_of(kind) or instances.is_plain(kind)):
         return shared(value, key, depth, _instance) if instances.is_changeable(kind) else _instance(value, depth)
-    if instances.base_of(kind):
+    if base := instances.base_of(kind):
+        if not kind.__module__.startswith(GUEST):
+            note(f"a {kind.__name__} in the result has come back as a plain {base.__name__}")
         return each((instances.content_of(value),), depth)[0]
     if "<locals>" in name and hasattr(value, "__dict__"):
         fix = "define its class outside the function"

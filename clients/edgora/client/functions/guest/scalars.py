@@ -38,7 +38,11 @@ def cast(code: str, value: Any) -> Any:
     """Return a number of Python as that type holds it."""
     if code[1] == "f":
         try:
-            return float(value) if code == "<f8" else struct.unpack(FORMATS[code], struct.pack(FORMATS[code], value))[0]
+            return (
+                float(value)
+                if code == "<f8"
+                else struct.unpack(FORMATS[code], struct.pack(FORMATS[code], float(value)))[0]
+            )
         except OverflowError:
             return _irregular(math.copysign(math.inf, value))
     if code[1] == "b":
@@ -78,7 +82,7 @@ def _compute(name: str, own: "Scalar", other: Any, *, is_reflected: bool = False
             return NotImplemented
         raise unknown(f"{name} with a {type(other).__name__}")
     code, a, b = _common(own.code, other), own.value, getattr(other, "value", other)
-    if name in _COMPARISONS and float not in {type(a), type(b)}:
+    if name in _COMPARISONS and float not in {type(a), type(b)} and own.code != "|b1":
         return scalar("|b1", getattr(operator, name)(a, b))
     if name == "truediv" and code[1] != "f":
         code = "<f8"
@@ -165,6 +169,8 @@ class Scalar:
     def __round__(self, digits: int | None = None) -> Any:
         if digits is None:
             return round((+self).value)
+        if self.code[1] in "iu" and digits >= 0:
+            return self
         if self.code != "<f8" or not (0 <= digits <= 22 and math.isfinite(scaled := self.value * 10.0**digits)):
             raise unknown("this rounding")
         return scalar(self.code, math.copysign(round(scaled) / 10.0**digits, scaled))

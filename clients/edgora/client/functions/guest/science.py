@@ -2,14 +2,16 @@
 
 import os
 import sys
+from contextlib import suppress
 from typing import Any
 
 from edgora.client.functions.guest.calls import blobs, library
-from edgora.client.functions.guest.values import each, shared
+from edgora.client.functions.guest.values import each, note, shared, strictly
 
 LIBRARIES = frozenset(("numpy", "scipy", "pandas", "sklearn", "PIL"))
 CLASSES = {
     "numpy.linalg._linalg": "EigResult EighResult QRResult SVDResult SlogdetResult",
+    "numpy.lib._arraysetops_impl": "UniqueAllResult UniqueCountsResult UniqueInverseResult",
     "scipy.optimize": "OptimizeResult",
     "scipy.integrate._ivp.ivp": "OdeResult",
     "scipy.stats._common": "ConfidenceInterval",
@@ -23,9 +25,10 @@ CLASSES = {
     "sklearn.cluster": "AffinityPropagation AgglomerativeClustering DBSCAN HDBSCAN KMeans MeanShift MiniBatchKMeans "
     "OPTICS SpectralClustering",
     "sklearn.compose": "ColumnTransformer TransformedTargetRegressor make_column_selector",
-    "sklearn.covariance": "EllipticEnvelope EmpiricalCovariance LedoitWolf MinCovDet",
-    "sklearn.cross_decomposition": "CCA PLSRegression",
-    "sklearn.decomposition": "FactorAnalysis FastICA IncrementalPCA KernelPCA NMF PCA TruncatedSVD",
+    "sklearn.covariance": "EllipticEnvelope EmpiricalCovariance LedoitWolf MinCovDet GraphicalLasso GraphicalLassoCV "
+    "OAS ShrunkCovariance",
+    "sklearn.cross_decomposition": "CCA PLSCanonical PLSRegression PLSSVD",
+    "sklearn.decomposition": "FactorAnalysis FastICA IncrementalPCA KernelPCA NMF PCA TruncatedSVD MiniBatchSparsePCA SparsePCA",
     "sklearn.discriminant_analysis": "LinearDiscriminantAnalysis QuadraticDiscriminantAnalysis",
     "sklearn.dummy": "DummyClassifier DummyRegressor",
     "sklearn.ensemble": "AdaBoostClassifier AdaBoostRegressor BaggingClassifier BaggingRegressor ExtraTreesClassifier "
@@ -36,20 +39,22 @@ CLASSES = {
     "sklearn.ensemble._hist_gradient_boosting.predictor": "TreePredictor",
     "sklearn.feature_extraction": "DictVectorizer",
     "sklearn.feature_extraction.text": "CountVectorizer HashingVectorizer TfidfTransformer TfidfVectorizer",
-    "sklearn.feature_selection": "RFE RFECV SelectFromModel SelectKBest SelectPercentile VarianceThreshold",
+    "sklearn.feature_selection": "RFE RFECV SelectFromModel SelectKBest SelectPercentile VarianceThreshold "
+    "GenericUnivariateSelect SelectFdr SelectFpr SelectFwe SequentialFeatureSelector",
     "sklearn.gaussian_process": "GaussianProcessRegressor",
     "sklearn.gaussian_process.kernels": "ConstantKernel DotProduct Matern Product RBF Sum WhiteKernel",
     "sklearn.impute": "KNNImputer MissingIndicator SimpleImputer",
-    "sklearn.kernel_approximation": "Nystroem RBFSampler",
+    "sklearn.kernel_approximation": "Nystroem RBFSampler SkewedChi2Sampler",
     "sklearn.kernel_ridge": "KernelRidge",
     "sklearn.linear_model": "ARDRegression BayesianRidge ElasticNet ElasticNetCV GammaRegressor HuberRegressor Lars "
     "Lasso LassoCV LassoLars LinearRegression LogisticRegression LogisticRegressionCV Perceptron PoissonRegressor "
     "QuantileRegressor RANSACRegressor Ridge RidgeCV RidgeClassifier RidgeClassifierCV SGDClassifier SGDRegressor "
-    "TheilSenRegressor TweedieRegressor",
+    "TheilSenRegressor TweedieRegressor LarsCV LassoLarsCV LassoLarsIC MultiTaskElasticNet MultiTaskElasticNetCV "
+    "MultiTaskLasso MultiTaskLassoCV OrthogonalMatchingPursuit OrthogonalMatchingPursuitCV",
     "sklearn._loss.link": "HalfLogitLink IdentityLink Interval LogLink LogitLink MultinomialLogit",
     "sklearn._loss.loss": "AbsoluteError ExponentialLoss HalfBinomialLoss HalfGammaLoss HalfMultinomialLoss "
     "HalfPoissonLoss HalfSquaredError HalfTweedieLoss HalfTweedieLossIdentity HuberLoss PinballLoss",
-    "sklearn.manifold": "MDS TSNE",
+    "sklearn.manifold": "MDS SpectralEmbedding TSNE",
     "sklearn.metrics._scorer": "_MultimetricScorer _PassthroughScorer _Scorer",
     "sklearn.mixture": "BayesianGaussianMixture GaussianMixture",
     "sklearn.model_selection": "GridSearchCV GroupKFold KFold LeaveOneOut RandomizedSearchCV RepeatedKFold "
@@ -64,6 +69,8 @@ CLASSES = {
     "sklearn.preprocessing": "Binarizer FunctionTransformer KBinsDiscretizer KernelCenterer LabelBinarizer LabelEncoder "
     "MaxAbsScaler MinMaxScaler Normalizer OneHotEncoder OrdinalEncoder PolynomialFeatures PowerTransformer "
     "QuantileTransformer RobustScaler StandardScaler TargetEncoder",
+    "sklearn.random_projection": "GaussianRandomProjection SparseRandomProjection",
+    "sklearn.semi_supervised": "SelfTrainingClassifier",
     "sklearn.svm": "LinearSVC LinearSVR NuSVC NuSVR OneClassSVM SVC SVR",
     "sklearn.tree": "DecisionTreeClassifier DecisionTreeRegressor ExtraTreeClassifier ExtraTreeRegressor",
     "sklearn.utils": "Bunch",
@@ -77,7 +84,7 @@ LOSSES = {
 """Compiled classes that are made from at most one number."""
 NAMED = {
     "numpy": "absolute cos exp expm1 log log10 log1p log2 max mean median min sin sqrt square sum tanh number float32 "
-    "float64 int32 int64 uint8",
+    "float64 int32 int64 uint8 bool complex64 complex128 float16 int8 int16 uint16 uint32 uint64 object_ str_",
     "numpy.ma": "masked",
     "pandas": "NA NaT",
     "scipy._lib.array_api_compat": "numpy",
@@ -86,10 +93,25 @@ NAMED = {
     "sklearn.metrics": "accuracy_score average_precision_score balanced_accuracy_score brier_score_loss "
     "explained_variance_score f1_score fbeta_score log_loss matthews_corrcoef mean_absolute_error "
     "mean_absolute_percentage_error mean_squared_error median_absolute_error precision_score r2_score recall_score "
-    "roc_auc_score root_mean_squared_error",
+    "roc_auc_score root_mean_squared_error adjusted_mutual_info_score adjusted_rand_score cohen_kappa_score "
+    "completeness_score d2_absolute_error_score fowlkes_mallows_score hamming_loss homogeneity_score jaccard_score "
+    "max_error mean_gamma_deviance mean_pinball_loss mean_poisson_deviance mean_squared_log_error mutual_info_score "
+    "normalized_mutual_info_score rand_score root_mean_squared_log_error top_k_accuracy_score v_measure_score "
+    "zero_one_loss",
     "sklearn.model_selection": "KFold StratifiedKFold",
 }
 """The constants, functions and classes that a result may hold."""
+BIT_GENERATORS = "MT19937 PCG64 PCG64DXSM"
+POLYNOMIALS = ("poly1d", "Polynomial", "Chebyshev", "Hermite", "HermiteE", "Laguerre", "Legendre")
+ARROW_TYPES = {
+    **{f"{kind.lower()}{bits}": f"{kind}{bits}" for kind in ("Int", "UInt") for bits in (8, 16, 32, 64)},
+    "bool": "boolean",
+    "float": "Float32",
+    "double": "Float64",
+    "string": "string",
+    "large_string": "string",
+}
+"""A column that pyarrow holds travels as the type of pandas that holds the same."""
 SHARED = frozenset(("ndarray", "DataFrame", "Series", "RandomState", "Generator"))
 """Like an estimator, each of these comes back as one object wherever it occurs."""
 SPARSE_PARTS = {
@@ -130,6 +152,8 @@ def encode(value: Any, depth: int) -> Any:
 
 def _encoded(value: Any, depth: int) -> Any:
     kind, numpy = type(value), sys.modules.get("numpy")
+    if numpy and isinstance(value, numpy.ndarray | numpy.dtype) and getattr(value, "dtype", value).metadata:
+        note("a dtype has come back without its metadata")
     if numpy and kind in {numpy.ndarray, numpy.memmap} and value.dtype.kind in "biufcSUmM":
         if value.dtype.char in "gG":
             raise TypeError("the result has long doubles, which differ among machines: return .astype(float) of it")
@@ -152,15 +176,23 @@ def _encoded(value: Any, depth: int) -> Any:
     parts = (
         f.view() if numpy and type(f) is numpy.ndarray else f.copy() if type(f) in {list, dict} else f for f in fields
     )
-    return {"science": each(parts, depth)}
+    return {
+        "science": (each if fields[0] in {"instance", "objects", "view", "masked", "image"} else strictly)(parts, depth)
+    }
 
 
 def _of_numpy(value: Any) -> list[Any] | None:
     numpy, name = library("numpy"), type(value).__name__
     if isinstance(value, numpy.generic):
-        return ["scalar", numpy.asarray(value)]
+        if value.dtype.kind in "SU":  # an array would drop the zeros at its end
+            return ["letters", (str.__str__ if value.dtype.kind == "U" else bytes.__bytes__)(value)]
+        return ["scalar", numpy.asarray(value), *(value.dtype.char if value.dtype.char in "qQ" else ())]
     if isinstance(value, numpy.dtype) and value.kind not in "VT":
         return ["dtype", value.str]
+    if name == "ndarray" and value.flags.fnc:
+        return ["view", "T", value.T]
+    if name == "ndarray" and value.dtype.kind == "T" and value.dtype != numpy.dtype("T"):
+        return None
     if (
         name == "ndarray" and value.dtype.names
     ):  # field by field, because what lies between them is left over from others
@@ -169,7 +201,7 @@ def _of_numpy(value: Any) -> list[Any] | None:
         return [
             "records",
             list(value.shape),
-            list(names),
+            [each if len(field := value.dtype.fields[each]) == 2 else (field[2], each) for each in names],
             offsets,
             value.itemsize,
             value.dtype.isalignedstruct,
@@ -181,15 +213,19 @@ def _of_numpy(value: Any) -> list[Any] | None:
         data = (
             value.filled() if os.getenv("EDGORA_REPEATABLE") == "1" else value.data
         )  # what is hidden was often never set
-        return ["masked", data, numpy.asarray(value.mask), value.fill_value]
+        return ["masked", data, numpy.asarray(value.mask), value.fill_value, bool(value.hardmask)]
     if name in {"matrix", "recarray"}:
         return ["view", name, numpy.asarray(value)]
     if name in {"RandomState", "Generator"}:
-        return [
-            "generator",
-            name,
-            value.get_state(legacy=False) if name == "RandomState" else value.bit_generator.state,
-        ]
+        state = value.get_state(legacy=False) if name == "RandomState" else value.bit_generator.state
+        seeds = None if name == "RandomState" else value.bit_generator.seed_seq
+        return ["generator", name, state, seeds] if state["bit_generator"] in BIT_GENERATORS.split() else None
+    if name == "SeedSequence" and value.pool_size == 4:
+        entropy = list(map(int, value.entropy)) if numpy.ndim(value.entropy) else int(value.entropy)
+        return ["seeds", entropy, list(map(int, value.spawn_key)), value.n_children_spawned]
+    if name in POLYNOMIALS and not value.coef.dtype.hasobject:
+        spans = () if name == "poly1d" else (value.domain, value.window)
+        return ["polynomial", name, value.symbol if spans else value.variable, value.coef, *spans]
     return None
 
 
@@ -212,9 +248,25 @@ def _column(value: Any) -> Any:
     return value.to_numpy() if isinstance(value.dtype, library("numpy").dtype) else value.array
 
 
+def _frequency(offset: Any) -> str | None:
+    """Return the name of an offset, unless it has more than its name says."""
+    with suppress(ValueError):
+        if offset is not None and library("pandas").tseries.frequencies.to_offset(offset.freqstr) == offset:
+            return str(offset.freqstr)
+    return None
+
+
+def _text_type(kind: Any) -> str:
+    """Texts are stored as the caller's pandas stores them, unless the function has chosen otherwise."""
+    is_usual = kind.name == "str" or kind == library("pandas").StringDtype()
+    return str(kind.name) if is_usual else f"string[{kind.storage}]"
+
+
 def _of_pandas(value: Any) -> list[Any] | None:
     pandas, name = library("pandas"), type(value).__name__
     match name:
+        case "DataFrame" | "Series" if not value.flags.allows_duplicate_labels:
+            return ["unique labels", value.set_flags(allows_duplicate_labels=True)]
         case "DataFrame":
             return ["frame", value.index, value.columns, value.attrs, *(_column(column) for _, column in value.items())]
         case "Series":
@@ -222,18 +274,31 @@ def _of_pandas(value: Any) -> list[Any] | None:
         case "RangeIndex":
             return ["range", value.name, *map(int, (value.start, value.stop, value.step))]
         case "MultiIndex":
-            return ["levels", list(value.names), *value.levels, *value.codes]
+            return ["levels", list(value.names), *value.levels, *value.codes, value.sortorder]
         case "Index" | "CategoricalIndex" | "IntervalIndex" | "PeriodIndex":
             return ["index", value.name, _column(value), None]
         case "DatetimeIndex" | "TimedeltaIndex":
-            is_named = value.freq is not None and pandas.tseries.frequencies.to_offset(value.freqstr) == value.freq
-            return ["index", value.name, _column(value), value.freqstr if is_named else None]
+            if (frequency := _frequency(value.freq)) is None and value.freq is not None:
+                note(f"an index has come back without its freq, {value.freq}")
+            return ["index", value.name, _column(value), frequency]
+        case "NumpyExtensionArray" if value.dtype.kind in "biufc":
+            return ["wrapped", value.to_numpy()]
+        case "SparseArray" if value.dtype.kind in "biuf":
+            return ["sparse column", value.to_dense(), value.fill_value, value.kind]
+        case "ArrowExtensionArray" if (held := str(value.dtype.pyarrow_dtype)) in ARROW_TYPES:
+            return ["arrow column", held, value.astype(ARROW_TYPES[held])]
+        case "StringDtype":
+            return ["pandas type", _text_type(value)]
+        case "ArrowDtype" | "SparseDtype" | "NumpyEADtype":
+            return None
+        case "Interval":
+            return ["interval", value.left, value.right, value.closed]
         case "Categorical":
             return ["categories", value.codes, value.dtype]
         case "CategoricalDtype":
             return ["category type", value.categories, value.ordered]
         case "StringArray" | "ArrowStringArray":
-            return ["texts", value.dtype.name, value.to_numpy(object, na_value=None).tolist()]
+            return ["texts", _text_type(value.dtype), value.to_numpy(object, na_value=None).tolist()]
         case "IntegerArray" | "FloatingArray" | "BooleanArray":
             return ["nullable", value.to_numpy(value.dtype.numpy_dtype, na_value=False), value.isna()]
         case "DatetimeArray" | "TimedeltaArray":
@@ -243,8 +308,10 @@ def _of_pandas(value: Any) -> list[Any] | None:
             return ["periods", value.asi8, value.dtype]
         case "IntervalArray":
             return ["intervals", value.left, value.right, value.closed]
-        case "Timestamp" | "Timedelta" | "Period" | "Interval":
+        case "Timestamp" | "Timedelta" | "Period":
             return ["element", pandas.array([value])]
+    if isinstance(value, pandas.offsets.BaseOffset) and _frequency(value):
+        return ["offset", value.freqstr]
     return ["pandas type", value.name] if isinstance(value, pandas.api.extensions.ExtensionDtype) else None
 
 
@@ -259,6 +326,12 @@ def _of_pillow(value: Any) -> list[Any] | None:
 
 def _of_sklearn(value: Any) -> list[Any] | None:
     name = type(value).__name__
+    # The caller could not check these, and would refuse the whole result.
+    has_categories = name.startswith("HistGradientBoosting") and vars(value).get("_preprocessor") is not None
+    has_own_kernel = hasattr(value, "_dual_coef_") and (callable(value.kernel) or value.kernel == "precomputed")
+    if has_categories or has_own_kernel:
+        what = "categories" if has_categories else "a kernel of its own"
+        raise TypeError(f"the result has a {name} with {what}, which cannot come back: return its predictions")
     if name == "Tree":
         state = value.__getstate__()
         return ["tree", value.n_features, value.n_classes, state["max_depth"], state["nodes"], state["values"]]

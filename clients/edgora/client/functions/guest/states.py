@@ -11,7 +11,7 @@ from operator import is_
 from types import BuiltinFunctionType, CellType, FunctionType, MappingProxyType, MethodType, ModuleType
 from typing import Any
 
-from edgora.client.functions.guest.calls import made
+from edgora.client.functions.guest.calls import kept_data, made
 
 _CONSTANTS = frozenset((type(None), bool, int, float, complex, str, bytes))
 _CODE = (type, FunctionType, ModuleType)
@@ -61,7 +61,7 @@ class State:
 
     def __init__(self, loaded: list[Any]) -> None:
         self._holders: list[Any] = []
-        values = list(loaded)
+        values = [*loaded, *kept_data]
         for each in made.values():
             if type(each) is CellType:
                 self._holders.append(each)

@@ -18,6 +18,45 @@ def each(container: Any, depth: int) -> list[Any]:
     return [encode(value, depth + 1) for value in values]
 
 
+def each_or_missing(container: Any, depth: int) -> list[Any]:
+    """Like `each`, but a value that cannot come back leaves a `Missing` in its place, if any other can."""
+    values, meetings = list(container), Meetings.current
+    if meetings is None or meetings.is_strict or (PLAIN | {int}).issuperset(map(type, values)):
+        return each(values, depth)
+    encoded, errors = [], []
+    for value in values:
+        blob_count, met_count = len(blobs), len(meetings.met)
+        try:
+            encoded.append(encode(value, depth + 1))
+        except TypeError as error:
+            del blobs[blob_count:]
+            while len(meetings.met) > met_count:
+                meetings.dropped.append(meetings.met.popitem())
+            encoded.append({"missing": [str(error)]})
+            errors.append(str(error))
+    if len(errors) == len(values):
+        raise TypeError(errors[0])
+    for text in errors:
+        note(f"{text}. The rest has come back")
+    return encoded
+
+
+def strictly(container: Any, depth: int) -> list[Any]:
+    """Like `each`, for keys and labels, in which no part may be missing."""
+    meetings = Meetings.current or Meetings({})
+    was_strict, meetings.is_strict = meetings.is_strict, True
+    try:
+        return each(container, depth)
+    finally:
+        meetings.is_strict = was_strict
+
+
+def note(text: str) -> None:
+    """Tell the caller that its result is not quite what the function has returned."""
+    if Meetings.current is not None:
+        Meetings.current.notes[text] = None
+
+
 def blob(data: Any) -> dict[str, int]:
     blobs.append(bytes(data))
     return {"bytes": len(blobs[-1])}
@@ -39,6 +78,10 @@ class Meetings:
         self.met: dict[int, object] = {}
         self.numbers = numbers
         """Of those that occur more than once."""
+        self.dropped: list[object] = []
+        """Those inside a part that is left out. They are kept, so that no other gets one of their ids."""
+        self.notes: dict[str, None] = {}
+        self.is_strict = False
 
 
 def within(meetings: Meetings | None, value: object, depth: int) -> Any:
@@ -57,6 +100,7 @@ def whole(value: object) -> Any:
     """Encode a result. That takes a second pass if it has an object twice."""
     mark, first = len(blobs), Meetings({})
     encoded = within(first, value, 0)
+    sys.stderr.writelines(f"edgora: warning: {text}\n" for text in first.notes)
     if not first.numbers:
         return encoded
     del blobs[mark:]
@@ -75,9 +119,9 @@ def shared(value: object, kind: str | int, depth: int, encoder: Any) -> Any:
 
 
 _CONTAINERS: dict[type, Any] = {
-    list: each,
-    set: lambda value, depth: {"set": each(value, depth)},
-    dict: lambda value, depth: {"dict": [each(value, depth), each(value.values(), depth)]},
+    list: each_or_missing,
+    set: lambda value, depth: {"set": strictly(value, depth)},
+    dict: lambda value, depth: {"dict": [strictly(value, depth), each_or_missing(value.values(), depth)]},
 }
 
 
@@ -92,7 +136,7 @@ def encode(value: Any, depth: int) -> Any:
     if kind in _CONTAINERS:
         return shared(value, kind.__name__, depth, _CONTAINERS[kind])
     if kind in {tuple, frozenset}:
-        return {kind.__name__: each(value, depth)}
+        return {kind.__name__: (each_or_missing if kind is tuple else strictly)(value, depth)}
     if kind is bytes:
         return blob(value)
     return part("objects").encode(value, depth)

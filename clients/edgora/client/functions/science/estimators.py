@@ -12,7 +12,7 @@ from importlib import import_module
 from types import FunctionType, NoneType
 from typing import Any
 
-from edgora.client.functions.forms import Allowance, array_of, is_library_type, malformed, of, require
+from edgora.client.functions.forms import Allowance, Missing, array_of, is_library_type, malformed, of, require
 from edgora.client.functions.guest.instances import fields_of
 from edgora.client.functions.guest.science import LIBRARIES
 from edgora.client.functions.handed import OPTIONS, parts_of
@@ -219,7 +219,7 @@ def _is_callers_code(value: Any) -> bool:
     """Whether it can be called, and is not of a library that a result may name."""
     owner = value if issubclass(type(value), type | FunctionType) else type(value)
     is_listed = str(owner.__module__).partition(".")[0] in {*LIBRARIES, "builtins"}
-    return callable(value) and (not is_listed or owner.__name__ == "method")
+    return callable(value) and owner is not Missing and (not is_listed or owner.__name__ == "method")
 
 
 def _require_callers_options(fields: _Fields, texts: Collection[str], allowance: Allowance) -> None:

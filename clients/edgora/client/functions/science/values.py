@@ -19,13 +19,24 @@ from typing import Any, NamedTuple
 
 from edgora.client.functions.forms import Allowance, Form, array_of, exactly, is_library_type, list_of, of, require
 from edgora.client.functions.guest import instances
-from edgora.client.functions.guest.science import CLASSES, LOSSES, NAMED, SHARED, SPARSE_PARTS
+from edgora.client.functions.guest.science import (
+    ARROW_TYPES,
+    BIT_GENERATORS,
+    CLASSES,
+    LOSSES,
+    NAMED,
+    POLYNOMIALS,
+    SHARED,
+    SPARSE_PARTS,
+)
 from edgora.client.functions.science.estimators import checked_tree
 
 __all__ = ["build", "is_shareable", "is_zone"]
 
 _DTYPE = re.compile(r"[<>|](?:[biufcSU]\d{1,8}|[mM]8(?:\[\d{0,6}[a-zA-Z]{1,2}\])?)")
-_PANDAS_TYPE = re.compile(r"str|string|boolean|(U?Int|Float)\d\d?|(period|interval|datetime64)\[[\w/,:+ -]{1,64}\]")
+_PANDAS_TYPE = re.compile(
+    r"str|string(\[(python|pyarrow)\])?|boolean|(U?Int|Float)\d\d?|(period|interval|datetime64)\[[\w/,:+ -]{1,64}\]"
+)
 _SPARSE = re.compile(r"(csr|csc|bsr|coo|dia|lil|dok)_(array|matrix)")
 _MERSENNE_WORDS = 624
 _MAX_RANGE = 2**24
@@ -97,6 +108,14 @@ def _is_label(value: Any) -> bool:
     )
 
 
+def _is_field_name(value: Any) -> bool:
+    return type(value) is str or (type(value) is tuple and list(map(type, value)) == [str, str])
+
+
+def _is_seed(value: Any) -> bool:
+    return type(value) is int and value.bit_length() <= 1024
+
+
 def _is_column(value: Any) -> bool:
     return bool(array_of(f"{_PLAIN_KINDS}OT", 1)(value)) or is_library_type(value, "pandas", "ExtensionArray")
 
@@ -143,8 +162,14 @@ def _array(code: str, shape: list[int], order: str, data: memoryview) -> Any:
     return array.reshape(shape, order=order)
 
 
-def _scalar(array: Any) -> Any:
-    return array[()]
+def _scalar(array: Any, twin: str = "") -> Any:
+    """numpy has two types for the integers of 64 bits, with one code."""
+    require(not twin or array.dtype.kind in "iu", "no integer")
+    return (array.view(twin) if twin else array)[()]
+
+
+def _letters(letters: str | bytes) -> Any:
+    return (_numpy().str_ if type(letters) is str else _numpy().bytes_)(letters)
 
 
 def _objects(kind: str, shape: list[int], items: list[Any]) -> Any:
@@ -156,13 +181,14 @@ def _objects(kind: str, shape: list[int], items: list[Any]) -> Any:
 def _records(
     allowance: Allowance,
     shape: list[int],
-    names: list[str],
+    titled: list[Any],
     offsets: list[int],
     size: int,
     is_aligned: bool,
     *columns: Any,
 ) -> Any:
     rank = len(shape)
+    titles, names = zip(*((None, each) if type(each) is str else each for each in titled), strict=True)
     require(all(list(each.shape[:rank]) == shape for each in columns), "fields of different lengths")
     formats = [_numpy().dtype((each.dtype, each.shape[rank:])) for each in columns]
     require(size <= 64 * sum(each.itemsize for each in formats), "records that are mostly gaps")
@@ -170,14 +196,22 @@ def _records(
     if any(each.hasobject for each in formats):  # numpy compares each pair of fields
         allowance.spend(len(formats) ** 2)
     array = _numpy().zeros(
-        shape, {"names": names, "formats": formats, "offsets": offsets, "itemsize": size, "aligned": is_aligned}
+        shape,
+        {
+            "names": names,
+            "titles": titles,
+            "formats": formats,
+            "offsets": offsets,
+            "itemsize": size,
+            "aligned": is_aligned,
+        },
     )
     for name, column in zip(names, columns, strict=True):
         array[name] = column
     return array
 
 
-def _masked(allowance: Allowance, data: Any, mask: Any, fill: Any) -> Any:
+def _masked(allowance: Allowance, data: Any, mask: Any, fill: Any, is_hard: bool) -> Any:
     require(mask.shape in {(), data.shape}, "a mask of another shape")
     if data.dtype.names:
         require(mask.dtype == _numpy().ma.make_mask_descr(data.dtype), "a mask of other fields")
@@ -188,15 +222,25 @@ def _masked(allowance: Allowance, data: Any, mask: Any, fill: Any) -> Any:
         is_decimal = type(fill) is Decimal  # as an integer, a short one may have any number of digits
         require(data.dtype == object or not (is_decimal or isinstance(fill, Enum)), "no value to fill with")
     allowance.allocate(data.itemsize)  # also an array without elements has one to fill with
-    return _numpy().ma.MaskedArray(data, mask[()], fill_value=fill)
+    return _numpy().ma.MaskedArray(data, mask[()], fill_value=fill, hard_mask=is_hard)
 
 
 def _view(name: str, array: Any) -> Any:
-    return array.view(getattr(_numpy(), name))
+    return array.T if name == "T" else array.view(getattr(_numpy(), name))
 
 
-def _generator(name: str, state: dict[str, Any]) -> Any:
-    bits = _listed({"numpy.random": "MT19937 PCG64 PCG64DXSM"}, "numpy.random", of(str, state["bit_generator"]))(0)
+def _polynomial(name: str, symbol: str, coefficients: Any, *spans: Any) -> Any:
+    if name == "poly1d":
+        return _numpy().poly1d(coefficients, variable=symbol)
+    return getattr(import_module("numpy.polynomial"), name)(coefficients, *spans, symbol=symbol)
+
+
+def _seeds(entropy: int | list[int], key: list[int], children: int) -> Any:
+    return _numpy().random.SeedSequence(entropy, spawn_key=key, n_children_spawned=children)
+
+
+def _generator(name: str, state: dict[str, Any], seeds: Any) -> Any:
+    bits = _listed({"numpy.random": BIT_GENERATORS}, "numpy.random", of(str, state["bit_generator"]))(seeds or 0)
     require(0 <= of(int, state["state"].get("pos", 0)) <= _MERSENNE_WORDS, "a generator beyond its state")
     if name == "Generator":
         bits.state = state
@@ -292,10 +336,14 @@ def _index(name: Any, column: Any, frequency: str | None) -> Any:
 
 
 def _levels(allowance: Allowance, names: list[Any], *parts: Any) -> Any:
-    levels, codes = parts[: len(names)], parts[len(names) :]
+    levels, codes = parts[: len(names)], parts[len(names) : 2 * len(names)]
+    order = next(iter(parts[2 * len(names) :]), None)
+    require(order is None or _is_size(order), "no order")
     require(all(map(_is_level, levels)) and all(map(array_of("i", 1), codes)), "levels that are not of plain labels")
     allowance.allocate(sum(map(len, levels)))  # pandas marks what each lacks, and a range has no bytes
-    return _pandas().MultiIndex(list(levels), list(codes), names=names, verify_integrity=True)
+    _pandas().MultiIndex(list(levels), list(codes), order, names, verify_integrity=True)
+    # That check also renumbers a missing label, after which the index no longer equals the one that was sent.
+    return _pandas().MultiIndex(list(levels), list(codes), order, names, verify_integrity=False)
 
 
 def _categories(codes: Any, kind: Any) -> Any:
@@ -335,6 +383,34 @@ def _intervals(allowance: Allowance, left: Any, right: Any, closed: str) -> Any:
     return _pandas().arrays.IntervalArray.from_arrays(left, right, closed)
 
 
+def _interval(left: Any, right: Any, closed: str) -> Any:
+    return _pandas().Interval(left, right, closed)
+
+
+def _offset(name: str) -> Any:
+    return _pandas().tseries.frequencies.to_offset(name)
+
+
+def _wrapped(array: Any) -> Any:
+    return _pandas().arrays.NumpyExtensionArray(array)
+
+
+def _is_end(value: Any) -> bool:
+    return _is_number(value) or is_library_type(value, "pandas", "Timestamp", "Timedelta")
+
+
+def _unique_labels(table: Any) -> Any:
+    require(table.flags.allows_duplicate_labels, "labels that were checked before")
+    require(all(map(_is_level, table.axes)), "labels that are not plain")  # pandas hashes them
+    table.flags.allows_duplicate_labels = False
+    return table
+
+
+def _arrow_column(name: str, column: Any) -> Any:
+    require(column.dtype.name == ARROW_TYPES[name], "a column of another type")
+    return column.astype(_pandas().ArrowDtype(import_module("pyarrow").type_for_alias(name)))
+
+
 def _element(column: Any) -> Any:
     return column[0]
 
@@ -364,18 +440,23 @@ class _Builder(NamedTuple):
 _BUILDERS: Mapping[str, _Builder] = {
     "named": _Builder(lambda module, name: _listed(NAMED, module, name), (_TEXT, _TEXT)),
     "array": _Builder(_array, (_matching(_DTYPE), _SHAPE, _among("C", "F"), exactly(memoryview))),
-    "scalar": _Builder(_scalar, (array_of(f"{_PLAIN_KINDS}V", 0),)),
+    "scalar": _Builder(_scalar, (array_of(f"{_PLAIN_KINDS}V", 0),), _among("q", "Q")),
     "dtype": _Builder(_dtype, (_TEXT,)),
     "objects": _Builder(_objects, (_among("O", "T"), _SHAPE, exactly(list))),
-    "records": _Builder(_records, (_SHAPE, list_of(_TEXT), _SHAPE, _is_size, _FLAG), _ARRAY, allocates=True),
+    "records": _Builder(_records, (_SHAPE, list_of(_is_field_name), _SHAPE, _is_size, _FLAG), _ARRAY, allocates=True),
     "masked": _Builder(
         _masked,
-        (_ARRAY, array_of("bV"), lambda fill: _is_label(fill) or is_library_type(fill, "numpy", "void")),
+        (_ARRAY, array_of("bV"), lambda fill: _is_label(fill) or is_library_type(fill, "numpy", "void"), _FLAG),
         allocates=True,
     ),
-    "view": _Builder(_view, (_among("matrix", "recarray"), _ARRAY)),
+    "view": _Builder(_view, (_among("matrix", "recarray", "T"), _ARRAY)),
     "generator": _Builder(
-        _generator, (_among("Generator", "RandomState"), lambda state: _DICT(state) and _is_state(state))
+        _generator,
+        (
+            _among("Generator", "RandomState"),
+            lambda state: _DICT(state) and _is_state(state),
+            lambda seeds: seeds is None or is_library_type(seeds, "numpy", "SeedSequence"),
+        ),
     ),
     "sparse": _Builder(_sparse, (_matching(_SPARSE), _is_size, _is_size, _NUMBERS), array_of("i", 1), allocates=True),
     "distribution": _Builder(_distribution, (_TEXT, exactly(tuple), _DICT), allocates=True),
@@ -395,17 +476,36 @@ _BUILDERS: Mapping[str, _Builder] = {
     "frame": _Builder(_frame, (_INDEX, _INDEX, _DICT), _is_column),
     "series": _Builder(_series, (_INDEX, _is_label, _DICT, _is_column)),
     "range": _Builder(_range, (_is_label, _INT, _INT, _INT)),
-    "levels": _Builder(_levels, (list_of(_is_label),), lambda part: _INDEX(part) or _ARRAY(part), allocates=True),
+    "levels": _Builder(
+        _levels,
+        (list_of(_is_label),),
+        lambda part: _INDEX(part) or _ARRAY(part) or type(part) in {int, NoneType},
+        allocates=True,
+    ),
     "index": _Builder(_index, (_is_label, _is_column, _OPTIONAL_TEXT)),
     "categories": _Builder(_categories, (array_of("i", 1), _of_pandas("CategoricalDtype"))),
-    "category type": _Builder(_category_type, (_is_level, exactly(bool, NoneType))),
+    "category type": _Builder(
+        _category_type, (lambda names: names is None or _is_level(names), exactly(bool, NoneType))
+    ),
     "pandas type": _Builder(_pandas_type, (_matching(_PANDAS_TYPE),)),
-    "texts": _Builder(_texts, (_among("str", "string"), list_of(_OPTIONAL_TEXT))),
+    "texts": _Builder(_texts, (_among("str", "string", "string[python]", "string[pyarrow]"), list_of(_OPTIONAL_TEXT))),
     "nullable": _Builder(_nullable, (array_of("biuf", 1), array_of("b", 1))),
     "times": _Builder(_times, (array_of("mM", 1), is_zone)),
     "periods": _Builder(_periods, (array_of("i", 1), _of_pandas("PeriodDtype"))),
     "intervals": _Builder(_intervals, (_INDEX, _INDEX, _among("left", "right", "both", "neither")), allocates=True),
     "element": _Builder(_element, (_of_pandas("DatetimeArray", "TimedeltaArray", "PeriodArray", "IntervalArray"),)),
+    "interval": _Builder(_interval, (_is_end, _is_end, _TEXT)),
+    "offset": _Builder(_offset, (_matching(re.compile(r"[\w-]{1,32}")),)),
+    "unique labels": _Builder(_unique_labels, (_of_pandas("DataFrame", "Series"),)),
+    "wrapped": _Builder(_wrapped, (array_of("biufc", 1),)),
+    "sparse column": _Builder(
+        lambda dense, fill, kind: _pandas().arrays.SparseArray(dense, fill_value=fill, kind=kind),
+        (array_of("biuf", 1), _is_number, _among("integer", "block")),
+    ),
+    "arrow column": _Builder(_arrow_column, (_TEXT, _of_pandas("BaseMaskedArray", "BaseStringArray"))),
+    "letters": _Builder(_letters, (exactly(str, bytes),)),
+    "seeds": _Builder(_seeds, (lambda entropy: _is_seed(entropy) or list_of(_is_seed)(entropy), _SHAPE, _is_size)),
+    "polynomial": _Builder(_polynomial, (_among(*POLYNOMIALS), _TEXT, array_of("biufc", 1)), array_of("iufc", 1)),
     "image": _Builder(
         _image,
         (_TEXT, _is_size, _is_size, _BYTES, _OPTIONAL_TEXT, exactly(bytes, NoneType), _DICT, _OPTIONAL_TEXT),

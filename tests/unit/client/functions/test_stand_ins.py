@@ -1,0 +1,66 @@
+"""In the sandbox, the stand-in for a value of numpy gives what numpy gives, or raises."""
+
+import itertools
+import json
+import math
+import operator
+
+import numpy as np
+import pytest
+
+from edgora.client.functions.guest.scalars import FORMATS, Scalar, scalar
+from unit.client.functions.native import call
+
+pytestmark = pytest.mark.filterwarnings("ignore")
+PLAIN = [True, 0, 2, -3, 200, 2**63, 0.1, 0.5, -0.0, 1e300, math.inf, math.nan]
+BINARY = "add sub mul truediv floordiv mod pow and_ or_ xor lshift rshift lt eq ge"
+
+
+def values():
+    for code in FORMATS:
+        if code[1] in "iu":
+            yield from np.array([0, 3, np.iinfo(code).min, np.iinfo(code).max], code)
+        else:
+            yield from np.unique(np.array([0, 0.1, -4, 2.675, 1e16, math.inf, math.nan]).astype(code))
+
+
+def seen(function, *operands):
+    try:
+        value = function(*operands)
+    except (TypeError, ValueError, OverflowError) as error:
+        return "unknown" if "without numpy" in str(error) else "an error"
+    return type(value).__name__, repr(value.item() if isinstance(value, Scalar | np.generic) else value)
+
+
+def compare(function, cases):
+    unknown = 0
+    for operands in cases:
+        there = seen(function, *(scalar(x.dtype.str, x.item()) if isinstance(x, np.generic) else x for x in operands))
+        unknown += there == "unknown"
+        assert there in {"unknown", seen(function, *operands)}, operands
+    return unknown / len(cases)
+
+
+@pytest.mark.parametrize("name", BINARY.split())
+def test_operators(name):
+    pairs = itertools.product([*values(), *PLAIN], repeat=2)
+    assert compare(getattr(operator, name), [p for p in pairs if any(isinstance(x, np.generic) for x in p)]) < 0.5
+
+
+def test_functions_of_one_number():
+    for function in (
+        *(abs, bool, int, float, str, repr, round, math.floor, math.sqrt, json.dumps),
+        *(operator.neg, operator.invert, operator.index, "{:.2f}".format, "{}".format),
+        *(lambda x: round(x, 2), lambda x: sum([x, x, x]), lambda x: isinstance(x, int | float), lambda x: x in {0, 3}),
+    ):
+        assert compare(function, [(value,) for value in values()]) < 0.9
+
+
+def test_the_elements_of_an_array_are_numpys_there_and_back():
+    def summary(failed, variance, readings, pixels):
+        return sum(~flag for flag in failed), variance**0.5, readings[0] > 0.1, sum(pixels), str(pixels.dtype)
+
+    arguments = np.array([True, False, False]), np.float64(-4), np.array([0.1], "f4"), np.array([200, 100], "u1")
+    assert repr(call(summary, *arguments)) == repr(summary(*arguments))
+    with np.errstate(invalid="raise"), pytest.raises(TypeError, match="seterr"):
+        call(summary, *arguments)
