@@ -16,7 +16,7 @@ from edgora.allocator.solvers import Found
 from edgora.market.model import rules
 from edgora.wire.encoding.codec import decode, encode, from_u128
 from edgora.wire.errors import Refused
-from edgora.wire.market.instances import LongInstance, LongLiveServer, LongOpenTask
+from edgora.wire.market.instances import LongInstance, LongLiveServer, LongOpenTask, WideOpenTask
 from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 
 NOW = 1_800_000_000_000
@@ -68,11 +68,15 @@ def rounds(choose: st.DrawFn, most_tasks: int = 7) -> RoundInstance:
         size, keepers = choose(file_bytes), choose(st.sets(st.sampled_from([*ids, 65]), max_size=2))
         return size, tuple((keeper, size // choose(st.integers(1, 2))) for keeper in sorted(keepers))
 
+    def long(task):
+        fields = *astuple(task), choose(rates), choose(run_ms), choose(memory), *files()
+        return choose(st.sampled_from([LongOpenTask(*fields), WideOpenTask(*fields, 2)]))
+
     return LongInstance(
         number,
         NOW,
         500,
-        tuple(LongOpenTask(*astuple(t), choose(rates), choose(run_ms), choose(memory), *files()) for t in tasks),
+        tuple(map(long, tasks)),
         tuple(LongLiveServer(*astuple(s), choose(rates), choose(cores), choose(memory)) for s in servers),
     )
 

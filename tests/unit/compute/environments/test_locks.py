@@ -7,11 +7,12 @@ import pytest
 
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.guest.confinement import lack
-from edgora.compute.runtimes.environments.lock import read_lock
+from edgora.compute.runtimes.environments.lock import Lock, read_lock
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.tasks.environments import approved_environments
+from edgora.wire.tasks.environments import Environment, approved_environments
 
 HASH = f"--hash=sha256:{'a' * 64}"
+BARE = Lock(Environment("science", "", {}), (), "")
 
 
 @pytest.fixture
@@ -64,3 +65,21 @@ def test_a_wheel_is_installed_only_with_its_hash_and_if_it_imports(lock, tmp_pat
         with pytest.raises(Unavailable, match=words):
             folder.install(lock(text))
     assert folder.installed() == [lock(pin)]
+
+    monkeypatch.setattr(f"{EnvironmentFolder.__module__}.read_lock", lambda _: BARE)
+    pin = f"own==1 --hash=sha256:{hashlib.sha256(wheel.read_bytes()).hexdigest()}"
+    assert pin in read_lock(folder.extended(["Own"])).text
+    with pytest.raises(Refused, match="pip cannot add absent"):
+        folder.extended(["absent"])
+
+
+def test_the_released_lock_of_science_keeps_its_name_and_digest():
+    released, newest = (read_lock(source).environment for source in ("science-1", "science"))
+    assert released[:2] == ("science", "cd33201affffa2ca3652451192194e3b")
+    assert newest.packages.keys() >= {*released.packages, "pyarrow", "matplotlib"}
+
+
+@pytest.mark.parametrize("text", ["a b", "--pre", "a @ file:///a.whl", ""])
+def test_only_a_package_can_be_added(tmp_path, text):
+    with pytest.raises(Refused, match="is not a package"):
+        EnvironmentFolder(tmp_path).extended([text])

@@ -1,0 +1,204 @@
+"""Everyday data work on a platform: numpy's values, cores, known times, futures as arguments, and joblib."""
+
+import os
+import queue
+import sqlite3
+import sys
+import time
+from concurrent.futures import CancelledError, Future
+from contextlib import closing
+from operator import add, truediv
+
+import joblib
+import numpy as np
+import pandas as pd
+import pytest
+from sklearn import datasets, linear_model, model_selection
+
+from api.test_environments import edge, platform, science, start, told, with_async_client  # noqa: F401 - fixtures
+from edgora import ProgramFailed, Refused
+from edgora.client.functions.calls import Function
+from edgora.compute.runtimes.environments.folder import EnvironmentFolder
+from edgora.compute.runtimes.environments.lock import read_lock
+from edgora.compute.runtimes.environments.service import Service
+from edgora.wire.market import events
+from edgora.wire.tasks.environments import FUEL_PER_MS
+from python_runtime import FOLDER
+from science import MARKS
+from virtual import Virtual
+
+# ruff: noqa: F811 - the fixtures
+
+pytestmark = MARKS
+LIMIT, TABLE = 5, np.arange(4.0).reshape(2, 2)
+LITTLE = 1000 * FUEL_PER_MS * 20
+"""The wei of about a native second."""
+
+
+def offers(platform):
+    return [opened.offer for opened in told(platform, events.TaskOpened)]
+
+
+def root(number):
+    return sys.platform, str(number**0.5)
+
+
+def test_a_value_of_numpy_runs_natively_unless_the_limits_rule_that_out(edge):
+    value = np.float64(-4)
+    for most, place in ((None, "linux"), (LITTLE, "wasi")):
+        with edge.executor(max_cost=most) as pool:
+            got = edge.call(root, value, max_cost=most), *edge.map(root, [value], max_cost=most)
+            assert {*got, pool.submit(root, value).result()} == {(place, "nan")}
+    assert edge.limited(runtime="sandbox").call(root, value) == ("wasi", "nan")
+    assert list(edge.map(lambda row: TABLE[row].sum(), range(2))) == [1, 5]
+
+
+@with_async_client
+async def test_an_audited_channel_stays_in_the_sandbox(platform, edge):
+    for audit, place in ((False, "linux"), (True, "wasi")):
+        async with edge.channel(root, audit=audit) as near:
+            assert await near(np.float64(4)) == (place, "2.0")
+
+
+def test_one_who_only_approves_science_keeps_to_the_lock_in_use(science, tmp_path_factory):
+    packages, socket = EnvironmentFolder(FOLDER).packages(read_lock("science")), tmp_path_factory.mktemp("s") / "s"
+    with (
+        Virtual(settings={"approved_environments": "science", "environments": "none"}) as platform,
+        platform.client() as edge,
+    ):
+        assert edge.call(root, np.float64(4)) == ("wasi", "2.0"), "no server runs an environment yet"
+        with closing(released := Service(read_lock("science-1")._replace(imports=("numpy",)), packages, socket)):
+            platform.simulated.settings["environments"] = str(socket)
+            platform.run(platform.simulated.reboot(2, seconds=1))
+            platform.until(lambda: released.runtime in platform.simulated.ledger.market.engines())
+            assert edge.call(np.sqrt, 4) == 2
+
+
+def test_cores_are_reserved_and_paid(platform, edge):
+    market, used = platform.simulated.ledger.market, []
+    platform.simulated.ledger.listeners.append(
+        lambda _: used.extend(s.used / min(s.advert.capacity, s.credit) for s in market.servers())
+    )
+    assert edge.call(lambda: os.cpu_count(), cores=2) == 2  # noqa: PLW0108 - the task's own is another function
+    (opened,) = told(platform, events.TaskOpened)
+    assert int(edge.finish(opened.offer_id).cost) == 2 * opened.offer.run_ms * FUEL_PER_MS * opened.offer.fine_price
+    assert max(used) == pytest.approx(2 / 3), "both seats, and the rest is for short tasks"
+    assert list(edge.limited(cores=2, verify=True).map(lambda _: os.cpu_count(), "ab")) == [2, 2]
+    assert edge.call(lambda cores: cores, cores=99) == 99
+
+    platform.told.clear()
+    for client, cores, words in (
+        (edge, 3, "largest server sells 2"),
+        (edge, 1.5, "cores cannot be"),
+        (edge.limited(runtime="sandbox"), 2, "one thread"),
+    ):
+        with pytest.raises(Refused, match=words):
+            client.call(abs, 1, cores=cores)
+    assert not offers(platform)
+
+
+def test_a_known_time_is_signed_and_a_generous_limit_is_not(platform, edge):
+    native = edge.limited(runtime="native")
+    native.call(abs, 1, seconds=4)
+    native.call(round, 1, seconds=300)
+    native.call(abs, 1, expected_seconds=20)
+    list(native.map(abs, [1], expected_seconds=20))
+    assert [offer.run_ms // 1000 for offer in offers(platform)] == [4, 2, 30, 30]
+
+
+def test_a_map_probes_with_one_task_and_the_next_begins_with_what_it_learnt(platform, edge):
+    assert list(edge.map(np.sqrt, range(100))) == list(np.sqrt(range(100)))
+    (first,) = offers(platform)
+    list(edge.map(np.sqrt, range(1, 50)))
+    assert 3 * offers(platform)[1].run_ms <= first.run_ms
+
+
+def test_a_long_call_does_not_lose_the_finished_ones_of_its_pack(platform, edge):
+    got = edge.limited(runtime="native", seconds=1).map(lambda s: time.sleep(s), [0, 0, 99], return_exceptions=True)  # noqa: PLW0108
+    assert [type(each) for each in got] == [type(None), type(None), ProgramFailed]
+    assert told(platform, events.ResultFiled)[0].code == 0
+
+
+def test_a_blocked_call_is_paid_once_and_says_where_it_stood(platform, edge):
+    def stuck():
+        queue.Queue().get()
+
+    with pytest.raises(ProgramFailed, match=r"(?s)blocked.*test_data_work.py\", line \d+ in stuck"):
+        edge.limited(runtime="native").call(stuck)
+    assert len(offers(platform)) == 1
+
+
+def test_a_future_stands_for_its_result(platform, edge):
+    with edge.executor() as pool:
+        gate, rest = Future(), [10]
+        first = pool.submit(add, gate, 1)
+        total = pool.submit(lambda rows, by: sum(rows[0] + rows[1]) * by["k"], ([first, first], rest), by={"k": first})
+        rest.clear()
+        gate.set_result(1)
+        assert total.result() == 28
+
+        platform.told.clear()
+        chain = failing = pool.submit(truediv, gate := Future(), 0)
+        for _ in range(400):
+            chain = pool.submit(abs, chain)
+        gate.set_result(1)
+        assert (type(chain.exception()), len(offers(platform))) == (ZeroDivisionError, 1)
+        assert chain.exception() is failing.exception()
+
+        orphan = pool.submit(abs, gate := Future())
+        gate.cancel()
+        assert type(orphan.exception()) is CancelledError
+        last = pool.submit(add, pool.submit(abs, -1), 1)
+    assert last.result(0) == 2
+    with pytest.raises(Refused, match="only the executor waits for a future"):
+        edge.call(abs, last)
+
+
+def test_joblib_runs_an_unchanged_search_and_sends_its_data_once(platform, edge):
+    rows, labels = datasets.make_classification(300, 400, random_state=0)
+    search = model_selection.GridSearchCV(linear_model.RidgeClassifier(), {"alpha": [0.1, 10, 1000]}, n_jobs=2, cv=3)
+    with joblib.parallel_config("sequential"):
+        home = search.fit(rows, labels).cv_results_["mean_test_score"]
+    with joblib.parallel_config(backend="edgora"):
+        np.testing.assert_array_equal(search.fit(rows, labels).cv_results_["mean_test_score"], home)
+    (file,) = {file for offer in offers(platform) for file in offer.files}
+    assert len(offers(platform)) > 1
+    assert file.size + sum(offer.input_octets for offer in offers(platform)) < 2 * rows.nbytes
+
+
+def test_joblib_gives_each_call_its_own_data_and_passes_failures_on(edge):
+    def bump(counts, at):
+        counts[at] += 1
+        return int(counts.sum())
+
+    counts = np.zeros(9999)
+    with joblib.parallel_config(backend="edgora"), joblib.Parallel() as parallel:
+        assert parallel(joblib.delayed(bump)(counts, at) for at in range(6)) == [1] * 6
+        with pytest.raises(ZeroDivisionError):
+            parallel(joblib.delayed(truediv)(1, number) for number in (1, 0))
+        assert (parallel([joblib.delayed(root)(4)]), parallel([])) == ([("wasi", "2.0")], [])
+    with joblib.parallel_config(backend="edgora", max_cost=1), pytest.raises(Refused):
+        joblib.Parallel()([joblib.delayed(abs)(1)])
+
+
+def test_what_would_stay_on_the_server_is_said_before_payment(platform, edge, tmp_path):
+    def fill(output, at):
+        output[at] = 1
+
+    mapped = np.memmap(tmp_path / "out", "f8", "w+", shape=3)
+    with pytest.raises(Refused, match="writes to the memory map output"):
+        edge.call(fill, mapped[1:], 0)
+    with pytest.raises(Refused, match="writes to the memory map mapped"):
+        edge.map(lambda value: mapped.fill(value), [1])  # noqa: PLW0108 - the write is to be seen
+    with pytest.warns(UserWarning, match="gets a copy of the memory map"):
+        Function(lambda at: fill(mapped, at))
+    with pytest.warns(UserWarning, match=r"writes out\.csv, which stays on the server"):
+        Function(lambda table: table.to_csv("out.csv"))
+    assert not offers(platform)
+    assert edge.call(len, mapped) == 3
+
+
+def test_a_query_finds_its_global_and_an_error_of_sqlite_its_class(edge):
+    assert edge.call(lambda table: len(table.query("size > @LIMIT")), pd.DataFrame({"size": range(10)})) == 4
+    with pytest.raises(sqlite3.OperationalError):
+        edge.call(lambda: sqlite3.connect(":memory:").execute("select * from absent"))
