@@ -58,6 +58,8 @@ async def test_an_audited_channel_stays_in_the_sandbox(platform, edge):
     for audit, place in ((False, "linux"), (True, "wasi")):
         async with edge.channel(root, audit=audit) as near:
             assert await near(np.float64(4)) == (place, "2.0")
+    async with edge.limited(runtime="sandbox").channel(len) as near:
+        assert [await near(item) for item in ("a", np.zeros(2))] == [1, 2]
 
 
 def test_one_who_only_approves_science_keeps_to_the_lock_in_use(science, tmp_path_factory):

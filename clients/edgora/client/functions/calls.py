@@ -381,7 +381,7 @@ class Function:
         stages = self._stages[: max(map(stages_of, items), default=1)]
         wanted = stages[-1].wanted or next(filter(None, map(self.wanted, items)), None)
         main, parts = _guest(is_native=wanted is not None)
-        if self._has_arrays:
+        if self._has_arrays or is_resident:  # a later call of a channel may bring the first array
             parts = parts | {name: _guest_text(name) for name in ("arrays", "scalars")}
         calls = len(items)
         if is_resident:

@@ -244,7 +244,7 @@ class Timed(Measured):
     def _is_trial(self) -> bool:
         """Whether a task gets the time of one unit and many units, because that time may be all start."""
         alone, further = self._pace()
-        return self.stops_in_time and not further and alone < self._fuel_of(PACK_MS) // _START_SHARE
+        return self.stops_in_time and not further and alone < self._fuel_of(PACK_MS)
 
     def _pace(self) -> tuple[int, int]:
         """Return the fuel of a task with one unit, and that of each further unit. Either is 0 if it is not known."""
