@@ -238,6 +238,8 @@ class Timed(Measured):
             return self._told or self._ladder.first()
         count = 1 if self._is_trial else len(units)
         fuel = max(self._start() + count * self._per_unit(), self._pace()[0]) + self._fuel_of(_JITTER_MS)
+        if self.stops_in_time:  # the ladder doubles it, and only the first unit is lost for want of time
+            fuel -= (count - 1) * self._per_unit() * 3 // 8
         return self._ladder.first(Needs(fuel, memory, _MARGIN * count * output, 0), same_input=True)
 
     @property
