@@ -122,6 +122,10 @@ def listed_estimators():
                     "n_neighbors": 3,
                     "n_jobs": -1,
                 }
+                if type(estimator).__name__ == "OrthogonalMatchingPursuitCV":
+                    small["max_iter"] = X.shape[1]
+                if type(estimator).__name__ == "SelfTrainingClassifier":
+                    small["estimator"] = KNeighborsClassifier()
                 yield estimator.set_params(**{k: v for k, v in small.items() if k in estimator.get_params()})
 
 
@@ -154,7 +158,8 @@ def test_a_fitted_estimator_answers_here_as_it_does_there(call, estimator):
         method = next((name for name in ("predict_proba", "predict", "transform") if hasattr(fitted, name)), None)
         return getattr(fitted, method)(X) if method else fitted.n_features_in_
 
-    fitted, there = call(lambda: (estimator.fit(X, Y + 1), answer(estimator)), verify=True)
+    targets = np.c_[Y, -Y] if type(estimator).__name__.startswith("MultiTask") else Y + 1
+    fitted, there = call(lambda: (estimator.fit(X, targets), answer(estimator)), verify=True)
     with warnings.catch_warnings(action="ignore"):
         here = answer(fitted)
     np.testing.assert_allclose(
