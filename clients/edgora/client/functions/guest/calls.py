@@ -150,7 +150,8 @@ class Loader(pickle.Unpickler):
 
 
 def load(item: bytes) -> Any:
-    referred.clear()
+    if referred:
+        referred.clear()
     if item[0]:  # plain data begins as any pickle does
         return pickle.loads(item)  # noqa: S301 - inside the sandbox, from the task's owner
     for key in [key for key in made if key < 0]:
@@ -200,7 +201,9 @@ def main() -> None:
 
 
 def answer(call: Any, item: bytes) -> Answer:
-    status, printed = None, []
+    data: Any = ()
+    printed: Any = ()
+    status = None
     try:
         if isinstance(call, BaseException):
             raise call
@@ -215,8 +218,10 @@ def answer(call: Any, item: bytes) -> Answer:
     except BaseException as error:
         blobs.clear()
         text, status = to_json(part("errors").failure(error)), OUT_OF_MEMORY * isinstance(error, MemoryError)
-    data, size = blobs.copy(), len(text) + sum(map(len, blobs))
-    blobs.clear()
+    size = len(text)
+    if blobs:
+        data, size = blobs.copy(), size + sum(map(len, blobs))
+        blobs.clear()
     if out.tell() or err.tell():
         printed = [stream.getvalue().decode(errors="replace") for stream in (out, err)]
         size += len(to_json(printed))

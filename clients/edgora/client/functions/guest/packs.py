@@ -39,11 +39,15 @@ class Pack:
         while True:
             answers.append(answer(loaded[0], items[len(answers)]))
             count, size = len(answers), size + answers[-1][-1]
-            is_last = self._is_late(count) or count == len(items) or 0 < self._stop_bytes <= size
+            is_last = (
+                (count >= self._next_reading and self._is_late(count))
+                or count == len(items)
+                or 0 < self._stop_bytes <= size
+            )
             if is_last and count == self._sound:
                 break
-            # A large state is compared after 1, 2, 4, ... calls. Those that may have seen a change are made again.
-            if state is None or state.is_small or is_last or count.bit_count() == 1:
+            # Any state is compared after 1, 2, 4, ... calls. Those that may have seen a change are made again.
+            if state is None or state.is_compared_always or is_last or count.bit_count() == 1:
                 if state is None or state.has_changed():
                     del answers[self._sound :]
                     state, is_last = None, is_last and count < len(items)
@@ -55,7 +59,7 @@ class Pack:
 
     def _is_late(self, count: int) -> bool:
         """The clock is read only now and then, because that costs more than a small call."""
-        if not self._stop_ns or count < self._next_reading:
+        if not self._stop_ns:
             return False
         now_ns = self._clock()
         step_ns, self._read_ns = now_ns - self._read_ns, now_ns
