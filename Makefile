@@ -196,9 +196,11 @@ layers: $(VENV)/.dev
 house: layers ## the picture of docs/contributing.md, drawn from the imports
 	$(HOUSE)
 
-artifacts: $(VENV)/.dev node_modules/.ready ## rebuild contract artifacts and kernels
+artifacts: $(VENV)/.dev node_modules/.ready ## rebuild contract artifacts, kernels and the guest's bytecode
 	$(BIN)/python -m edgora.contracts.build
 	$(BIN)/python -m edgora.compute.kernels build
+	$(BIN)/edgora runtime install python
+	$(BIN)/python deploy/guest_bytecode.py
 	node clients/tools/vendor.mjs
 
 $(VENV)/.docs: pyproject.toml constraints.txt | $(VENV)/.lab

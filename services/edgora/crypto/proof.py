@@ -10,11 +10,14 @@ from edgora.crypto.sign import recover
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.encoding.hashing import merkle_verify
 from edgora.wire.ledger.blocks import (
+    EXECUTED_PHASE,
     Certificate,
+    Executed,
     Header,
     Phase,
     ReceiptProof,
     TxProof,
+    Vote,
     chain_end_hash,
     quorum,
     tx_leaves,
@@ -91,6 +94,23 @@ def _check_chain(
     return check_certificate(certificate, validators, domain, recover)
 
 
+def _check_attested(
+    headers: Sequence[Header],
+    certificate: Certificate,
+    validators: Sequence[bytes],
+    domain: Domain,
+    epoch: int,
+    recover: Recover,
+) -> str | None:
+    """Check that a quorum of `epoch` has executed a block with the results that the one header has."""
+    if len(headers) != 1 or headers[0].epoch != epoch or headers[0].exec_height != headers[0].height:
+        return f"an attestation needs one executed header of epoch {epoch}"
+    if certificate.vote != Vote(EXECUTED_PHASE, epoch, 0, headers[0].height, headers[0].hash):
+        return "the certificate signs a different block than the proof's last header"
+    digest = Executed(certificate.vote.block_hash).digest(domain)
+    return check_signatures(certificate, digest, validators, quorum(len(validators)), recover)
+
+
 def check_handover(
     handover: Handover, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
@@ -104,8 +124,9 @@ def check_handover(
 def check_receipt_proof(
     proof: ReceiptProof, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
-    """Check that a quorum of `epoch` certified the receipt."""
-    error = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
+    """Check that a quorum of `epoch` certified the receipt, by a later block or by attesting its own."""
+    check = _check_attested if proof.certificate.vote.phase == EXECUTED_PHASE else _check_chain
+    error = check(proof.headers, proof.certificate, validators, domain, epoch, recover)
     if error:
         return error
     return None if proof.included() else "the receipt is not under the first header's receipt root"

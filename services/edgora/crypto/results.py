@@ -14,6 +14,7 @@ A large output is sealed as a file under the same key, and its envelope is only 
 """
 
 import hmac
+from contextlib import suppress
 from io import BytesIO
 from typing import NamedTuple
 
@@ -30,12 +31,14 @@ from edgora.wire.market.transactions import Computed, HeldPart
 __all__ = [
     "SealedOutput",
     "is_reference",
+    "open_log",
     "open_result",
     "proof_of_run",
     "referenced_file",
     "result_key",
     "result_secret",
     "run_key",
+    "seal_log",
     "seal_output",
     "seal_result",
     "travels_as_file",
@@ -79,6 +82,23 @@ def seal_result(
     entropy = BytesIO(_derive_key_iv(secret, offer_id, result_digest)).read  # `seal` takes the key from it, then the iv
     envelope, _ = seal(output, [owner], context, entropy)
     return envelope
+
+
+def _log_key(secret: bytes) -> bytes:
+    return hmac.digest(secret, b"edgora log key", "sha256")
+
+
+def seal_log(log: bytes, secret: bytes, owner: SealingPublicKey, context: Context, iv: bytes) -> Envelope:
+    """Seal a run's log under a key that its owner derives without RSA. Logs of one task differ, so `iv` must be random."""
+    return seal(log, [owner], context, BytesIO(_log_key(secret) + iv).read)[0]
+
+
+def open_log(envelope: Envelope, secret: bytes | None, rsa_key: SealingKey, context: Context) -> bytes:
+    """Servers up to release 8e880e7b seal a log with a random key. Raises TooLarge or a SealError."""
+    if secret is not None:
+        with suppress(SealError):
+            return open_with_key(envelope, ContentKey(_log_key(secret)), context).plaintext
+    return open_sealed(envelope, rsa_key, context, commit=None).plaintext
 
 
 class SealedOutput(NamedTuple):

@@ -2,6 +2,7 @@
 
 import functools
 import inspect
+import io
 import pickle
 import random
 import re
@@ -14,13 +15,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
 from hashlib import sha256
-from importlib import resources
 from typing import Any, Literal, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
 from edgora.client.functions.array_uses import array_among, is_writable_map, lacks_numpy
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
+from edgora.client.functions.guest_code import part, source_of
 from edgora.client.functions.imports import NeedsNative
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.functions.sources import definition_of
@@ -380,20 +381,21 @@ class Function:
         """
         stages = self._stages[: max(map(stages_of, items), default=1)]
         wanted = stages[-1].wanted or next(filter(None, map(self.wanted, items)), None)
-        main, parts = _guest(is_native=wanted is not None)
+        calls, is_native = len(items), wanted is not None
+        names = [*_PARTS, "science"] if is_native else [*_PARTS]
         if self._has_arrays or is_resident:  # a later call of a channel may bring the first array
-            parts = parts | {name: _guest_text(name) for name in ("arrays", "scalars")}
-        calls = len(items)
+            names += "arrays", "scalars"
         if is_resident:
-            parts, items = parts | {name: _guest_text(name) for name in ("channel", "states")}, []
+            names, items = [*names, "channel", "states"], []
         elif calls > 1:
-            parts = parts | {name: _guest_text(name) for name in ("packs", "states")}
+            names += "packs", "states"
+        parts = {name: part(name, is_native=is_native) for name in names}
         stop_ns = ceil_div(stop_after_fuel or 0, _FUEL_PER_NS)
         given = parts, [stage.stream for stage in stages], list(items), stop_ns, stop_after_bytes or 0
         packages = stages[-1].capture.packages.modules
         program = Program(
-            main,
-            pickle.dumps(given, PROTOCOL),
+            source_of("boot"),
+            _pickled(part("calls", is_native=is_native), given),
             # A file keeps its absolute path in the sandbox if an argument names it, and the function may have that path.
             args=[path for name, path in self._files if name is None and path.is_absolute()],
             env=self._variables(stages[-1]),
@@ -457,15 +459,12 @@ def _warn_of_used_up(function: Capture) -> None:
             _sent_generators.append(sent)
 
 
-@functools.cache
-def _guest(*, is_native: bool = False) -> tuple[bytes, dict[str, str]]:
-    names = (*_PARTS, "science") if is_native else _PARTS
-    return _guest_text("calls").encode(), {name: _guest_text(name) for name in names}
-
-
-@functools.cache
-def _guest_text(name: str) -> str:
-    return (resources.files("edgora.client.functions.guest") / f"{name}.py").read_text(encoding="utf-8")
+def _pickled(*values: object) -> bytes:
+    """Return pickles one after the other. To join them afterwards would copy a large argument once more."""
+    stream = io.BytesIO()
+    for value in values:
+        pickle.dump(value, stream, PROTOCOL)
+    return stream.getvalue()
 
 
 @contextmanager

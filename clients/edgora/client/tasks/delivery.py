@@ -41,8 +41,8 @@ from edgora.client.tasks.watch import (
     timeout_error,
     watch,
 )
-from edgora.crypto.results import is_reference, open_result, result_key
-from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
+from edgora.crypto.results import is_reference, open_log, open_result, result_key
+from edgora.crypto.seal import Context, Envelope, SealError
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefused
 from edgora.wire.ledger.blocks import Kind
@@ -286,7 +286,7 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
         first_ms = _FIRST_POLL_MS if session.first_node in session.responsive else _FIRST_POLL_MS // 2
         long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
     try:
-        request = Http("GET", f"{path}/delivery?timeout_ms={long_poll_ms}")
+        request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
         answers = yield from ask_several(
             session, request, partial(decode_reply, kind=rest.TaskDelivery), long_poll_ms=long_poll_ms
         )
@@ -346,7 +346,7 @@ def _verify_and_open(
     is_bundled = bool(ticket.label)  # the label is the kernel's name, and empty for the user's own program
     if certified.code is not ResultCode.OK or not (is_bundled or offer.is_channel):  # those log nothing on success
         timeout_ms = _PROGRAM_LOG_MS if offer.runtime else PROBE_TIMEOUT_MS
-        log = yield from _fetch_log(session, ticket.task, certified.executor, context, timeout_ms)
+        log = yield from _fetch_log(session, ticket, certified.executor, context, timeout_ms)
     was_slow = yield from _was_slow(session, offer, certified)
     return Delivery(
         task=ticket.task,
@@ -430,17 +430,21 @@ def _undisputable_error(lie: _ExecutorLied, why: str) -> Untrusted:
     return Untrusted(f"{lie.detail}; it cannot be disputed: {why}", field="result")
 
 
-def _fetch_log(session: Session, task: bytes, executor: int, context: Context, timeout_ms: int) -> Flow[RunLog | None]:
+def _fetch_log(
+    session: Session, ticket: Ticket, executor: int, context: Context, timeout_ms: int
+) -> Flow[RunLog | None]:
     """Fetch the run's log from the executor. Return None on any error, because the result is valid without the log."""
     try:
         platform = yield from get_listing(session, CACHE_TTL_MS)
         url = next((server_url(session, server) for server in platform.servers if server.id == executor), None)
         if url is None:
             return None
-        reply = yield Http("GET", f"{url}/v1/tasks/{hex0x(task)}/log", headers=session.headers, timeout_ms=timeout_ms)
+        reply = yield Http(
+            "GET", f"{url}/v1/tasks/{hex0x(ticket.task)}/log", headers=session.headers, timeout_ms=timeout_ms
+        )
         if isinstance(reply, Unreachable) or reply.status >= 300:
             return None
         envelope = Envelope.from_jwe(decode_reply(reply, rest.JweEnvelope))
-        return RunLog.unpack(open_sealed(envelope, session.wallet.sealing, context, None).plaintext)
+        return RunLog.unpack(open_log(envelope, ticket.secret, session.wallet.sealing, context))
     except EdgoraError:
         return None

@@ -7,7 +7,7 @@ import { bigEndian, concat, hex0x, bytesEqual } from "../wire/bytes.js";
 import { keccak, merkleVerify, NODE_PREFIX } from "../wire/hashing.js";
 import { isSignedBy } from "./wallet.js";
 import { encode } from "../wire/shapes.js";
-import { COMMIT_PHASE, Epoch, Header, Members, Receipt, Tx, Vote } from "../wire/structures.js";
+import { COMMIT_PHASE, EXECUTED_PHASE, Epoch, Executed, Header, Members, Receipt, Tx, Vote } from "../wire/structures.js";
 
 /** @import { CertificateFields as Certificate, HandoverFields, HeaderFields, ReceiptProofFields, StateProofsFields, TxProofFields } from "../wire/structures.js" */
 
@@ -24,8 +24,9 @@ export const quorum = (n) => Math.floor((n + maxFaulty(n)) / 2) + 1;
  * @param {Certificate} certificate
  * @param {Uint8Array[]} validators
  * @param {Uint8Array} domain
+ * @param {Uint8Array} digest what they have signed
  */
-function certificateError({ vote, bitmap, signatures }, validators, domain) {
+function certificateError({ vote, bitmap, signatures }, validators, domain, digest = Vote.digest(vote, domain)) {
   const signers = bitmap.toString(2).split("").reverse().flatMap((bit, index) => (bit === "1" ? [index] : []));
   const needed = quorum(validators.length);
   if (signers.some((index) => index >= validators.length)) {
@@ -33,7 +34,6 @@ function certificateError({ vote, bitmap, signatures }, validators, domain) {
   }
   if (signers.length !== signatures.length) return `${signatures.length} signatures for ${signers.length} signers`;
   if (signers.length < needed) return `${signers.length} of ${needed} needed signatures`;
-  const digest = Vote.digest(vote, domain);
   const badSigner = signers.find((index, position) => !isSignedBy(digest, signatures[position], validators[index]));
   return badSigner === undefined ? null : `signature of validator ${badSigner} is not by ${hex0x(validators[badSigner]).slice(2)}`;
 }
@@ -64,6 +64,24 @@ function chainError({ headers, certificate }, validators, domain, epoch) {
 }
 
 /**
+ * Check that a quorum of `epoch` has executed a block with the results that the one header has.
+ * @param {HeaderChain} proof
+ * @param {Uint8Array[]} validators
+ * @param {Uint8Array} domain
+ * @param {bigint} epoch
+ */
+function attestationError({ headers, certificate }, validators, domain, epoch) {
+  const [[header], { vote }] = [headers, certificate];
+  if (headers.length !== 1 || header.epoch !== epoch || header.execHeight !== header.height) {
+    return `an attestation needs one executed header of epoch ${epoch}`;
+  }
+  if (vote.epoch !== epoch || vote.view !== 0n || vote.height !== header.height || !bytesEqual(vote.blockHash, Header.hash(header))) {
+    return "the certificate signs a different block than the proof's last header";
+  }
+  return certificateError(certificate, validators, domain, Executed.digest({ headerHash: vote.blockHash }, domain));
+}
+
+/**
  * Check that a quorum of `epoch` certified the epoch's last header, and that this header commits to the next
  * validators.
  * @param {HandoverFields} handover
@@ -88,7 +106,8 @@ export function handoverError({ header, certificate, members }, validators, doma
  * @param {bigint} epoch
  */
 export function receiptError(proof, validators, domain, epoch) {
-  const failure = chainError(proof, validators, domain, epoch);
+  const check = proof.certificate.vote.phase === EXECUTED_PHASE ? attestationError : chainError;
+  const failure = check(proof, validators, domain, epoch);
   if (failure) return failure;
   const [first] = proof.headers;
   const included = merkleVerify(Receipt.hash(proof.receipt), proof.leaf, first.receiptCount, proof.path, first.receiptRoot);

@@ -141,7 +141,7 @@ async function pollDelivery(session, task, polls) {
   const aloneMs = session.standby.length ? STANDBY_POLL_MS : MAX_POLL_MS;
   const longPollMs = session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : aloneMs;
   try {
-    const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
+    const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?attested=true&timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
     return answer;
   } catch (error) {
     if (!(error instanceof NoRoute)) throw error;

@@ -15,6 +15,7 @@ const bigNumber = { read: (value) => Number(bigUint(64).read(value)), write: (va
 // The kinds of transaction.
 export const KIND = { TASK: 2, RESULT_HASH: 4, SETTLEMENT: 5, CANCEL: 11, DISPUTE: 12, REFUTE: 21 };
 export const COMMIT_PHASE = 2; // the vote phase of a commit certificate
+export const EXECUTED_PHASE = 3; // that of an attestation, whose signatures are over Executed
 // How a run ended, by code.
 export const RESULT_CODES = [
   "OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "WALL", "BAD_INPUT", "BAD_MODULE", "UNAVAILABLE", "NO_KEY", "SLOW", "CANCELLED",
@@ -33,6 +34,7 @@ export const Header = typedStructure("Header", {
   receiptRoot: digest, receiptCount: uint(32), nextEpoch: digest, timeMs: bigUint(64), proposer: address,
 });
 export const Vote = typedStructure("Vote", { phase: uint(8), epoch: bigUint(64), view: bigUint(64), height: bigUint(64), blockHash: digest });
+export const Executed = typedStructure("Executed", { headerHash: digest });
 export const Receipt = typedStructure("Receipt", { txHash: digest, height: bigUint(64), index: uint(32), code: uint(16), output: octets() });
 
 /** @typedef {ValueOf<typeof Certificate>} CertificateFields */

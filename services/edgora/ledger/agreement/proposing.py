@@ -4,8 +4,8 @@ A block is proposed when it is full, or after a delay. Under light load the dela
 it is longer, because many small blocks waste CPU time.
 
 Without transactions, the primary proposes an empty block to certify results (a "seal"), to advance ledger time to the
-application's next deadline (`wake_at`), or to reach the height of a decided validator change. Under light load a seal
-is as urgent as a transaction, because a client may be waiting for the certificate.
+application's next deadline (`wake_at`), or to reach the height of a decided validator change. A seal waits even
+under light load: a task's next transaction mostly comes by then, and its block does the same.
 
 The head is the last block committed and executed here. A header certifies the execution results of all blocks up to its
 `exec_height`.
@@ -27,6 +27,11 @@ _LATENCY_FACTOR = 4
 """The gap between two blocks, as a multiple of the last commit latency."""
 _MAX_GAP_FACTOR = 4
 """The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit."""
+_BUSY_TXS, _BUSY_GAPS = 5, 20
+"""After a block with so many transactions, the load counts as heavy for so many times `block_gap_ms`.
+
+Otherwise a busy ledger that once has a small block makes the next at once, which is then small too.
+"""
 
 
 def seal_due(replica: ReplicaState, above: Header) -> int | None:
@@ -101,16 +106,15 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     none_in_flight = view.last_height == replica.chain.head.height
     # Between distant validators, some block is nearly always in flight, however little there is to do.
     is_distant = replica.chain.commit_latency_ms > _MAX_GAP_FACTOR * params.block_gap_ms
-    light_load = view.last_batch_size <= 1 and (none_in_flight or (is_distant and len(selection.batch) <= 1))
+    is_calm = view.last_batch_size <= 1 and replica.now >= view.busy_until_ms
+    light_load = is_calm and (none_in_flight or (is_distant and len(selection.batch) <= 1))
     due_times: list[int] = []
     if view.batch_since is not None:
         batch_due = view.batch_since + params.batch_delay_ms
         gap_end = view.last_batch_ms + _min_gap_ms(replica)
         due_times.append(batch_due if light_load else max(batch_due, gap_end))
     elif (seal_ms := seal_due(replica, parent)) is not None:
-        early_seal_ms = (
-            replica.chain.results_since + params.batch_delay_ms
-        )  # as soon as a transaction would be proposed
+        early_seal_ms = min(seal_ms, replica.chain.results_since + params.block_gap_ms + params.batch_delay_ms)
         due_times.append(early_seal_ms if light_load else max(seal_ms, earliest_ms))
     wake_at = replica.chain.wake_at
     if wake_at is not None and parent.time_ms < wake_at:  # the application needs a block at that time
@@ -183,3 +187,5 @@ def _propose(replica: ReplicaState, known: KnownBlock) -> None:
     view.proposed_ms = replica.timers.heartbeat_ms = replica.now  # a proposal also serves as a heartbeat
     if known.hashes:
         view.last_batch_size, view.last_batch_ms = len(known.hashes), replica.now
+    if len(known.hashes) >= _BUSY_TXS:
+        view.busy_until_ms = replica.now + _BUSY_GAPS * replica.params.block_gap_ms

@@ -122,6 +122,8 @@ class ViewState:
     """The number of transactions in the last non-empty block that we proposed."""
     last_batch_ms: int = 0
     """When we last proposed a non-empty block."""
+    busy_until_ms: int = 0
+    """Until when the load counts as heavy, however small the blocks are."""
 
 
 @dataclass(slots=True)

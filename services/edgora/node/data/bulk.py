@@ -250,7 +250,7 @@ class Bulk:
     async def store_log(self, offer_id: bytes, log: Envelope) -> None:
         """Store the sealed log of a run if there is space. A full store is not an error: logs are optional."""
         with contextlib.suppress(TooMany):
-            await self.put(StorageArea.LOGS, offer_id, encode(log))
+            await self.put(StorageArea.LOGS, offer_id, encode(log), durable=False)
 
     async def read_log(self, offer_id: bytes) -> Envelope | None:
         """Return the sealed log of a run on this server, or None."""

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 
+from edgora.node.data.attestations import Attestations
 from edgora.node.data.bulk import Bulk
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view import resources
@@ -31,7 +32,10 @@ _UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
 class Deliveries:
     """Gets results through `bulk`, from this node's own copy or from the servers that hold one."""
 
-    def __init__(self, follower: Follower, queries: Queries, proofs: Proofs, bulk: Bulk) -> None:
+    def __init__(
+        self, follower: Follower, queries: Queries, proofs: Proofs, bulk: Bulk, attestations: Attestations | None = None
+    ) -> None:
+        self._attestations = attestations
         self._follower, self._queries, self._proofs, self._bulk = follower, queries, proofs, bulk
         self._wakeups = BoundedMap[bytes, asyncio.Event](MAX_AWAITED)
         follower.listen(self._on_block)
@@ -70,27 +74,32 @@ class Deliveries:
             server=server,
         )
 
-    async def wait_for_delivery(self, offer_id: bytes, timeout_ms: int) -> rest.TaskDelivery:
+    async def wait_for_delivery(self, offer_id: bytes, timeout_ms: int, *, attested: bool = False) -> rest.TaskDelivery:
         """Return a task with its proofs and, if available, its result.
 
         Waits until the result is certified, with its confirmations if the offer asks for them, or until the task ends
-        without a result, its executor needs the input from the UE, or the timeout expires.
+        without a result, its executor needs the input from the UE, or the timeout expires. With `attested`, one
+        round of signatures may certify the result.
         """
+        attestations = self._attestations if attested else None
         archive = self._follower.archive
         record = archive.task(offer_id)
         assigned_ms = record.assigned_ms
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_ms / 1000):
-                while not self._is_certified(record) and not self._ended_without_result(record):
+                while not self._is_certified(record, attestations) and not self._ended_without_result(record):
                     lacks_input = record.reason is not None and record.reason.code == "UNAVAILABLE"
                     if lacks_input and record.state == TaskState.ASSIGNED and record.assigned_ms != assigned_ms:
                         break
-                    if record.result:
+                    if record.result and attestations:
+                        await attestations.wait_for_change()
+                    elif record.result:
                         await self._follower.wait_for_block()  # filed already; a later block certifies it
                     else:
                         await self._wait_for_change(offer_id)
                     record = archive.task(offer_id)
-        proofs = self._proofs.of_task(resources.hex_of(offer_id))
+        prover = Proofs(self._follower, attestations.certified) if attestations else self._proofs
+        proofs = prover.of_task(resources.hex_of(offer_id))
         result = None
         is_confirmed = record.confirmed_height <= self._follower.certified_height
         if is_confirmed and any(proof.name == "RESULT_HASH" for proof in proofs.items):
@@ -118,9 +127,17 @@ class Deliveries:
         filed = record.result
         return self._queries.state(record) not in _UNFILED and (filed is None or filed.cipher_digest is None)
 
-    def _is_certified(self, record: TaskRecord) -> bool:
+    def _is_certified(self, record: TaskRecord, attestations: Attestations | None) -> bool:
         """Return whether a quorum has certified the blocks in which the task's result was filed and confirmed."""
         is_filed = record.result_tx is not None and self._queries.state(record) not in _UNFILED
         if not is_filed or self._queries.awaits_confirmation(record):
             return False
-        return max(record.filed_height, record.confirmed_height) <= self._follower.certified_height
+        follower = self._follower
+        if record.confirmed_height > follower.certified_height:
+            return False
+        if record.filed_height <= follower.certified_height:
+            return True
+        if attestations is None or attestations.certified(record.filed_height) is None or record.tx_hash is None:
+            return False
+        opening = follower.receipt(record.tx_hash)  # a saved proof needs this one too
+        return opening is not None and opening.height <= follower.certified_height

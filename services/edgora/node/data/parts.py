@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from edgora.node.data.attestations import Attestations
 from edgora.node.data.bulk import Bulk
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.directory import Directory
@@ -57,6 +58,8 @@ class DataParts:
         self.files = TaskFiles(member, self.directory, chunks, peer_api, file_quota)
         self.bulk = Bulk(member, self.storage, peers, self.files, self.content_keys)
         self.peer_answers = PeerAnswers(member, self.directory, self.bulk, self.content_keys, consensus)
+        self.attestations = Attestations(member, peers)
+        self.peer_answers.take_attestation = self.attestations.take
 
 
 def _check_documents(documents: Sequence[ServerMetadata], member: Member) -> None:

@@ -59,6 +59,7 @@ class PeerAnswers:
         self.progress_of: Callable[[bytes], peer.Progress] = _no_progress
         """Says how far one of this server's runs is, or raises NotFound. Set by the runs, which are built later."""
         self.take_pushed: Callable[[int, peer.PushInput], None] = lambda _server, _push: None
+        self.take_attestation: Callable[[int, peer.Attestation], None] = lambda _server, _attestation: None
         self._shared_keys = BoundedMap[bytes, SharedKey](CACHED_KEYS)
         """The keys shared with other servers, by the digest of the other server's RSA key."""
         self._incoming_results = BoundedMap[tuple[bytes, int], bytearray](MAX_INCOMING)
@@ -91,6 +92,9 @@ class PeerAnswers:
                 return await self._serve_calls(caller, request)
             case peer.PushInput():
                 self.take_pushed(caller, request)
+                return peer.Chunk(0, b"")
+            case peer.Attestation():
+                self.take_attestation(caller, request)
                 return peer.Chunk(0, b"")
             case peer.HoldResult():
                 return await self._hold_result(caller, request)

@@ -91,6 +91,9 @@ class Peers:
     async def push_input(self, server: int, offer_id: bytes, answer: bytes) -> None:
         await self._call(server, peer.PushInput(offer_id, answer), peer.Chunk)
 
+    async def attest(self, server: int, attestation: peer.Attestation) -> None:
+        await self._call(server, attestation, peer.Chunk)
+
     def take_pushed(self, server: int, push: peer.PushInput) -> None:
         """It counts only as that server's answer to a request that is under way, and is checked like one."""
         if (awaited := self._awaited_inputs.pop((server, push.offer_id), None)) is not None:

@@ -59,6 +59,7 @@ class MarketParts:
             Reach(member, data.directory, data.peer_api),
             Silences(member, data.peers),
             Forwards(member, data.peers, data.peer_answers),
+            data.attestations,
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),
             Cleanup(member, data.storage, data.files.kept),
         ]

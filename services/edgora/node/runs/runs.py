@@ -12,7 +12,6 @@ another server gets the task. A run that is stopped, for its time or by its UE, 
 
 import asyncio
 import logging
-import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
@@ -21,14 +20,12 @@ from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from edgora.crypto.keys import parse_public_key
 from edgora.crypto.results import proof_of_run
-from edgora.crypto.seal import Envelope, seal
 from edgora.market.duties import RunDuty, runs_owed
 from edgora.market.model.costs import auditable
 from edgora.node.data.bulk import Bulk, has_stated_size
 from edgora.node.data.file_reader import HeldFiles
-from edgora.node.data.records import InputRecord, ResultRecord, context_of
+from edgora.node.data.records import InputRecord, ResultRecord
 from edgora.node.duties.workers import TaskWorkers
 from edgora.node.runs.channels.crowding import Crowding, Work
 from edgora.node.runs.channels.executor import OpenPack
@@ -241,7 +238,7 @@ class Runs:
         work.stage = "storing"
         work.advance(0, self._member.market.execution.f + 1)
         if outcome.code is not ResultCode.OK or outcome.log.stderr or outcome.log.peak_memory or outcome.log.cpu_ms:
-            await self._bulk.store_log(duty.offer_id, self._seal_log(record, outcome))
+            await self._bulk.store_log(duty.offer_id, await self._runner.seal_log(record, outcome.log))
         output_file = outcome.output_file
         size = len(outcome.sealed_output.ciphertext) + (0 if output_file is None else output_file.manifest.size)
         await self._pacing.transfer(self._member.index, size)
@@ -424,13 +421,6 @@ class Runs:
             duty, Stage.RUN, began_ms, error=error, code=code, fuel_used=fuel, paced_to=pace.speed or "nothing"
         )
         return outcome
-
-    def _seal_log(self, record: InputRecord, outcome: RunOutcome) -> Envelope:
-        """Seal the run's log so that only the task's owner can read it."""
-        key = parse_public_key(record.result_key)
-        context = context_of(self._member.genesis, record.offer)
-        envelope, _ = seal(outcome.log.pack(), [key], context, secrets.token_bytes)
-        return envelope
 
     async def _file(
         self, duty: RunDuty, outcome: RunOutcome, cipher_digest: bytes | None = None, held: tuple[HeldPart, ...] = ()

@@ -7,13 +7,22 @@ Rule 2: if a task cannot be run, its result code says why (market.md 5). UNAVAIL
 """
 
 import asyncio
+import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from edgora.compute.limits import MAX_WALL_MS, Limits, Readable, RunResult
 from edgora.crypto.files import SealedBytes
 from edgora.crypto.keys import parse_public_key
-from edgora.crypto.results import SealedOutput, result_secret, run_key, seal_output, seal_result, travels_as_file
+from edgora.crypto.results import (
+    SealedOutput,
+    result_secret,
+    run_key,
+    seal_log,
+    seal_output,
+    seal_result,
+    travels_as_file,
+)
 from edgora.crypto.seal import (
     ContentKey,
     Envelope,
@@ -165,6 +174,11 @@ class TaskRunner:
             result.cpu_ms,
             file,
         )
+
+    async def seal_log(self, record: InputRecord, log: RunLog) -> Envelope:
+        """Seal the log of a paid run to the task's owner."""
+        secret, owner = result_secret(await self._keys.unwrap(record)), parse_public_key(record.result_key)
+        return seal_log(log.pack(), secret, owner, context_of(self._genesis, record.offer), secrets.token_bytes(12))
 
     def seal_file(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> SealedOutput:
         """As `seal_output`, for an output that travels as a file."""

@@ -57,5 +57,5 @@ class Services:
             if key is None
             else Faucet(chain.chain, key, limits.faucet_wei, member.clock_s, chain.facts.expect_deposit, chain.journal)
         )
-        self.deliveries = Deliveries(follower, self.queries, self.proofs, data.bulk)
+        self.deliveries = Deliveries(follower, self.queries, self.proofs, data.bulk, data.attestations)
         self.uploads = Uploads(member, data.bulk, data.content_keys, shedder)

@@ -1,11 +1,12 @@
 """Inclusion proofs for transactions and receipts. Anyone with the list of validators can verify them offline."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
 
 from edgora.ledger.execution.proofs import prove_receipt, prove_tx
 from edgora.node.view import resources
-from edgora.node.view.follower import Follower
+from edgora.node.view.follower import Follower, SignedHeaders
 from edgora.ports.store import StoredBlock
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
@@ -25,6 +26,8 @@ class Proofs:
     """
 
     follower: Follower
+    attested: Callable[[int], SignedHeaders | None] = lambda _height: None
+    """Gives the executed header of a block that no later one certifies yet. Released clients cannot check that."""
 
     def _locate(self, tx_hash: bytes) -> tuple[StoredBlock, int]:
         location = self.follower.locate_tx(tx_hash)
@@ -48,7 +51,14 @@ class Proofs:
 
     def of_receipt(self, tx_hash: str, name: ProofName = "RECEIPT") -> rest.Proof:
         """Prove that a certified header commits to the transaction's receipt."""
-        proof = self.for_contract(resources.unhex(tx_hash, "hash"))
+        digest = resources.unhex(tx_hash, "hash")
+        try:
+            proof = self.for_contract(digest)
+        except Unavailable:
+            stored, index = self._locate(digest)
+            if (signed := self.attested(stored.block.header.height)) is None:
+                raise
+            proof = prove_receipt(stored.receipts, index, *signed)
         return _proof_body(name, "receipt", proof, proof.receipt)
 
     def for_contract(self, tx_hash: bytes) -> ReceiptProof:

@@ -4,7 +4,7 @@ The EIP-712 type strings are normative. `wire.ledger.pbft` has the messages that
 replicas.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
 
 import msgspec
@@ -12,15 +12,17 @@ import msgspec
 from edgora.wire.codes import LedgerCode
 from edgora.wire.encoding.codec import B20, B32, B65, U8, U16, U32, U64
 from edgora.wire.encoding.eip712 import Domain, Typed
-from edgora.wire.encoding.hashing import keccak, merkle_verify
+from edgora.wire.encoding.hashing import keccak, merkle_root, merkle_verify
 from edgora.wire.units import Digest
 
 __all__ = [
+    "EXECUTED_PHASE",
     "Block",
     "BlockContext",
     "Certificate",
     "CheckpointBody",
     "Epoch",
+    "Executed",
     "Header",
     "Kind",
     "LedgerCode",
@@ -34,6 +36,7 @@ __all__ = [
     "Upgrade",
     "Vote",
     "chain_end_hash",
+    "executed_header",
     "max_faulty",
     "quorum",
     "tx_hash",
@@ -197,6 +200,17 @@ class Vote(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
         return self.view, self.height
 
 
+EXECUTED_PHASE = 3
+"""The phase of a certificate whose signatures are over `Executed`. It is no `Phase`: no replica takes such a vote."""
+
+
+class Executed(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A validator's statement that it has committed and executed a block, given the hash of its `executed_header`."""
+
+    TYPE = "Executed(bytes32 headerHash)"
+    header_hash: B32
+
+
 class CheckpointBody(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     TYPE = "Checkpoint(uint64 epoch,uint64 height,bytes32 blockHash,bytes32 stateRoot)"
     epoch: U64
@@ -214,6 +228,14 @@ class Receipt(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     index: U32
     code: U16
     output: bytes
+
+
+def executed_header(header: Header, state_root: bytes, receipts: Sequence[Receipt]) -> Header:
+    """Return a block's header with its own results in the place of an earlier block's. No real header has those."""
+    root = merkle_root([receipt.struct_hash() for receipt in receipts])
+    return msgspec.structs.replace(
+        header, exec_height=header.height, state_root=state_root, receipt_root=root, receipt_count=len(receipts)
+    )
 
 
 class Epoch(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):

@@ -8,11 +8,12 @@ server checks access against its own ledger state (`market.duties`).
 
 import msgspec
 
-from edgora.wire.encoding.codec import B32, U8, U16, U32, U48
+from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48
 
 __all__ = [
     "CHUNK",
     "Answer",
+    "Attestation",
     "Chunk",
     "Describe",
     "Description",
@@ -111,7 +112,15 @@ class PushInput(msgspec.Struct, frozen=True, array_like=True, tag=15, forbid_unk
     answer: bytes
 
 
-Request = PushInput | (
+class Attestation(msgspec.Struct, frozen=True, array_like=True, tag=16, forbid_unknown_fields=True):
+    """A validator's signature over `blocks.Executed`, for the source of a task. Answered by an empty Chunk."""
+
+    height: U48
+    signature: B65
+
+
+_Push = Attestation | PushInput
+Request = _Push | (
     Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared
 )
 

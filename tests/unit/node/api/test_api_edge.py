@@ -174,7 +174,7 @@ async def test_nothing_more_is_done_for_a_delivery_whose_client_has_left() -> No
     asked, given_up = asyncio.Event(), asyncio.Event()
 
     class Deliveries:
-        async def wait_for_delivery(self, _task: bytes, _timeout_ms: int) -> None:
+        async def wait_for_delivery(self, _task: bytes, _timeout_ms: int, **_how: bool) -> None:
             asked.set()
             try:
                 await asyncio.Event().wait()

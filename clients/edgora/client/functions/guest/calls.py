@@ -1,11 +1,14 @@
-"""Loads a function, calls it for each item, and writes the answer. Every task compiles this file: keep it short."""
+"""Loads a function, calls it for each item, and writes the answer. Run `make artifacts` after a change."""
 
 import io
 import json
+import marshal
 import os
 import pickle
 import sys
 import time
+import zlib
+from importlib.util import MAGIC_NUMBER
 from types import CellType, CodeType, CoroutineType, FunctionType, ModuleType
 from typing import Any
 
@@ -13,7 +16,8 @@ GUEST = "edgora.client.functions.guest."
 PLAIN = frozenset((float, str, bool, type(None)))
 OUT_OF_MEMORY = 12
 """The exit status after a MemoryError. Every engine then certifies a refusal of memory, and the client allows more."""
-parts: dict[str, str] = {}
+parts: dict[str, tuple[bytes, bytes, bytes]] = {}
+"""The other files of the guest, each as a `guest_code.Part`."""
 made: dict[int, Any] = {}
 """The caller's modules, functions, cells, classes and sets, by their numbers. Those of one item are negative."""
 loaders: list[Any] = []
@@ -43,7 +47,11 @@ to_json = json.JSONEncoder(separators=(",", ":")).encode
 def part(name: str) -> Any:
     if GUEST + name not in sys.modules:
         sys.modules[GUEST + name] = new = ModuleType(GUEST + name)
-        exec(compile(parts[name], f"<edgora {name}>", "exec"), vars(new))  # noqa: S102 - our own text
+        source, magic, code = parts[name]
+        if magic == MAGIC_NUMBER:
+            exec(marshal.loads(zlib.decompress(code)), vars(new))  # noqa: S102, S302 - our own code
+        else:
+            exec(compile(zlib.decompress(source), f"<edgora {name}>", "exec", dont_inherit=True), vars(new))  # noqa: S102
     return sys.modules[GUEST + name]
 
 

@@ -64,14 +64,19 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         return await deliveries.sealed_result(member.follower.archive.task(resources.unhex(id, "id")))
 
     @routes.get("/tasks/{id}/delivery", responses=errors(404))
-    async def get_delivery(id: Hash, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS) -> rest.TaskDelivery:
+    async def get_delivery(
+        id: Hash, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS, *, attested: bool = False
+    ) -> rest.TaskDelivery:
         """The task, its proofs and its sealed result in one response.
 
         The request waits until the result is certified, the task ends without a result, or the timeout expires.
+        With `attested`, a quorum's signatures over the receipt may take the place of a later block, which is quicker.
         """
         offer_id = resources.unhex(id, "id")
         # A client may ask several nodes for the same delivery, and leave once one has answered.
-        return await unless_disconnected(deliveries.wait_for_delivery(offer_id, timeout_ms), request.receive)
+        return await unless_disconnected(
+            deliveries.wait_for_delivery(offer_id, timeout_ms, attested=attested), request.receive
+        )
 
     @routes.get("/tasks/{id}/log", responses=errors(404))
     async def get_log(id: Hash) -> rest.JweEnvelope:

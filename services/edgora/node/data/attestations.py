@@ -1,0 +1,108 @@
+"""Certifies the receipt of a result in one round of signatures, so that its user waits for no later block (ledger.md 8).
+
+Each validator that has executed a small block with a result signs that block's `executed_header`, and sends the
+signature to the task's source. Nothing depends on this: a later block certifies the same receipts in any case.
+"""
+
+import asyncio
+from collections import defaultdict
+from contextlib import suppress
+from functools import partial
+
+from edgora.adapters.background import BackgroundTasks
+from edgora.crypto.sign import recover
+from edgora.node.data.peers import Peers
+from edgora.node.limits.bounded_map import BoundedMap
+from edgora.node.view.follower import AppliedBlock, SignedHeaders
+from edgora.node.view.member import Member
+from edgora.ports.store import StoredBlock
+from edgora.wire.errors import Unavailable
+from edgora.wire.ledger.blocks import EXECUTED_PHASE, Certificate, Executed, Header, Vote, executed_header, quorum
+from edgora.wire.market.events import ResultFiled
+from edgora.wire.tasks import peer
+
+__all__ = ["Attestations"]
+
+_MAX_TXS = 2
+"""A larger block means that the ledger is busy. The next block then comes anyway, and serves all results at once."""
+_KEPT_HEIGHTS = 16
+_MAX_AGE_MS = 5_000
+"""Nobody waits for the results of an older block, which a node executes while it catches up."""
+
+
+class Attestations:
+    """The duty that sends this validator's signatures, and the store of those that others have sent."""
+
+    name = "attestations"
+
+    def __init__(self, member: Member, peers: Peers) -> None:
+        self._member, self._peers = member, peers
+        self.says = "no result has been attested"
+        self._signatures = defaultdict[int, BoundedMap[int, bytes]](partial(BoundedMap, _KEPT_HEIGHTS))
+        """By server and height. They are checked only when they are needed."""
+        self._certified = BoundedMap[int, SignedHeaders](_KEPT_HEIGHTS)
+        self._sending: BackgroundTasks | None = None
+        self._changed = asyncio.Event()
+        member.follower.listen(self._on_block)
+
+    async def run(self) -> None:
+        self._sending = sending = BackgroundTasks()
+        try:
+            await asyncio.Future()
+        finally:
+            self._sending = None
+            await sending.stop()
+
+    def take(self, server: int, attestation: peer.Attestation) -> None:
+        self._signatures[server][attestation.height] = attestation.signature
+        self._wake()
+
+    async def wait_for_change(self) -> None:
+        """Wait for the next signature or block."""
+        await self._changed.wait()
+
+    def certified(self, height: int) -> SignedHeaders | None:
+        """Return the executed header of a block with a quorum's signatures, if those have arrived."""
+        follower, members = self._member.follower, self._member.follower.executor.members
+        if height in self._certified or height > follower.height or (stored := follower.store.block(height)) is None:
+            return self._certified.get(height)
+        epoch = stored.block.header.epoch
+        servers, addresses = members.server_ids_in(epoch), members.addresses_in(epoch)
+        given = {index: one for index, server in enumerate(servers) if (one := self._signatures[server].get(height))}
+        if len(given) < quorum(len(servers)):
+            return None
+        header, digest = self._statement(stored)
+        valid = {index: one for index, one in given.items() if recover(digest, one) == addresses[index]}
+        for index in given.keys() - valid.keys():
+            del self._signatures[servers[index]][height]
+        if len(valid) >= quorum(len(servers)):
+            vote, bitmap = Vote(EXECUTED_PHASE, epoch, 0, height, header.hash), sum(1 << index for index in valid)
+            self._certified[height] = (header,), Certificate(vote, bitmap, tuple(valid.values()))
+        return self._certified.get(height)
+
+    def _statement(self, stored: StoredBlock) -> tuple[Header, bytes]:
+        header = executed_header(stored.block.header, stored.state_root, stored.receipts)
+        return header, Executed(header.hash).digest(self._member.genesis.ledger_domain())
+
+    def _on_block(self, applied: AppliedBlock) -> None:
+        self._wake()
+        member, header = self._member, applied.stored.block.header
+        if self._sending is None or header.tx_count > _MAX_TXS or member.clock.now_ms() - header.time_ms > _MAX_AGE_MS:
+            return
+        filed = (member.market.task(one.event.offer_id) for one in applied.events if isinstance(one.event, ResultFiled))
+        sources = {task.offer.source for task in filed if task is not None}
+        if not sources or member.index not in member.follower.executor.members.server_ids_in(header.epoch):
+            return
+        attestation = peer.Attestation(header.height, member.signer.sign(self._statement(applied.stored)[1]))
+        self.take(member.index, attestation)
+        self.says = f"the results of block {header.height} were attested"
+        for source in sorted(sources - {member.index}):
+            self._sending.start(self._send(source, attestation))
+
+    async def _send(self, source: int, attestation: peer.Attestation) -> None:
+        with suppress(Unavailable):  # it is away, or runs an older release
+            await self._peers.attest(source, attestation)
+
+    def _wake(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
