@@ -351,7 +351,7 @@ def add_recipient(envelope: Envelope, own: SealingKey, recipient: SealingPublicK
 
 
 class SharedKey:
-    """An AES key that two servers share to pass on content keys, in microseconds instead of RSA's milliseconds.
+    """An AES key that a client or a server shares with a server to pass on content keys without the cost of RSA.
 
     `SharedKey.reseal` writes two recipient entries. The first is the shared key, wrapped with the other server's RSA
     key. The second is the content key, encrypted with the shared key and padded to the length that `Recipient` needs.

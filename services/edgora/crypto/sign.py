@@ -38,8 +38,11 @@ def sign_digest(secret: bytes, digest: bytes) -> tuple[bytes, int]:
 
 def recover_public_key(digest: bytes, r_and_s: bytes, recovery_id: int) -> bytes:
     """Return the signer's uncompressed public key, also for a high s. Raises ValueError if there is none."""
-    compressed = wallycore.ec_sig_to_public_key(digest, bytes((_HEADER_OFFSET + recovery_id,)) + r_and_s)
-    return bytes(wallycore.ec_public_key_decompress(compressed))
+    return bytes(wallycore.ec_public_key_decompress(_recover_compressed(digest, r_and_s, recovery_id)))
+
+
+def _recover_compressed(digest: bytes, r_and_s: bytes, recovery_id: int) -> bytes:
+    return bytes(wallycore.ec_sig_to_public_key(digest, bytes((_HEADER_OFFSET + recovery_id,)) + r_and_s))
 
 
 def address_of(public_key: bytes) -> Address:
@@ -84,6 +87,11 @@ def recover(digest: bytes, signature: bytes) -> Address:
     if recovery_id not in (0, 1) or s > HALF_ORDER:
         return ZERO_ADDRESS
     try:
-        return address_of(recover_public_key(digest, signature[:64], recovery_id))
+        return _address_of_compressed(_recover_compressed(digest, signature[:64], recovery_id))
     except ValueError:
         return ZERO_ADDRESS
+
+
+@lru_cache(4_096)  # few keys make most signatures
+def _address_of_compressed(public_key: bytes) -> Address:
+    return address_of(bytes(wallycore.ec_public_key_decompress(public_key)))

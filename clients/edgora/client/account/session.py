@@ -29,7 +29,7 @@ from edgora.client.network.nodes import (
     weak_quorum_size,
 )
 from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Tell, UnixTime
-from edgora.crypto.seal import ContentKey, Envelope
+from edgora.crypto.seal import ContentKey, Envelope, SharedKey
 from edgora.wire import errors, rest
 from edgora.wire.ledger.state_proof import StateProof
 from edgora.wire.market.state_records import server_key
@@ -106,6 +106,8 @@ class Session(Nodes):
     """
     sealed_inputs: dict[bytes, tuple[Offer, Envelope, ContentKey]] = field(default_factory=dict)
     """Sealed inputs by task, oldest first, in case the server that got one fails to forward it (`client.tasks.inputs`)."""
+    shared_keys: dict[bytes, SharedKey] = field(default_factory=dict)
+    """The keys that wrap content keys for a source, by the digest of its RSA key. They are dropped with each listing."""
     task_files: dict[bytes, Sequence[Any]] = field(default_factory=dict)
     """The `LocalFile`s of the tasks in `sealed_inputs`, for the same case."""
     task_modules: dict[bytes, Any] = field(default_factory=dict)
@@ -154,6 +156,7 @@ def get_listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
         info = min((info for _, info in infos), key=lambda info: abs(info.time_ms - at_ms))
         certified = yield from _certified_servers(session, info.time_ms)
         current = session.listing = Listing(at_ms, info, certified)
+        session.shared_keys.clear()
         signers = set(map(hex0x, session.known()[0].validators))
         by_signer = {server.signer: server_url(session, server) for server in certified if server.signer in signers}
         session.learn_members(filter(None, by_signer.values()))

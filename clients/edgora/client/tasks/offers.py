@@ -30,7 +30,7 @@ from edgora.client.keys.trust import unhex
 from edgora.client.network.nodes import demote_node, is_reachable
 from edgora.client.network.steps import Entropy, Flow, Tell, UnixTime
 from edgora.client.tasks.inputs import cache_input, upload_input, upload_module_to, upload_options
-from edgora.crypto.seal import ContentKey, Context, Envelope, seal
+from edgora.crypto.seal import ContentKey, Context, Envelope, SharedKey, seal
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NoSource, Refused
 from edgora.wire.market.gas import max_settlement_fee
@@ -165,6 +165,11 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
     module = module_digest(order)
     context = Context(trust.genesis.chain_id, trust.id, session.wallet.address, nonce, module)
     envelope, content_key = seal(order.plaintext, [source_key], context, entropy.read)
+    if platform.has_terms and session.last_accepted_ms:  # a client with many tasks spares its source the RSA of each
+        fresh = BytesIO((yield Entropy(32 + 12))).read
+        if source_key.digest not in session.shared_keys:
+            session.shared_keys[source_key.digest] = SharedKey(source_key, fresh)
+        envelope = session.shared_keys[source_key.digest].reseal(envelope, content_key, fresh)
     run_ms = bid.run_ms and (order.run_ms or bid.run_ms)
     if needs_validator_source(order, platform, trust.validators):
         order = replace(order, at_source=True)

@@ -24,7 +24,7 @@ from edgora.wire.ledger.blocks import Block, Header, Phase, SignedTx, Vote, tx_l
 __all__ = ["advance_propose", "build_pre_prepare", "seal_due"]
 
 _LATENCY_FACTOR = 4
-"""The gap between two blocks, as a multiple of the last commit latency."""
+"""The gap between two blocks, as a multiple of the last commit latency. Under heavy load it is twice that."""
 _MAX_GAP_FACTOR = 4
 """The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit."""
 _BUSY_TXS, _BUSY_GAPS = 5, 20
@@ -130,7 +130,8 @@ def _min_gap_ms(replica: ReplicaState) -> int:
     fewer, larger blocks give more throughput.
     """
     gap = replica.params.block_gap_ms
-    return min(max(_LATENCY_FACTOR * replica.chain.commit_latency_ms, gap), _MAX_GAP_FACTOR * gap)
+    factor = _LATENCY_FACTOR * (2 if replica.now < replica.view.busy_until_ms else 1)
+    return min(max(factor * replica.chain.commit_latency_ms, gap), _MAX_GAP_FACTOR * gap)
 
 
 def _build_block(replica: ReplicaState, selection: Selection, parent: Header) -> KnownBlock:

@@ -153,7 +153,8 @@ class Uploads:
                 fix=f"PUT /v1/modules/0x{module.hex()} here first",
             )
         if offer.source == member.index:
-            _check_module_size(offer, self._bulk.size_of(StorageArea.MODULES, module) or 0)
+            size = self._bulk.size_of(StorageArea.MODULES, module) if offer.runtime_kind.has_module else 0
+            _check_module_size(offer, size or 0)
         if offer.source == member.index and offer.files:
             await self._bulk.files.require(offer)
         await self._check_key(record)
