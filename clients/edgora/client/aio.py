@@ -47,6 +47,7 @@ from edgora.client.operations import Items, Operations
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result, fetch_result
+from edgora.client.sharing.calls import SharedCalls
 from edgora.client.shell import Shell, copy_signature, loop_ms, node_urls, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.locks import unless_open
@@ -177,6 +178,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
             detach: bool = False,
             remark: Mapping[str, str] | None = None,
             on_result: Callable[[Result], None] | None = None,
+            share: bool = False,
         ) -> Result: ...
 
         @overload
@@ -191,7 +193,9 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
 
     @property
     def _operations(self) -> _Asynchronous:
-        return _Asynchronous(self.session, self.journal, self._limits, self._ready_models, self, self._maps)
+        return _Asynchronous(
+            self.session, self.journal, self._limits, self._ready_models, self._shared_calls, self, self._maps
+        )
 
     def _channel_access(self) -> ClientAccess:
         return ClientAccess(
@@ -202,7 +206,9 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
         )
 
     def _new_maps(self) -> AsyncMaps:
-        return AsyncMaps(self._run)
+        maps = AsyncMaps(self._run)
+        self._shared_calls = SharedCalls(self.session, maps.run_beside)
+        return maps
 
     async def aclose(self) -> None:
         """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""

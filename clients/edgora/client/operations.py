@@ -48,6 +48,7 @@ from edgora.client.programs import plans
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
+from edgora.client.sharing.calls import SharedCalls, Sharer
 from edgora.client.tasks import flow
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import MemoryJournal
@@ -79,6 +80,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
     journal: MemoryJournal
     limits: Limits
     ready_models: "dict[str, Ready]"
+    shared_calls: SharedCalls
     client: Any
     """An operation that consists of others calls this client's methods, which a subclass may have overridden."""
 
@@ -148,6 +150,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         detach: bool = False,
         remark: Mapping[str, str] | None = None,
         on_result: Callable[[Any], None] | None = None,
+        share: bool = False,
         **options: Any,
     ) -> Result | KernelResult:
         """Run your own program to its end, and return what it wrote. A program that fails is a result too: see `check`.
@@ -164,12 +167,18 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         detach: Leave the task running when interrupted.
         remark: Your own fields for the journal.
         on_result: Stores the result. Until it has returned, an equal call gets this result and pays nothing.
+        share: Let short runs that wait at the same time share a task, as those of `call` do. The task's id then no longer
+        names this run alone. It cannot be combined with the four arguments above.
         options: For a kernel: its own as `options={...}`, and the limits of `limited`.
         """
         manner: dict[str, Any] = {"patience_ms": patience_ms, "detach": detach, "remark": remark}
+        for name, value in {**manner, "on_result": on_result}.items() if share else ():
+            if value:
+                raise Refused(f"a run with {name}= needs a task of its own", field="share", fix="leave out one of them")
         result: Result | KernelResult
         if not isinstance(program, Program):
             driver = kernel_driver(self.session, self.journal, program, self.limits, options, **manner)
+            driver.sharing = Sharer(self.shared_calls) if share else None
             result = await self._only_result(driver, agreed or b"", on_result)
         elif options or not isinstance(agreed, Plan | None):
             raise Refused("a Program has its input and its options already", field="program", fix="give them to it")
@@ -178,6 +187,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
                 self.limits.require_plan(agreed)
             program = self.limits.program(program)
             driver = RunDriver(self.session, program, agreed, on_result=on_result, **manner)
+            if share or (program.may_share and not any((*manner.values(), on_result))):
+                driver.sharing = Sharer(self.shared_calls)
             result = await self._only_result(driver, program)
         return result
 
@@ -199,6 +210,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         in a native environment, where a result without `verify` rests on its server's word. Raises Refused, before anything is
         paid, for what cannot run there, and ProgramFailed if the call meets a limit. Ctrl-C cancels it.
 
+        Short calls that are made at the same time, from threads or asyncio, share a task.
+
         Keywords go to the function, except for the limits `seconds`, `memory`, `max_cost` and `verify`, and the two
         below. For the other limits, write `edge.limited(deadline=5).call(f, x)`. `cores` and `expected_seconds`
         are taken as by `limited`, unless the function accepts a keyword of that name.
@@ -211,6 +224,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
                 single_call, function, args, keywords, runtime=runtime_for(self.limits.runtime, self.limits.cores)
             )
             batch = await self.perform(in_thread(make))  # it reads packages
+            batch.program.may_share = True  # the `run` of a subclass may not take `share`
             outcome = batch.outcomes(await self.outcome(self.client.run(batch.program)))[0]
         value: T = outcome.unwrap()
         return value

@@ -29,8 +29,9 @@ from edgora.wire import rest
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Kind, Receipt, ReceiptProof, Tx, TxProof
-from edgora.wire.market.transactions import ResultCode, SettlementPayload, TaskPayload, needs_confirming
+from edgora.wire.market.transactions import PAID_CODES, ResultCode, SettlementPayload, TaskPayload, needs_confirming
 from edgora.wire.tasks.inputs import OutputFile, ProgramOutput
+from edgora.wire.tasks.shares import ShareOutput
 from edgora.wire.text import parse_json
 
 __all__ = [
@@ -76,8 +77,17 @@ class Written(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=T
     files: list[str]
 
 
+class ShareProof(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
+    """One call of a shared task. The index has only salted digests of the others. Only a comparison with the output verifies it."""
+
+    index: bytes
+    code: Annotated[int, msgspec.Meta(ge=0, le=255)]
+    fuel: Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+    salt: Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
+
+
 class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The saved proof of one task. Binary values are in 0x-hex, except those of `strip`, which are in base64."""
+    """The saved proof of one task. Binary values are in 0x-hex, except those of `strip` and `share`, which are in base64."""
 
     version: Literal[1]
     genesis: str
@@ -96,6 +106,8 @@ class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fi
     """For a verified task, the filings of the other servers that computed the same result."""
     written: Written | None = None
     """Present if the task is a program with an output, and the salt is not withheld."""
+    share: ShareProof | None = None
+    """Present if the task was shared with other calls, and the salt is not withheld."""
 
     def program_output(self, stdout: bytes, files: Mapping[str, bytes]) -> bytes:
         """Return the output of a program that wrote this, for `check_document`."""
@@ -130,11 +142,15 @@ def document_of(
     written = None
     if with_salt and (output := program_output(ticket, delivery)) is not None:
         written = Written(exit_status=output.exit_status, files=[file.path for file in output.files])
+    share = None
+    if with_salt and delivery.share is not None:
+        index, salt = delivery.share
+        share = ShareProof(index=index, code=delivery.code, fuel=delivery.fuel_used, salt=salt)
     return ProofDocument(
         version=1,
         genesis=hex0x(encode(trust.genesis)),
         task=hex0x(ticket.task),
-        offer=offer_body(ticket.offer),
+        offer=ticket.submission.offer if delivery.share else offer_body(ticket.offer),
         cipher_digest=hex0x(delivery.certified.cipher_digest),
         salt=hex0x(ticket.salt) if with_salt else None,
         proofs=items,
@@ -142,6 +158,7 @@ def document_of(
         handovers=[hex0x(encode(handover)) for handover in trust.handovers[: newest_epoch(items + confirmations)]],
         confirmations=confirmations,
         written=written,
+        share=share,
     )
 
 
@@ -197,6 +214,8 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
         )
         return checks
     sentence = f"{result.code.name}, {result.fuel_used} fuel, run by server {result.executor}, certified at height {result.height}"
+    if offer_of(document.offer).is_shared:
+        sentence += "; that is for all calls that shared the task, and only an output shows how one of them ended"
     checks.append(Check("result", ok=True, sentence=sentence))
     if needs_confirming(document.offer.flags, result.code):
         checks.append(_check_confirmations(trust, document, result))
@@ -285,7 +304,20 @@ def _check_confirmations(trust: Trust, document: ProofDocument, result: Certifie
 def _check_output(document: ProofDocument, output: bytes, code: ResultCode, digest: bytes) -> Check:
     if document.salt is None:
         return Check("output", ok=False, sentence="the document carries no salt, so the output cannot be compared")
-    same = salted_digest(unhex(document.salt), code, output) == digest
+    if offer_of(document.offer).is_shared:
+        share = document.share
+        if (
+            share is not None
+            and share.code in PAID_CODES
+            and ShareOutput(share.code, share.fuel, output, share.salt).is_in(share.index)
+            and salted_digest(unhex(document.salt), code, share.index) == digest
+        ):
+            ending = f"{ResultCode(share.code).name}, {share.fuel} fuel"
+            return Check(
+                "output", ok=True, sentence=f"the output is the certified one of a call in this task: {ending}"
+            )
+        return Check("output", ok=False, sentence="the output is NOT the certified one")
+    same = document.share is None and salted_digest(unhex(document.salt), code, output) == digest
     return Check(
         "output", ok=same, sentence="the output is the certified one" if same else "the output is NOT the certified one"
     )

@@ -54,6 +54,7 @@ from edgora.client.operations import Items, Operations
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Files, Program
 from edgora.client.programs.results import Result, fetch_result
+from edgora.client.sharing.calls import SharedCalls
 from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.locks import unless_open
@@ -187,6 +188,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
             detach: bool = False,
             remark: Mapping[str, str] | None = None,
             on_result: Callable[[Result], None] | None = None,
+            share: bool = False,
         ) -> Result: ...
 
         @overload
@@ -219,7 +221,9 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
 
     @property
     def _operations(self) -> _Blocking:
-        return _Blocking(self.session, self.journal, self._limits, self._ready_models, self, self._maps)
+        return _Blocking(
+            self.session, self.journal, self._limits, self._ready_models, self._shared_calls, self, self._maps
+        )
 
     def _channel_access(self, http: httpx2.AsyncClient) -> ClientAccess:
         if not self._owns_http:
@@ -231,7 +235,9 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         )
 
     def _new_maps(self) -> Maps:
-        return Maps(self._run)
+        maps = Maps(self._run)
+        self._shared_calls = SharedCalls(self.session, maps.run_beside)
+        return maps
 
     def close(self) -> None:
         """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""

@@ -77,7 +77,7 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Job
             quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
             kernel.keep_to(quote)
             jobs.budget.promise(quote.maximum)
-            result = await jobs.client.run(kernel, given, max_cost=asked)
+            result = await jobs.client.run(kernel, given, max_cost=asked, share=True)
         output.media_type = "image/png" if is_picture else "application/json"
         await asyncio.to_thread(_keep_kernel_result, result, output)
         result.check()
@@ -131,7 +131,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Jo
                 except ProgramFailed as failed:
                     result = failed.result
             else:
-                result = await jobs.client.run(program)
+                result = await jobs.client.run(program, share=True)
         await asyncio.to_thread(_keep_program_result, jobs, result, output)
         if max_cost != asked and result.over_budget:  # it ran as far as the rest of the limit could pay
             raise jobs.over_limit()

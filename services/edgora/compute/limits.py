@@ -54,6 +54,8 @@ class Limits:
     """For an auditor in `wasi`: end as SLOW in the very state in which another run was stopped with this much fuel."""
     cores: int = 1
     """For an environment: each millisecond of the run uses the fuel of so many cores."""
+    is_shared: bool = False
+    """Whether the plaintext is a `SharedInput`, whose runs have their own limits within these."""
 
     def __post_init__(self) -> None:
         largest = RUNTIMES[WASI]  # the ledger holds an offer to the limits of its own runtime

@@ -1,7 +1,9 @@
 """Runs a pack (`wire.tasks.packs`): the same module on one input after another.
 
 A run that ends OK or TRAP is recorded in the pack's output. Any other ending is that of the whole task, with the fuel
-of all runs so far. A pack can also be stopped between two runs. Each start is charged first, so that no two places at
+of all runs so far. In a shared task (`wire.tasks.shares`), a run that meets its own limit is recorded too.
+
+A pack can also be stopped between two runs. Each start is charged first, so that no two places at
 which it can stop have the same fuel, and `Limits.stop_fuel` leads an auditor to the very same one.
 """
 
@@ -14,10 +16,12 @@ from msgspec import structs
 
 from edgora.compute.limits import Limits, Progress, RunResult
 from edgora.compute.stop import Stop, Stopped
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, PackedRun, PackInput, PackOutput
+from edgora.wire.tasks.shares import SHARE_FUEL, SharedInput, ShareInput, ShareOutput, output_of
 from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = ["RunProgress", "run_pack"]
@@ -45,10 +49,12 @@ def run_pack(
 ) -> RunResult:
     """`run` runs the module, which is compiled already, on one input. Raises what that raises."""
     try:
-        pack = PackInput.unpack(plaintext)
+        pack = decode(plaintext, SharedInput) if limits.is_shared else PackInput.unpack(plaintext)
     except WireError:
         return RunResult(ResultCode.BAD_INPUT, reason="the plaintext is not a canonical pack")
     runs: list[PackedRun] = []
+    shares: list[ShareOutput] = []
+    logs: list[RunLog] = []
     fuel = size = cpu_us = peak_memory = pages = 0
     trace, started_s = hashlib.sha256(), time.monotonic()
     tariff_fuel = 0  # the most with which another server can have been stopped in a native run so far
@@ -65,9 +71,9 @@ def run_pack(
         return ending(ResultCode.OUTPUT, RunLog(reason, output_wanted=wanted))
 
     for one_input in pack.inputs:
-        if runs and (fuel >= pack.enough_fuel or size >= pack.enough_bytes):
+        if fuel and (fuel >= pack.enough_fuel or size >= pack.enough_bytes):
             break
-        fuel += START_FUEL
+        fuel += SHARE_FUEL if limits.is_shared else START_FUEL
         wall_ms = limits.wall_ms - int(1000 * (time.monotonic() - started_s))
         cpu_ms = None if limits.cpu_ms is None else limits.cpu_ms - cpu_us // 1000
         stop_fuel = None if limits.stop_fuel is None else limits.stop_fuel - fuel
@@ -85,8 +91,11 @@ def run_pack(
         left = Limits(
             Fuel(limits.fuel - fuel), limits.memory_pages, room, Millis(wall_ms), cpu_ms, stop_fuel, limits.cores
         )
+        if isinstance(one_input, ShareInput):
+            left = _within(left, one_input)
         began_s = time.thread_time()
-        result = run(one_input, left, RunProgress(progress, fuel, cpu_us // 1000))
+        given = one_input.plaintext if isinstance(one_input, ShareInput) else one_input
+        result = run(given, left, RunProgress(progress, fuel, cpu_us // 1000))
         # A run reports whole milliseconds, which a short one does not reach. A long one is in another process.
         cpu_us += max(1000 * result.cpu_ms, int(10**6 * (time.thread_time() - began_s)))
         if result.tariff_fuel is not None:
@@ -97,6 +106,11 @@ def run_pack(
         progress.advance(fuel, cpu_us // 1000)
         if result.code in {ResultCode.BAD_INPUT, ResultCode.BAD_MODULE, ResultCode.UNAVAILABLE}:
             return replace(result, fuel_used=Fuel(0), tariff_fuel=None)
+        if isinstance(one_input, ShareInput) and result.code in PAID_CODES:
+            shares.append(ShareOutput(result.code, result.fuel_used, result.output, one_input.salt))
+            logs.append(result.log)
+            size += len(result.output)
+            continue
         if result.code is ResultCode.OUTPUT:
             return too_much_output(size + result.log.output_wanted)
         if result.code not in {ResultCode.OK, ResultCode.TRAP}:
@@ -108,7 +122,15 @@ def run_pack(
         size += len(result.output) + len(log.stderr)
         if size > limits.output_octets:
             return too_much_output(size)
-    output = PackOutput(tuple(runs)).pack()
-    return (
-        ending(ResultCode.OK, RunLog(), output) if len(output) <= limits.output_octets else too_much_output(len(output))
+    output = output_of(shares) if shares else PackOutput(tuple(runs)).pack()
+    log = RunLog(stderr=encode(tuple(logs))) if shares else RunLog()
+    return ending(ResultCode.OK, log, output) if len(output) <= limits.output_octets else too_much_output(len(output))
+
+
+def _within(left: Limits, share: ShareInput) -> Limits:
+    return replace(
+        left,
+        fuel=Fuel(min(left.fuel, share.fuel)),
+        memory_pages=min(left.memory_pages, share.memory_pages),
+        output_octets=Octets(min(left.output_octets, share.output_bytes)),
     )

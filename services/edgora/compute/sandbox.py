@@ -133,15 +133,21 @@ class Sandbox:
         def run_once(one_input: bytes, own_limits: Limits, own_progress: Progress) -> RunResult:
             return self._runtime(runtime).run(digest, wasm, one_input, files, own_limits, stop, own_progress)
 
+        def run_as_task(one_input: bytes, own_limits: Limits, own_progress: Progress) -> RunResult:
+            return as_ended_in(self._generation, runtime, run_once(one_input, own_limits, own_progress))
+
         try:
             if resident is not None:
                 answer = resident.go_on or self._runtime(runtime).open_resident(resident, digest, wasm, files, stop)
                 result = answer(plaintext, limits, stop, progress)
+            elif limits.is_shared:
+                self._runtime(runtime).prepare(digest, wasm, stop)
+                result = run_pack(run_as_task, plaintext, limits, stop, progress)
             elif runtime != CLASSIC and is_pack(plaintext):
                 self._runtime(runtime).prepare(digest, wasm, stop)
                 result = run_pack(run_once, plaintext, limits, stop, progress)
             else:
-                result = as_ended_in(self._generation, runtime, run_once(plaintext, limits, progress))
+                result = run_as_task(plaintext, limits, progress)
         except BadModule as error:
             return RunResult(ResultCode.BAD_MODULE, reason=error.detail)
         except Unavailable as error:

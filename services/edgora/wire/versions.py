@@ -104,6 +104,8 @@ class RuleSet:
     """A task goes to one of the servers on which it would end about soonest."""
     contained_failures: bool = False
     """A task that cannot be run leaves its server live. A ban only counts as a delay, and only for that task's user."""
+    shared_tasks: bool = False
+    """A task may be several calls of one user, each with its own limits and proof."""
     several_cores: bool = False
     """A native task may buy several cores of one server, and then takes a seat for each."""
 
@@ -193,6 +195,7 @@ _FIFTH = replace(
     "A crowded server can give a channel's call back, and is paid for the answers before it. "
     "Within its price, a task goes to a quick and idle server before a slow, busy or unreachable one. "
     "A task that cannot be run keeps no other user's tasks from a server. "
+    "Calls that a user makes at the same time can share a task. "
     "A native task can buy several cores.",
     last_kind=Kind.UNREACHED,
     soonest_servers=True,
@@ -201,6 +204,7 @@ _FIFTH = replace(
     packs_give_way=True,
     hand_backs=True,
     several_cores=True,
+    shared_tasks=True,
 )
 _RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH}
 

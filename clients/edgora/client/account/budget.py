@@ -139,6 +139,12 @@ class Budget:
             if (bill := self._bill.get()) is not None:
                 bill.costs.setdefault(task, 0)
 
+    def bill_share(self, task: bytes, cost: int) -> None:
+        """Put a call's part of a shared task on its bill. The task itself is held and paid on no bill."""
+        with self._lock:
+            if (bill := self._bill.get()) is not None:
+                bill.costs[task] = cost
+
     def give_up(self, task: bytes) -> None:
         if (hold := self._holds.get(task)) is not None:
             hold.is_awaited = False

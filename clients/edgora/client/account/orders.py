@@ -137,6 +137,8 @@ class Order:
     """Whether the task is a pack of a channel. `channel` sets it."""
     cores: int = 1
     """For an environment, the cores among which `fuel_limit` is divided."""
+    shared: bool = False
+    """Whether `plaintext` is that of several calls. The client sets it for calls that are made at the same time."""
 
     @property
     def needs_trust(self) -> bool:
@@ -215,7 +217,7 @@ def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
     if kind.is_paid_by_time:
         run_ms = signed_ms(order.fuel_limit, order.cores)
     flags = OfferFlag.AUDITABLE * order.auditable | OfferFlag.BY_LOCK * order.lock | OfferFlag.VERIFY * order.verify
-    flags |= OfferFlag.AT_SOURCE * order.at_source | OfferFlag.CHANNEL * order.channel
+    flags |= OfferFlag.AT_SOURCE * order.at_source | OfferFlag.CHANNEL * order.channel | OfferFlag.SHARED * order.shared
     offer = Offer(
         ue=bytes(20),
         nonce=0,

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
+from contextvars import Context
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
@@ -12,6 +13,7 @@ from edgora.client.maps.driver import SLICE_MS, Driver, Emit, Perform, Pull, Pul
 from edgora.client.maps.progress import MapProgress
 from edgora.client.network.steps import Flow
 from edgora.client.shell import loop_ms, now_ms
+from edgora.wire.errors import EdgoraError
 
 __all__ = ["AsyncMap", "AsyncMaps"]
 
@@ -27,8 +29,21 @@ class AsyncMaps:
         self.running: dict[Driver, _Pairs] = {}
         self.left: list[Driver] = []
         self.channels: set[Any] = set()
+        self._beside: set[asyncio.Task[None]] = set()
+
+    def run_beside(self, driver: Driver) -> None:
+        async def run() -> None:
+            with suppress(EdgoraError):
+                async for _ in AsyncMap[None](self, driver, [None]):
+                    pass
+
+        self._beside.add(task := asyncio.create_task(run(), context=Context()))  # it belongs to no one caller's bill
+        task.add_done_callback(self._beside.discard)
 
     async def close(self, *, is_interrupted: bool = False) -> None:
+        for task in self._beside:
+            task.cancel()
+        await asyncio.gather(*self._beside, return_exceptions=True)
         for pairs in list(self.running.values()):
             await _close(pairs)
         left, self.left = self.left, []

@@ -123,7 +123,7 @@ class Attempts:
     results: ResultFolder | None
     earlier: Mapping[bytes, Mapping[str, Any]]
     """The journal's entries of the map's interrupted runs."""
-    report: Callable[[Accepted], None]
+    report: Callable[[object], None]
     tells_all: bool
     """Whether the steps of each task are reported as progress."""
     is_single: bool
@@ -472,23 +472,29 @@ class Attempts:
         if self.work.form == "model" and not self.is_single and item_bytes > _LARGE_ITEM_BYTES:
             yield WriteJournal(ticket.task, "delivered", needs_fields(Needs(0, 0, item_bytes, 0), ended=True))
 
-        def read() -> Ending:
-            try:
-                return ending._replace(outcomes=self.work.outcomes(attempt.units, ticket, delivery))
-            except TaskFailed as failed:
-                return ending._replace(failure=failed.error, met=failed.met)
-            except Refused as malformed:
-                return ending._replace(failure=malformed)
-
         if delivery.code is ResultCode.CANCELLED and attempt.recalled is not None:  # by the interruption
             ending = ending._replace(is_lost=True)
         elif delivery.code is ResultCode.CANCELLED and attempt.is_given_up:  # its server came back just too late
             ending = ending._replace(is_lost=True, failure=ProgramFailed(result_of(ticket, delivery)))
         elif attempt.is_wanted:
-            ending = yield from in_thread(read)
+            ending = yield from in_thread(partial(self._read, attempt, ticket, delivery, ending))
         if self.work.form == "function" and ticket.offer.runtime_kind.is_paid_by_time:
             ending = yield from remember_time(ticket, ending)
         return Ended(attempt, (yield Now()), ending, ticket, delivery)
+
+    def _read(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, ending: Ending) -> Ending:
+        try:
+            return ending._replace(outcomes=self.work.outcomes(attempt.units, ticket, delivery))
+        except TaskFailed as failed:
+            return ending._replace(failure=failed.error, met=failed.met)
+        except Refused as malformed:
+            return ending._replace(failure=malformed)
+
+    def ending_of_share(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, most: int) -> Ending:
+        """Return the ending of an attempt that has run in a shared task."""
+        remark = self.work.draft(attempt.units, attempt.rung, self.map_id).remark
+        ending = Ending(needs=needs_of(ticket.offer, delivery), cost=delivery.cost, most=most)
+        return self._read(attempt, replace(ticket, fields={**ticket.fields, **remark}), delivery, ending)
 
     def _look_at(self, task: bytes) -> Flow[Seen | None]:
         session = self.session

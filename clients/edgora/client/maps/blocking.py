@@ -2,9 +2,11 @@
 
 import sys
 import threading
+from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, suppress
-from contextvars import copy_context
+from contextvars import Context, copy_context
+from functools import partial
 from queue import Empty, SimpleQueue
 from types import TracebackType
 from typing import Any, Generic, Protocol, Self, TypeVar
@@ -16,6 +18,7 @@ from edgora.client.maps.progress import MapProgress
 from edgora.client.maps.relay import Relay
 from edgora.client.network.steps import Flow
 from edgora.client.shell import now_ms
+from edgora.wire.errors import EdgoraError
 
 __all__ = ["Map", "Maps", "Source", "pull_from"]
 
@@ -39,6 +42,15 @@ class Maps:
         self.channels: set[Any] = set()
         self.left: list[Driver] = []
         """Those that the caller left before their end: on purpose, unless an exception ends the client too."""
+
+    def run_beside(self, driver: Driver) -> None:
+        """Run a map of one item to its end in the background. The driver itself tells whoever waits for it."""
+
+        def run() -> None:
+            with suppress(EdgoraError):
+                deque(_perform(self, driver, partial(pull_from, iter([None])), SimpleQueue()), 0)
+
+        threading.Thread(target=Context().run, args=(run,), name="edgora map", daemon=True).start()
 
     def close(self, *, is_interrupted: bool = False) -> None:
         for running in list(self.running):

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import Session, get_listing
@@ -21,14 +21,30 @@ from edgora.client.maps.memory import Interrupted, ResultFolder, interrupted_map
 from edgora.client.maps.progress import Bar, MapProgress
 from edgora.client.maps.proof import ProofWriter
 from edgora.client.maps.resuming import with_outgrown, without_old_costs
-from edgora.client.maps.schedule import Schedule
+from edgora.client.maps.schedule import Attempt, Schedule
 from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.work import Computation
 from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, WriteJournal
+from edgora.client.programs.ladder import AttemptLimits
+from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.ticket import Ticket
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.units import ceil_div
 
-__all__ = ["SLICE_MS", "Driver", "Emit", "MapFlow", "Perform", "Pull", "Pulled", "Settings", "Spawn", "Wait"]
+__all__ = [
+    "SLICE_MS",
+    "Alone",
+    "Driver",
+    "Emit",
+    "MapFlow",
+    "Perform",
+    "Pull",
+    "Pulled",
+    "Settings",
+    "Shared",
+    "Spawn",
+    "Wait",
+]
 
 T = TypeVar("T")
 
@@ -85,6 +101,36 @@ class Emit(NamedTuple):
 MapFlow = Generator[Pull | Perform | Spawn | Wait | Emit, Any, T]
 
 
+class Shared(NamedTuple):
+    """An attempt has run in a shared task. The ticket's offer has the attempt's own limits."""
+
+    attempt: Attempt
+    ticket: Ticket
+    delivery: Delivery
+    most: int
+
+
+class Alone(NamedTuple):
+    """An attempt is to be a task of its own. It may have paid its part of a shared one that failed as a whole."""
+
+    attempt: Attempt
+    task: bytes | None = None
+    cost: int = 0
+    most: int = 0
+
+
+class Sharing(Protocol):
+    """The way of a map of one item into a task with other calls (`client.sharing`)."""
+
+    def take(self, attempts: Attempts, attempt: Attempt) -> Flow[bool]:
+        """Return whether it takes the attempt, for which it then posts `Shared`, `Alone` or an exception."""
+
+    def pass_turn(self) -> None:
+        """Note that no task of this map is being submitted."""
+
+    def leave(self) -> Flow[None]: ...
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
     ordered: bool = True
@@ -136,6 +182,8 @@ class Driver:
         self._schedule: Schedule | None = None
         self._attempts: Attempts | None = None
         self._claims: list[str] = []
+        self.sharing: Sharing | None = None
+        self._shared_tasks: list[bytes] = []
 
     @property
     def is_single(self) -> bool:
@@ -167,6 +215,8 @@ class Driver:
         """Cancel what still runs, and finish the proof if every result was handed over. This ends every map."""
         if (attempts := self._attempts) is not None:
             attempts.is_stopped = True
+        if self.sharing is not None:
+            yield from self.sharing.leave()
         if self._bar is not None:
             self._bar.close()
         if self._proof is not None:
@@ -265,7 +315,7 @@ class Driver:
             wants_more = yield from self._feed(schedule)
             for verb, attempt in schedule.actions(now_ms):
                 if verb == "start":
-                    yield Spawn(attempts.perform(attempt))
+                    yield from self._start(attempts, attempt)
                 elif verb == "check":
                     yield Spawn(attempts.check(attempt, attempts.signed[attempt]))
                 else:
@@ -287,6 +337,10 @@ class Driver:
             for report in posted:
                 yield from self._note(schedule, attempts, report, now_ms)
             self._show(now_ms - began_ms)
+
+    def _start(self, attempts: Attempts, attempt: Attempt) -> MapFlow[None]:
+        if self.sharing is None or not (yield Perform(self.sharing.take(attempts, attempt))):
+            yield Spawn(attempts.perform(attempt))
 
     # ---- items in
 
@@ -335,7 +389,20 @@ class Driver:
     # ---- reports
 
     def _note(self, schedule: Schedule, attempts: Attempts, report: Any, now_ms: int) -> MapFlow[None]:
+        if self.sharing is not None and isinstance(report, Accepted | ShortOfMoney | Ended):
+            self.sharing.pass_turn()
         match report:
+            case Alone(attempt, task, cost, most):
+                self._note_share(task, cost)
+                schedule.wasted_on(attempt, cost, most)
+                yield Spawn(attempts.perform(attempt))
+            case Shared(attempt, ticket, delivery, _):
+                self._note_share(ticket.task, delivery.cost)
+                schedule.accepted(attempt, now_ms, 0, AttemptLimits.of(ticket.offer))
+                ended = Ended(attempt, now_ms, attempts.ending_of_share(*report))  # its task has its own entry
+                yield Perform(self._record(ended, schedule.ended(attempt, now_ms, ended.ending)))
+            case Tell(stage, sentence):
+                yield Perform(self._tell(stage, sentence))
             case Accepted():
                 schedule.accepted(*report)
             case ShortOfMoney():
@@ -358,6 +425,12 @@ class Driver:
                 self._cancelling -= 1
             case BaseException():
                 raise report
+
+    def _note_share(self, task: bytes | None, cost: int) -> None:
+        if task is not None:
+            self._shared_tasks.append(task)
+            if self._session.budget is not None:
+                self._session.budget.bill_share(task, cost)
 
     def _record(self, ended: Ended, count: int) -> Flow[None]:
         attempt, _, ending, ticket, delivery, _ = ended

@@ -15,10 +15,11 @@ import os
 import shutil
 import time
 from bisect import bisect_left
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
+from itertools import starmap
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -35,7 +36,7 @@ from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, result
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import Refused
 
-__all__ = ["Interrupted", "ResultFolder", "interrupted_map", "is_dropped", "units_field"]
+__all__ = ["Interrupted", "ResultFolder", "interrupted_map", "interrupted_maps", "is_dropped", "recall", "units_field"]
 
 
 def units_field(start: int, units: Sequence[Unit]) -> str:
@@ -63,19 +64,25 @@ def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Claims
     A program that was killed makes its calls again in their order. So the maps that it had ended come first, and then
     the others, oldest first.
     """
+    return next(starmap(recall, interrupted_maps(entries, key, genesis_id, running)), None)
+
+
+def interrupted_maps(
+    entries: Entries, key: str, genesis_id: str, running: Claims
+) -> Iterator[tuple[str, Mapping[bytes, Record]]]:
+    """Yield the id and the entries of each such map, in that order."""
     for map_id in entries.orphans(key) if isinstance(entries, Indexed) else ():
         own = {} if map_id in running else dict(all_with(entries, "map", map_id))
         if any(fields["genesis_id"] == genesis_id for fields in own.values()):
-            return _recall(map_id, own)
+            yield map_id, own
     for map_id in open_maps(entries, key):
         own = {} if map_id in running else dict(all_with(entries, "map", map_id))
         is_closed = any(fields.get("closed") for fields in own.values())  # another process may just have ended it
         if not is_closed and any(fields["genesis_id"] == genesis_id for fields in own.values()):
-            return _recall(map_id, own)
-    return None
+            yield map_id, own
 
 
-def _recall(map_id: str, own: Mapping[bytes, Record]) -> Interrupted:
+def recall(map_id: str, own: Mapping[bytes, Record]) -> Interrupted:
     recalled: list[Recalled] = []
     spans: list[tuple[int, ...]] = []
     cost = most = 0

@@ -266,6 +266,12 @@ class Schedule:
         if not attempt.is_wanted:
             self._due.append(Action("cancel", attempt))
 
+    def wasted_on(self, attempt: Attempt, cost: int, most: int) -> None:
+        """The attempt has paid its part of a shared task that gave it no result, and is still to be submitted."""
+        self.cost, self.wasted, self.committed = self.cost + cost, self.wasted + cost, self.committed + most
+        if attempt.allowance is not None:
+            attempt.allowance -= most
+
     def short_of_money(self, attempt: Attempt, error: Exception) -> None:
         """The budget or the deposit does not cover the attempt, and nothing was signed."""
         self._forget(attempt)

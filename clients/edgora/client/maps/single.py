@@ -115,12 +115,12 @@ class RunDriver(Driver):
     def _record(self, ended: Ended, count: int) -> Flow[None]:
         yield from super()._record(ended, count)
         attempt, _, ending, ticket, delivery, spare = ended
+        if attempt.is_outgrown and isinstance(ending.failure, ProgramFailed):
+            self._outgrown = ending.failure.result
         if ticket is None:
             self._refusal = ending.failure if isinstance(ending.failure, Refused) else None
             return
         self._tasks += [task for task in (spare, ticket.task) if task and task not in self._tasks]
-        if attempt.is_outgrown and isinstance(ending.failure, ProgramFailed):
-            self._outgrown = ending.failure.result
         if delivery is not None and ending.needs is not None and delivery.code in _MEASURED_CODES:
             self._too_little_bytes = max(self._too_little_bytes, ending.needs.too_little_bytes)
             needs = ending.needs._replace(too_little_bytes=self._too_little_bytes)
@@ -152,8 +152,8 @@ class RunDriver(Driver):
         result = replace(
             last,
             cost=Wei(self.progress.cost),
-            attempts=len(self._tasks),
-            tasks=tuple(self._tasks),
+            attempts=len(self._shared_tasks) + len(self._tasks),
+            tasks=(*self._shared_tasks, *self._tasks),
             seconds=self.progress.seconds,
             uploaded=self._attempts.uploaded,
         )

@@ -137,6 +137,8 @@ class Program:
         """64 bits that give the program other random numbers, which follow from its input, but no other `fingerprint`."""
         self.time_ms: int | None = None
         """The Unix time to which a function sets its clock. It gives no other `fingerprint` either."""
+        self.may_share = False
+        """Whether `run` treats it as if it had `share=True`."""
         self.start_fuel = 0
         self._checked: object = None
         """What the first attempt gets besides its usual fuel."""

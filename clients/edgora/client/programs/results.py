@@ -14,7 +14,7 @@ from edgora.client.programs.environments import ONE_SERVERS_WORD
 from edgora.client.programs.ladder import Limit, Needs
 from edgora.client.tasks.delivery import Delivery, deliver, longest_wait_ms
 from edgora.client.tasks.ticket import Ticket, ticket_of
-from edgora.wire.errors import EdgoraError
+from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.transactions import Offer, ResultCode
 from edgora.wire.tasks.environments import FUEL_PER_MS, STACK_HEADING
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
@@ -111,6 +111,9 @@ def fetch_result(session: Session, task: bytes, patience_ms: int | None = None) 
     """
     fields = (yield ReadJournal()).get(task, {})
     ticket = ticket_of(task, fields)
+    if ticket.offer.is_shared:
+        fix = "make the same calls again; those of an interrupted client get its results, and pay nothing more"
+        raise Refused("this task was shared by several calls, so it has no one result", field="task", fix=fix)
     if session.trust is None:
         yield from connect(session)
     if patience_ms is None:
@@ -167,7 +170,8 @@ def needs_of(offer: Offer, delivery: Delivery) -> Needs:
     if offer.runtime_kind.is_paid_by_time:  # its filing has that time, and its server does not measure memory
         used_ms = offer.run_ms if met == "fuel" else min(log.cpu_ms or offer.run_ms // 2, offer.run_ms)
         return Needs(used_ms * offer.cores * FUEL_PER_MS, memory, output, used_ms, 0, too_little)
-    return Needs(delivery.fuel_used, memory, output, log.cpu_ms, delivery.certified.spent, too_little)
+    spent = None if delivery.share else delivery.certified.spent
+    return Needs(delivery.fuel_used, memory, output, log.cpu_ms, spent, too_little)
 
 
 def _is_said_to_lack_memory(delivery: Delivery) -> bool:

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import NamedTuple
 
 from msgspec import structs
 
@@ -44,14 +45,24 @@ from edgora.client.tasks.watch import (
 from edgora.crypto.results import is_reference, open_log, open_result, result_key
 from edgora.crypto.seal import Context, Envelope, SealError
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefused
+from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefused, WireError
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.times import audit_max_ms, charged_fuel, is_slow
-from edgora.wire.market.transactions import Dispute, Offer, ResultCode, needs_confirming
+from edgora.wire.market.transactions import PAID_CODES, Dispute, Offer, ResultCode, needs_confirming
 from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.shares import index_of, shares_in
 from edgora.wire.units import OfferId, Wei
 
-__all__ = ["Delivery", "NoResult", "await_delivery", "confirmed_most_cost", "deliver", "longest_wait_ms", "most_cost"]
+__all__ = [
+    "Delivery",
+    "NoResult",
+    "Share",
+    "await_delivery",
+    "confirmed_most_cost",
+    "deliver",
+    "longest_wait_ms",
+    "most_cost",
+]
 
 _DISPUTE_LANE = 2
 """The lane (numbered sequence of transactions) for disputes. By default, tasks use lane 0 and cancellations lane 1."""
@@ -65,6 +76,14 @@ _AFTER_DEADLINE_MS = 120_000
 """How long after an attempt's deadline its end is still awaited."""
 _PROGRAM_LOG_MS = 10_000
 """A program's log has its stderr and says which limit to raise, so a busy executor is worth waiting for."""
+
+
+class Share(NamedTuple):
+    """What ties one call's result to the certified result of its shared task."""
+
+    digests: bytes
+    """The task's index."""
+    salt: bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +108,8 @@ class Delivery:
     """For a verified task, the other servers that computed the same result."""
     was_slow: bool = False
     """Whether the run is charged by its processor time. `cost` is then an upper bound, until auditors have judged."""
+    share: Share | None = None
+    """Set if the task was shared with other calls. Code, output, fuel, cost and log are then this call's own."""
 
 
 class NoResult(Refused):
@@ -340,7 +361,7 @@ def _verify_and_open(
             output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, sealing_key, context)
     except SealError as error:
         raise _ExecutorLied(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
-    if salted_digest(ticket.salt, certified.code, output) != certified.result_digest:
+    if not _is_certified(ticket, certified, output):
         raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
     log = None
     is_bundled = bool(ticket.label)  # the label is the kernel's name, and empty for the user's own program
@@ -362,6 +383,17 @@ def _verify_and_open(
         confirmed_by=confirmed_by,
         was_slow=was_slow,
     )
+
+
+def _is_certified(ticket: Ticket, certified: CertifiedResult, output: bytes) -> bool:
+    if ticket.offer.is_shared:
+        try:
+            if not PAID_CODES.issuperset(share.code for share in shares_in(output)):
+                return False
+        except WireError:
+            return False
+        output = index_of(output)
+    return salted_digest(ticket.salt, certified.code, output) == certified.result_digest
 
 
 def _holder_urls(session: Session, holders: Sequence[int]) -> Flow[list[str]]:

@@ -114,8 +114,7 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
         gap_end = view.last_batch_ms + _min_gap_ms(replica)
         due_times.append(batch_due if light_load else max(batch_due, gap_end))
     elif (seal_ms := seal_due(replica, parent)) is not None:
-        early_seal_ms = min(seal_ms, replica.chain.results_since + params.block_gap_ms + params.batch_delay_ms)
-        due_times.append(early_seal_ms if light_load else max(seal_ms, earliest_ms))
+        due_times.append(seal_ms if light_load else max(seal_ms, earliest_ms))
     wake_at = replica.chain.wake_at
     if wake_at is not None and parent.time_ms < wake_at:  # the application needs a block at that time
         wake_ms = wake_at + replica.shift  # from the wall clock to the clock of `replica.now`

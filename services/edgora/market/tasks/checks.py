@@ -164,6 +164,7 @@ def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
     require(offer.price == whole_price(offer.fine_price), Code.PRICE_FORM, offer.price, whole_price(offer.fine_price))
     long_flags = OfferFlag.VERIFY | OfferFlag.DEAR_GAS | OfferFlag.AT_SOURCE
     long_flags |= OfferFlag.CHANNEL * execution.rules.channels
+    long_flags |= OfferFlag.SHARED * (execution.rules.shared_tasks and kind.is_sandboxed and not offer.is_channel)
     require(not offer.flags & ~(_ALL_FLAGS | int(long_flags)), Code.FLAGS, offer.flags)
     pays_auditors = auditable(offer) and not is_paid_by_lock(offer)
     require(pays_auditors or not offer.flags & OfferFlag.VERIFY, Code.VERIFY_FLAGS)

@@ -46,6 +46,7 @@ from edgora.wire.market.transactions import SEALED_CODES, STOPPED_CODES, Offer, 
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import file_keys
 from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.tasks.shares import index_of
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
 __all__ = ["NO_DIGEST", "RunOutcome", "TaskRunner"]
@@ -73,7 +74,7 @@ class RunOutcome:
 
 
 def _readers(files: HeldFiles, plaintext: bytes, offer: Offer) -> Sequence[Readable]:
-    return files.readers(file_keys(plaintext, is_channel=offer.is_channel), offer.ue)
+    return files.readers(file_keys(plaintext, is_channel=offer.is_channel, is_shared=offer.is_shared), offer.ue)
 
 
 def _unpaid(key: ContentKey, code: ResultCode, detail: str, log: RunLog | None = None) -> RunOutcome:
@@ -120,7 +121,16 @@ class TaskRunner:
             return RunOutcome(ResultCode.BAD_INPUT, detail=error.detail)
         wall = Millis(min(max(wall_ms, 1), MAX_WALL_MS))
         fuel, output_bytes = Fuel(offer.fuel_limit), Octets(offer.output_octets)
-        limits = Limits(fuel, offer.memory_pages, output_bytes, wall, control.budget_ms, control.stop_fuel, offer.cores)
+        limits = Limits(
+            fuel,
+            offer.memory_pages,
+            output_bytes,
+            wall,
+            control.budget_ms,
+            control.stop_fuel,
+            offer.cores,
+            offer.is_shared,
+        )
         try:
             readers: Sequence[Readable] = ()
             if files is not None and offer.files:
@@ -156,7 +166,7 @@ class TaskRunner:
     def _paid(self, record: InputRecord, key: ContentKey, result: RunResult) -> RunOutcome:
         offer = record.offer
         code = filed_code(offer, result.code)
-        digest = result_digest(key, int(code), result.output)
+        digest = result_digest(key, int(code), index_of(result.output) if offer.is_shared else result.output)
         if travels_as_file(offer.runtime, len(result.output)):
             envelope, file = self.seal_file(record, key, digest, result.output)
         else:

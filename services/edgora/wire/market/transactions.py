@@ -265,9 +265,11 @@ class OfferFlag(IntFlag):
     """Only the source may run the task, as when it repeats one that another server delays. Only for a `LongOffer`."""
     CHANNEL = 32
     """The task is a pack of a channel: its inputs go straight to the executor, one by one (since version 4)."""
+    SHARED = 64
+    """The task is several calls, each with its own limits (`tasks.shares`). Only in a sandbox (since version 5)."""
 
 
-_CHANNEL = int(OfferFlag.CHANNEL)
+_CHANNEL, _SHARED = int(OfferFlag.CHANNEL), int(OfferFlag.SHARED)
 
 
 # ---- signed structures -----------------------------------------------------------------------------------------------
@@ -357,6 +359,10 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     @property
     def is_channel(self) -> bool:
         return bool(self.flags & _CHANNEL)
+
+    @property
+    def is_shared(self) -> bool:
+        return bool(self.flags & _SHARED)
 
     @property
     def call_bytes(self) -> int:

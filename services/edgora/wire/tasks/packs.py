@@ -10,6 +10,7 @@ import msgspec
 
 from edgora.wire.encoding.codec import B20, B32, U32, U64, WireStruct, decode, encode
 from edgora.wire.tasks.inputs import ProgramInput
+from edgora.wire.tasks.shares import SharedInput
 
 __all__ = ["MAX_RUNS", "START_FUEL", "ChannelInput", "PackInput", "PackOutput", "PackedRun", "file_keys", "is_pack"]
 
@@ -85,8 +86,10 @@ def is_pack(plaintext: bytes) -> bool:
     return plaintext.startswith(_ARRAY_OF_THREE)
 
 
-def file_keys(plaintext: bytes, *, is_channel: bool = False) -> tuple[bytes, ...]:
+def file_keys(plaintext: bytes, *, is_channel: bool = False, is_shared: bool = False) -> tuple[bytes, ...]:
     """Return the keys of a task's files: those of its ProgramInput, or of a pack's first. Raises WireError."""
+    if is_shared:
+        return ProgramInput.unpack(decode(plaintext, SharedInput).inputs[0].plaintext).keys
     if is_channel:
         return decode(plaintext, ChannelInput).file_keys
     return ProgramInput.unpack(PackInput.unpack(plaintext).inputs[0] if is_pack(plaintext) else plaintext).keys

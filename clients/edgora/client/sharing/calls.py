@@ -1,0 +1,251 @@
+"""Takes the first attempts of a client's concurrent calls, sends them off together, and gives each its part back."""
+
+import threading
+from collections import defaultdict, deque
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from functools import partial
+from statistics import median_low
+
+from edgora.client.account.orders import compute_quote, exact_price, module_digest
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.keys.trust import hex0x
+from edgora.client.maps.attempts import Attempts
+from edgora.client.maps.driver import Alone, Driver, Shared
+from edgora.client.maps.memory import interrupted_maps
+from edgora.client.maps.schedule import Attempt
+from edgora.client.maps.sizing import PACK_BYTES
+from edgora.client.network.steps import Entropy, Flow, ReadJournal, Tell
+from edgora.client.sharing.lines import Lines
+from edgora.client.sharing.task import MAP_KEY, Part, Request, SharedTask, listed_shares
+from edgora.wire.errors import EdgoraError
+from edgora.wire.tasks.runtimes import kind_of
+from edgora.wire.tasks.shares import SHARE_FUEL
+from edgora.wire.units import whole_price
+from edgora.wire.versions import rules_of
+
+__all__ = ["SharedCalls", "Sharer"]
+
+_MOST_MS = 750
+"""A first attempt with fuel for longer than this would hold the others up."""
+_LEAST_RUN_MS = 1_200
+"""A shared task has the least processor time of its calls, so a call with a tighter limit would stop the others."""
+
+
+class _State(Enum):
+    NEW = auto()
+    WAITING = auto()
+    LEADING = auto()
+    """It is being submitted alone, and its line waits for that."""
+    RIDING = auto()
+    DONE = auto()
+
+
+@dataclass(eq=False)
+class _Ride:
+    """A shared task, with the calls that wait for it by their places in it."""
+
+    calls: dict[int, "Sharer"]
+    line: Hashable | None = None
+    """The line that waits until it is submitted."""
+    earlier: str | None = None
+    task: SharedTask | None = None
+    task_id: bytes | None = None
+    has_ended: bool = False
+
+
+@dataclass(eq=False)
+class Sharer:
+    """One call that may share a task. It is its driver's `Sharing`."""
+
+    calls: "SharedCalls"
+    state: _State = _State.NEW
+    line: Hashable = None
+    size: int = 0
+    request: Request | None = None
+    """None if it cannot share a new task."""
+    ride: _Ride | None = None
+    attempts: Attempts = field(init=False)
+    attempt: Attempt = field(init=False)
+
+    def take(self, attempts: Attempts, attempt: Attempt) -> Flow[bool]:
+        is_first, unit = self.state is _State.NEW, attempt.units[0]
+        self.pass_turn()
+        self.state = _State.DONE
+        if not is_first or attempts.earlier or unit.place.parts > 1 or isinstance(unit.payload, Exception):
+            return False
+        self.attempts, self.attempt = attempts, attempt
+        yield from self._prepare()
+        yield from self.calls.read_journal()
+        self.calls.place([self])
+        return True
+
+    def pass_turn(self) -> None:
+        self.calls.pass_turn(self)
+
+    def leave(self) -> Flow[None]:
+        if (task := self.calls.leave(self)) is not None:
+            yield from task.cancel()
+
+    @property
+    def key(self) -> str:
+        return self.attempts.remark["map_key"]
+
+    def _prepare(self) -> Flow[None]:
+        session, attempt = self.attempts.session, self.attempt
+        draft = self.attempts.work.draft(attempt.units, attempt.rung, self.attempts.map_id)
+        order = draft.order(None)
+        try:
+            platform = yield from get_listing(session, CACHE_TTL_MS)
+            speed = median_low([server.advert.speed for server in platform.servers if server.advert] or [0])
+            is_small = 1000 * order.fuel_limit <= _MOST_MS * speed and len(order.plaintext) <= PACK_BYTES // 2
+            has_time = order.patience_ms is None and (order.run_ms or _LEAST_RUN_MS) >= _LEAST_RUN_MS
+            is_allowed = platform.info.rules is not None and rules_of(platform.info.rules.version).shared_tasks
+            if not (is_small and has_time and is_allowed and kind_of(order.runtime).is_sandboxed) or order.lock:
+                return
+            source = self.attempts.source if order.source is None else order.source
+            with_start = replace(order, fuel_limit=order.fuel_limit + SHARE_FUEL, source=source)
+            quote = yield from compute_quote(session, with_start, CACHE_TTL_MS)
+        except EdgoraError:  # its own attempt waits for servers, or says what is wrong
+            return
+        if attempt.allowance is None or quote.maximum <= attempt.allowance:
+            self.request, self.size = (
+                Request(self.key, draft, order, quote, (yield Entropy(32)), speed),
+                len(order.plaintext),
+            )
+            terms = order.runtime, order.verify, order.source, whole_price(exact_price(quote.price, "price"))
+            self.line = module_digest(order), *terms, *(file.fingerprint for file in draft.files)
+
+
+class SharedCalls:
+    """The calls of one client that wait for, or ride in, shared tasks. Any thread may use it."""
+
+    def __init__(self, session: Session, run_beside: Callable[[Driver], None]) -> None:
+        self._session, self._run_beside = session, run_beside
+        self._lock = threading.RLock()
+        self._lines = Lines[Sharer]()
+        self._interrupted = defaultdict[str, deque[tuple[_Ride, int]]](deque)
+        """The places in the tasks of an interrupted client, by the key of the call that had each."""
+        self._known_maps: set[str] = set()
+        self._must_read = True
+
+    def read_journal(self) -> Flow[None]:
+        """Learn which calls have been sent before. That changes only with a crash, so it is not read for each call."""
+        if not self._must_read:
+            return
+        entries, session = (yield ReadJournal()), self._session
+        with self._lock:
+            for map_id, own in interrupted_maps(entries, MAP_KEY, hex0x(session.known()[0].id), session.open_runs):
+                if map_id not in self._known_maps:
+                    self._known_maps.add(map_id)
+                    ride = _Ride({}, earlier=map_id)
+                    for place, (key, _) in enumerate(listed_shares(str(next(iter(own.values())).get("shares")))):
+                        self._interrupted[key].append((ride, place))
+            self._must_read = False
+
+    def place(self, calls: Sequence[Sharer], most: int | None = None) -> None:
+        """Give each call the place that an equal one had before an interruption, or else one in its line."""
+        with self._lock:
+            joining = defaultdict[Hashable, list[Sharer]](list)
+            for call in calls:
+                if self._take_up(call):
+                    continue
+                if call.request is None:
+                    self._report(call, Alone(call.attempt))
+                else:
+                    call.state = _State.WAITING
+                    joining[call.line].append(call)
+            for line, waiting in joining.items():
+                self._depart(self._lines.join(line, waiting, most))
+
+    def pass_turn(self, call: Sharer) -> None:
+        with self._lock:
+            if call.state is _State.LEADING:
+                call.state = _State.DONE
+                self._depart(self._lines.advance(call.line))
+
+    def leave(self, call: Sharer) -> SharedTask | None:
+        """Take out a call that has ended or was cancelled. Return its task if that has no other."""
+        with self._lock:
+            self.pass_turn(call)
+            state, call.state, ride = call.state, _State.DONE, call.ride
+            if state is _State.WAITING:
+                self._lines.leave(call.line, call)
+            if state is not _State.RIDING or ride is None:
+                return None
+            ride.calls = {place: other for place, other in ride.calls.items() if other is not call}
+            return None if ride.calls or ride.earlier else ride.task  # more calls may come for an earlier one
+
+    def _take_up(self, call: Sharer) -> bool:
+        while self._interrupted.get(call.key):
+            ride, place = self._interrupted[call.key].popleft()
+            assert ride.earlier is not None
+            if ride.task is None and ride.earlier in self._session.open_runs:  # another client has taken it up
+                continue
+            if ride.task is not None and ride.has_ended and ride.task.failure:  # the journal lists it anew
+                continue
+            ride.calls[place], call.ride, call.state = call, ride, _State.RIDING
+            if ride.task is None:
+                self._session.open_runs.add(ride.earlier)
+                self._start(ride, ())
+            elif ride.has_ended:
+                self._hand_out(ride)
+            return True
+        return False
+
+    def _depart(self, calls: Sequence[Sharer]) -> None:
+        if len(calls) == 1:
+            self._report(calls[0], Alone(calls[0].attempt))
+            calls[0].state = _State.LEADING
+        elif calls:
+            ride = _Ride(dict(enumerate(calls)), calls[0].line)
+            for call in calls:
+                call.ride, call.state = ride, _State.RIDING
+            self._start(ride, [call.request for call in calls if call.request is not None])
+
+    def _start(self, ride: _Ride, requests: Sequence[Request]) -> None:
+        callbacks = partial(self._accepted, ride), partial(self._ended, ride)
+        ride.task = SharedTask(self._session, requests, *callbacks, ride.earlier)
+        self._run_beside(ride.task)
+
+    def _accepted(self, ride: _Ride, task: bytes) -> None:
+        with self._lock:
+            ride.task_id = task
+            for call in ride.calls.values():
+                call.attempts.report(Tell("task", hex0x(task)))
+            self._free_line(ride)
+
+    def _ended(self, ride: _Ride) -> None:
+        with self._lock:
+            ride.has_ended = True
+            if ride.task is not None and ride.task.failure:
+                self._must_read = True
+                self._known_maps.discard(ride.earlier or "")
+            self._hand_out(ride)
+            self._free_line(ride)
+
+    def _free_line(self, ride: _Ride) -> None:
+        if (line := ride.line) is not None:
+            ride.line = None
+            self._depart(self._lines.advance(line))
+
+    def _hand_out(self, ride: _Ride) -> None:
+        assert ride.task is not None
+        calls, ride.calls, parts, left_out = ride.calls, {}, ride.task.parts, []
+        begun = sum(part.delivery is not None for part in parts)
+        for place, call in calls.items():
+            cost, most, ticket, delivery = parts[place] if parts else Part()
+            if ticket is not None and delivery is not None:
+                self._report(call, Shared(call.attempt, ticket, delivery, most))
+            elif ride.task.failure is not None:
+                self._report(call, ride.task.failure)
+            elif ride.earlier or (begun and not cost):
+                left_out.append(call)
+            else:  # by itself, it gets its own result or its own refusal
+                self._report(call, Alone(call.attempt, ride.task_id, cost, most))
+        self.place(left_out, max(2, begun) if begun else None)
+
+    def _report(self, call: Sharer, report: object) -> None:
+        call.state, call.ride = _State.DONE, None
+        call.attempts.report(report)

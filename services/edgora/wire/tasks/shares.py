@@ -1,0 +1,81 @@
+"""The input and output of a shared task, in which calls that were made at the same time travel together (protocol.md 2).
+
+It is a pack whose runs have limits and endings of their own. Its output begins with an index, which has a salted digest
+of each run. The ledger certifies that index alone, so the proof of one run shows nothing of another.
+"""
+
+from collections.abc import Sequence
+from hashlib import sha256
+from typing import Annotated, Final
+
+import msgspec
+
+from edgora.wire.encoding.codec import B32, U8, U32, U64, WireStruct, decode, encode
+from edgora.wire.errors import WireError
+
+__all__ = ["MAX_SHARES", "SHARE_FUEL", "ShareInput", "ShareOutput", "SharedInput", "index_of", "output_of", "shares_in"]
+
+MAX_SHARES: Final = 32
+"""So many runs can start within the processor time that every task has without fuel (`times.BASE_MS`)."""
+SHARE_FUEL: Final = 1
+"""The charge for each start. It gives each place at which the task can be stopped another amount of fuel."""
+_DIGEST_BYTES: Final = 32
+
+
+class ShareInput(WireStruct, frozen=True):
+    """The plaintext and the limits that a call would have as a task of its own."""
+
+    plaintext: bytes
+    fuel: Annotated[int, msgspec.Meta(ge=1)]
+    memory_pages: U32
+    output_bytes: U32
+    salt: B32
+
+    def __repr__(self) -> str:
+        return "ShareInput(hidden)"
+
+
+class SharedInput(WireStruct, frozen=True):
+    """No run but the first begins once the task has used `enough_fuel`, or has `enough_bytes` of output."""
+
+    inputs: Annotated[tuple[ShareInput, ...], msgspec.Meta(min_length=1, max_length=MAX_SHARES)]
+    enough_fuel: U64
+    enough_bytes: U64
+
+
+class ShareOutput(WireStruct, frozen=True):
+    """What a call would have filed as a task of its own."""
+
+    code: U8
+    fuel: U64
+    output: bytes
+    salt: B32
+
+    @property
+    def digest(self) -> bytes:
+        return sha256(self.salt + self.code.to_bytes() + self.fuel.to_bytes(8) + self.output).digest()
+
+    def is_in(self, index: bytes) -> bool:
+        return self.digest in (index[start : start + _DIGEST_BYTES] for start in range(1, len(index), _DIGEST_BYTES))
+
+    def __repr__(self) -> str:
+        return "ShareOutput(hidden)"
+
+
+def output_of(shares: Sequence[ShareOutput]) -> bytes:
+    return b"".join((len(shares).to_bytes(), *(share.digest for share in shares), encode(tuple(shares))))
+
+
+def index_of(output: bytes) -> bytes:
+    """Return the part of a shared task's output that its result digest covers."""
+    return output[: 1 + _DIGEST_BYTES * output[0]] if output else b""
+
+
+def shares_in(output: bytes) -> Sequence[ShareOutput]:
+    """Return the runs that began, which are none if the task was stopped. Raises WireError unless they match the index."""
+    if not output:
+        return ()
+    shares = decode(output[len(index_of(output)) :], tuple[ShareOutput, ...])
+    if len(shares) > MAX_SHARES or output_of(shares) != output:
+        raise WireError("the results are not those of the index")
+    return shares
