@@ -16,7 +16,7 @@ from msgspec import structs
 
 from edgora.compute.limits import Limits, Progress, RunResult
 from edgora.compute.stop import Stop, Stopped
-from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
@@ -49,7 +49,7 @@ def run_pack(
 ) -> RunResult:
     """`run` runs the module, which is compiled already, on one input. Raises what that raises."""
     try:
-        pack = decode(plaintext, SharedInput) if limits.is_shared else PackInput.unpack(plaintext)
+        pack = SharedInput.unpack(plaintext) if limits.is_shared else PackInput.unpack(plaintext)
     except WireError:
         return RunResult(ResultCode.BAD_INPUT, reason="the plaintext is not a canonical pack")
     runs: list[PackedRun] = []
@@ -92,9 +92,11 @@ def run_pack(
             Fuel(limits.fuel - fuel), limits.memory_pages, room, Millis(wall_ms), cpu_ms, stop_fuel, limits.cores
         )
         if isinstance(one_input, ShareInput):
-            left = _within(left, one_input)
+            assert isinstance(pack, SharedInput)
+            given, left = pack.plaintext_of(one_input), _within(left, one_input)
+        else:
+            given = one_input
         began_s = time.thread_time()
-        given = one_input.plaintext if isinstance(one_input, ShareInput) else one_input
         result = run(given, left, RunProgress(progress, fuel, cpu_us // 1000))
         # A run reports whole milliseconds, which a short one does not reach. A long one is in another process.
         cpu_us += max(1000 * result.cpu_ms, int(10**6 * (time.thread_time() - began_s)))

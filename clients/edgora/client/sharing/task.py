@@ -33,7 +33,7 @@ from edgora.wire.errors import Refused, WireError
 from edgora.wire.market.times import LONG_MS
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.tasks.shares import SHARE_FUEL, SharedInput, ShareInput, index_of, shares_in
+from edgora.wire.tasks.shares import SHARE_FUEL, SharedInput, ShareInput, index_of, pieces_of, shares_in
 from edgora.wire.units import Wei
 
 __all__ = ["MAP_KEY", "Part", "Request", "SharedTask", "listed_shares"]
@@ -106,10 +106,14 @@ class _SharedWork:
 
     def _order(self, limits: AttemptLimits, uploaded: Sequence[Uploaded] | None) -> Order:
         orders = [one.order if uploaded is None else one.draft.order(uploaded) for one in self.requests]
-        inputs = [ShareInput(o.plaintext, *one.limits, one.salt) for o, one in zip(orders, self.requests, strict=True)]
+        common, enough_fuel = orders[0].plaintext, _ENOUGH_MS * self.requests[0].speed // 1000
+        inputs = tuple(
+            ShareInput(pieces_of(order.plaintext, common), *request.limits, request.salt)
+            for order, request in zip(orders, self.requests, strict=True)
+        )
         return replace(
             orders[0],
-            plaintext=encode(SharedInput(tuple(inputs), _ENOUGH_MS * self.requests[0].speed // 1000, PACK_BYTES)),
+            plaintext=encode(SharedInput(inputs, enough_fuel, PACK_BYTES, common)),
             fuel_limit=limits.fuel,
             memory_pages=limits.memory_pages,
             output_octets=limits.output_bytes,

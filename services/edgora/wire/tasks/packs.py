@@ -89,7 +89,8 @@ def is_pack(plaintext: bytes) -> bool:
 def file_keys(plaintext: bytes, *, is_channel: bool = False, is_shared: bool = False) -> tuple[bytes, ...]:
     """Return the keys of a task's files: those of its ProgramInput, or of a pack's first. Raises WireError."""
     if is_shared:
-        return ProgramInput.unpack(decode(plaintext, SharedInput).inputs[0].plaintext).keys
+        shared = SharedInput.unpack(plaintext)
+        return ProgramInput.unpack(shared.plaintext_of(shared.inputs[0])).keys
     if is_channel:
         return decode(plaintext, ChannelInput).file_keys
     return ProgramInput.unpack(PackInput.unpack(plaintext).inputs[0] if is_pack(plaintext) else plaintext).keys

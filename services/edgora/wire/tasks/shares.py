@@ -13,19 +13,33 @@ import msgspec
 from edgora.wire.encoding.codec import B32, U8, U32, U64, WireStruct, decode, encode
 from edgora.wire.errors import WireError
 
-__all__ = ["MAX_SHARES", "SHARE_FUEL", "ShareInput", "ShareOutput", "SharedInput", "index_of", "output_of", "shares_in"]
+__all__ = [
+    "MAX_SHARES",
+    "SHARE_FUEL",
+    "ShareInput",
+    "ShareOutput",
+    "SharedInput",
+    "index_of",
+    "output_of",
+    "pieces_of",
+    "shares_in",
+]
 
 MAX_SHARES: Final = 32
 """So many runs can start within the processor time that every task has without fuel (`times.BASE_MS`)."""
 SHARE_FUEL: Final = 1
 """The charge for each start. It gives each place at which the task can be stopped another amount of fuel."""
 _DIGEST_BYTES: Final = 32
+_BLOCK_BYTES: Final = 512
+_MAX_PIECES: Final = 8_192
+"""So a few bytes cannot stand for more than 4 MiB."""
 
 
 class ShareInput(WireStruct, frozen=True):
     """The plaintext and the limits that a call would have as a task of its own."""
 
-    plaintext: bytes
+    pieces: tuple[bytes | U32, ...]
+    """The plaintext. A number stands for that block of the task's `common` bytes."""
     fuel: Annotated[int, msgspec.Meta(ge=1)]
     memory_pages: U32
     output_bytes: U32
@@ -41,6 +55,38 @@ class SharedInput(WireStruct, frozen=True):
     inputs: Annotated[tuple[ShareInput, ...], msgspec.Meta(min_length=1, max_length=MAX_SHARES)]
     enough_fuel: U64
     enough_bytes: U64
+    common: bytes
+    """Calls of one function have most of their bytes in common, which travel once."""
+
+    @classmethod
+    def unpack(cls, plaintext: bytes) -> "SharedInput":
+        """Raises WireError, whose message does not reveal the content."""
+        shared = decode(plaintext, cls)
+        if sum(len(share.pieces) for share in shared.inputs) > _MAX_PIECES:
+            raise WireError("a shared input has too many pieces")
+        return shared
+
+    def plaintext_of(self, share: ShareInput) -> bytes:
+        return b"".join(
+            self.common[_BLOCK_BYTES * piece : _BLOCK_BYTES * (piece + 1)] if isinstance(piece, int) else piece
+            for piece in share.pieces
+        )
+
+    def __repr__(self) -> str:
+        return "SharedInput(hidden)"
+
+
+def pieces_of(plaintext: bytes, common: bytes) -> tuple[bytes | int, ...]:
+    """Return the `pieces` of a plaintext. A block of `common` is looked for only near where the one before it was."""
+    pieces: list[bytes | int] = []
+    done = shift = 0
+    for number in range(len(common) // _BLOCK_BYTES):
+        start = _BLOCK_BYTES * number
+        near = max(done, start + shift - _BLOCK_BYTES), max(0, start + shift + 2 * _BLOCK_BYTES)
+        if (found := plaintext.find(common[start : start + _BLOCK_BYTES], *near)) >= 0:
+            pieces += (plaintext[done:found], number) if found > done else (number,)
+            done, shift = found + _BLOCK_BYTES, found - start
+    return *pieces, plaintext[done:]
 
 
 class ShareOutput(WireStruct, frozen=True):
