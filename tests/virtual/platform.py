@@ -4,6 +4,7 @@ import asyncio
 import os
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from concurrent.futures import Future
 from contextlib import asynccontextmanager, contextmanager, nullcontext
 from functools import partial
 from typing import Any, TypeVar
@@ -56,11 +57,14 @@ class Virtual(Hosted):
         runner.run = partial(self.loop.timed, runner.run)
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        async def awaited() -> T:
-            async with self._time_passes():
-                return await work
+        return super().run(self._awaited(work))
 
-        return super().run(awaited())
+    def start(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+        return asyncio.run_coroutine_threadsafe(self._awaited(work), self.loop)
+
+    async def _awaited(self, work: Coroutine[Any, Any, T]) -> T:
+        async with self._time_passes():
+            return await work
 
     @asynccontextmanager
     async def _time_passes(self) -> AsyncIterator[None]:

@@ -1,6 +1,7 @@
 """The clock, the random bytes and the network that clients in this process meet while a virtual platform runs.
 
-Only what they take from the standard library and from httpx2 is replaced. All of their own code runs.
+Only what they take from the standard library and from httpx2 is replaced, and a blocking channel gets the platform's
+event loop in the place of its own.
 """
 
 import asyncio
@@ -64,6 +65,7 @@ def surroundings_of(platform: "Virtual") -> Iterator[None]:
                 undo.enter_context(mock.patch.object(module, name, stand_ins[name]))
         undo.enter_context(mock.patch.object(httpx2.HTTPTransport, "handle_request", handle))
         undo.enter_context(mock.patch.object(httpx2.AsyncHTTPTransport, "handle_async_request", handle_async))
+        undo.enter_context(mock.patch("edgora.client.channels.blocking.LoopThread", partial(_Loop, platform)))
         yield
 
 
@@ -73,6 +75,17 @@ def _clock(platform: "Virtual") -> SimpleNamespace:
     clock.monotonic, clock.monotonic_ns = platform.loop.time, lambda: round(platform.loop.time() * 10**9)
     clock.sleep = platform.sleep
     return clock
+
+
+class _Loop:
+    def __init__(self, platform: "Virtual") -> None:
+        self.start, self.call_soon = platform.start, platform.loop.call_soon_threadsafe
+
+    async def others_ended(self) -> None:
+        await asyncio.sleep(0)
+
+    def stop(self) -> None:
+        pass
 
 
 class _Queue(SimpleQueue):

@@ -11,7 +11,7 @@ from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import OverBudget, Refused, TooMany
 from edgora.wire.market.transactions import Offer
 
-__all__ = ["Bill", "Budget", "BudgetHeld", "BudgetSpent", "Hold", "require_budget"]
+__all__ = ["Bill", "Budget", "BudgetHeld", "BudgetSpent", "Hold", "Spending", "require_budget"]
 
 _RETRY_S = 2
 
@@ -38,6 +38,29 @@ def require_budget(budget: int | None, most: int, what: str = "it", *, committed
         has = f"{format_money(max(0, budget - committed))} are left of the {format_money(budget)} that are allowed"
         fix = "run it again with a larger --max-cost (max_cost=); what is done is not paid twice"
     raise OverBudget(f"{has}, and {what} can cost {format_money(most)}", field="max_cost", fix=fix)
+
+
+@dataclass(slots=True)
+class Spending:
+    """The money of one map or channel, in wei. If no task reserves more than is `left`, it never costs more than `limit`."""
+
+    limit: int | None
+    cost: int = 0
+    """What its ended tasks have cost, without settlement fees."""
+    committed: int = 0
+    """The most that those can come to, and the reserves of the others."""
+
+    @property
+    def left(self) -> int | None:
+        return None if self.limit is None else self.limit - self.committed
+
+    def reserve(self, wei: int) -> None:
+        self.committed += wei
+
+    def settle(self, reserved: int, cost: int = 0, most: int = 0) -> None:
+        """Replace a task's reserve by the `most` that it can still cost."""
+        self.committed += most - reserved
+        self.cost += cost
 
 
 @dataclass(slots=True, eq=False)

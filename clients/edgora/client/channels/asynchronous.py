@@ -41,7 +41,7 @@ class ChannelBase:
     @property
     def cost(self) -> Wei:
         """What its certified packs cost, in wei, without settlement fees. It is complete after the close."""
-        return Wei(self._calls.packs.cost)
+        return Wei(self._calls.packs.spending.cost)
 
     @property
     def tasks(self) -> Sequence[bytes]:

@@ -38,15 +38,34 @@ async def in_own_thread(run: Callable[[Flow[T]], T], steps: Flow[T]) -> T:
     return await asyncio.wrap_future(result)
 
 
+class LoopThread:
+    """An event loop in a thread of its own."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.new_event_loop()
+        self.call_soon = self._loop.call_soon_threadsafe
+        self._thread = threading.Thread(target=self._loop.run_forever, name="edgora channel", daemon=True)
+        self._thread.start()
+
+    def start(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+        return asyncio.run_coroutine_threadsafe(work, self._loop)
+
+    async def others_ended(self) -> None:
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
+
+    def stop(self) -> None:
+        self.call_soon(self._loop.stop)
+        self._thread.join()
+        self._loop.close()
+
+
 class Channel(ChannelBase):
     """Call it as you would call the function. `Client.channel` returns it, and several threads may share it."""
 
     def __init__(self, calls: Dispatcher, close_http: Callable[[], Awaitable[None]], open_channels: set[Any]) -> None:
         super().__init__(calls, open_channels)
         self._close_http, self._under_way = close_http, threading.Semaphore(MAX_UNDER_WAY)
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="edgora channel", daemon=True)
-        self._thread.start()
+        self._loop, self._has_stopped = LoopThread(), False
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Return the answer, or raise the function's exception. For a generator, return an iterator."""
@@ -67,7 +86,7 @@ class Channel(ChannelBase):
 
     def move(self, server: int) -> None:
         """Hand over to this server, as a phone does that has moved. The old one answers until the new one is ready."""
-        self._loop.call_soon_threadsafe(self._calls.move, server)
+        self._loop.call_soon(self._calls.move, server)
 
     def audit(self) -> None:
         """Have f + 1 servers repeat the latest pack, at your cost. If they differ, its server is fined and this raises Untrusted."""
@@ -85,7 +104,7 @@ class Channel(ChannelBase):
             await self._calls.flush()
             return self._save_proof(path)
 
-        return to_its_end(save()) if self._loop.is_closed() else _awaited(self._start(save))
+        return to_its_end(save()) if self._has_stopped else _awaited(self._start(save))
 
     def close(self, *, is_interrupted: bool = False) -> None:
         """Wait for the calls under way, and until all answers are certified. Raises Untrusted if one is not.
@@ -98,7 +117,7 @@ class Channel(ChannelBase):
                 await self._calls.close(is_interrupted=is_interrupted)
             finally:
                 await self._close_http()
-                await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
+                await self._loop.others_ended()
 
         self._open_channels.discard(self)
         if not self._calls.is_closed:
@@ -106,9 +125,8 @@ class Channel(ChannelBase):
                 with fix_shown():
                     _awaited(self._start(end))
             finally:
-                self._loop.call_soon_threadsafe(self._loop.stop)
-                self._thread.join()
-                self._loop.close()
+                self._has_stopped = True
+                self._loop.stop()
 
     def __enter__(self) -> Self:
         return self
@@ -118,7 +136,7 @@ class Channel(ChannelBase):
 
     def _start(self, work: Callable[[], Coroutine[Any, Any, T]]) -> Future[T]:
         self._calls.require_open()
-        return asyncio.run_coroutine_threadsafe(work(), self._loop)
+        return self._loop.start(work())
 
     def _send(
         self, args: tuple[Any, ...], kwargs: Mapping[str, Any], call: Callable[[Sequence[Unit]], Coroutine[Any, Any, T]]

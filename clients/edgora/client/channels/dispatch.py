@@ -1,38 +1,28 @@
-"""Gives each call of a channel to a pack, and orders the next pack before it is needed.
-
-A call is at any time in exactly one place: waiting here, or sent in one pack. It leaves a pack without an answer only when
-the rules or the ledger say that this pack will not be paid for it.
-"""
+"""Runs a channel: performs what its `schedule` decides, and follows each pack from its order until it is checked."""
 
 import asyncio
 import logging
-import operator
-from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from functools import partial
-from itertools import chain
-from typing import Any
+from typing import Any, cast
 
 from edgora.client.account.budget import BudgetHeld
 from edgora.client.account.session import CACHE_TTL_MS, get_listing
-from edgora.client.amounts import format_bytes
 from edgora.client.channels import audits
+from edgora.client.channels.carrier import PackCarrier, PendingCall
 from edgora.client.channels.checks import Checks
-from edgora.client.channels.forms import FreshRuns, piece_spans
-from edgora.client.channels.pack import Pack
 from edgora.client.channels.packs import ClientAccess, Packs
-from edgora.client.channels.sizing import PACK_S, Sizing, sizing_for
+from edgora.client.channels.schedule import PACK_S, Schedule, Slot
+from edgora.client.channels.sizing import Sizing, sizing_for
 from edgora.client.functions.calls import Outcome
-from edgora.client.keys.trust import Untrusted, hex0x
+from edgora.client.keys.trust import hex0x
 from edgora.client.maps.sizing import Unit
-from edgora.client.maps.work import Computation, TaskFailed
-from edgora.client.programs.ladder import AttemptLimits
+from edgora.client.maps.work import Computation
+from edgora.client.tasks import losses
 from edgora.client.tasks.delivery import NoResult
-from edgora.client.tasks.losses import is_lost
-from edgora.wire.errors import DepositShort, EdgoraError, OverBudget, Refused, TooLarge, Unavailable
-from edgora.wire.market.channels import MAX_CALL_BYTES, MAX_CALLS, CallResult
+from edgora.wire.errors import DepositShort, EdgoraError, OverBudget, Refused, Unavailable
+from edgora.wire.market.channels import MAX_CALLS, CallResult
 from edgora.wire.market.times import HAND_BACK_MS
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
@@ -40,53 +30,14 @@ from edgora.wire.versions import rules_of
 
 __all__ = ["Dispatcher"]
 
-_MAX_SENT = 64
-"""The most unanswered calls in a pack."""
-_MAX_PACKS = 8
-"""The most packs that are not checked yet. Each holds its calls."""
-_MAX_LOSSES = 4
-"""So many packs in a row may end without an answer."""
 _log = logging.getLogger("edgora.channel")
-_UNWANTED_S = 1.0
-"""A call that nobody waits for may run this long. To stop it takes another pack."""
-
-
-@dataclass(slots=True, eq=False)
-class _Call:
-    unit: Unit
-    outcome: asyncio.Future[Any]
-    on_piece: Callable[[Outcome], None] | None
-    shown: bytearray = field(default_factory=bytearray)
-    """The output whose values a generator has yielded."""
-    is_repeat: bool = False
-    comes_first: bool = False
-
-    def fail(self, error: Exception) -> None:
-        if not self.outcome.done():
-            self.outcome.set_exception(error)
-
-
-@dataclass(slots=True, eq=False)
-class _Open:
-    """A pack with the calls that it owes."""
-
-    pack: Pack
-    form: FreshRuns
-    rung: AttemptLimits
-    sizing: Sizing
-    sent: deque[_Call] = field(default_factory=deque)
-    calls: int = 0
-    first_call_s: float = 0
-    turn_s: float = 0
-    """When the first of `sent` became the next to be answered."""
-    is_due: bool = False
-    is_renewed: bool = False
-    is_retired: bool = False
-    timers: list[asyncio.TimerHandle] = field(default_factory=list)
+_Slot = Slot[PendingCall]
+_TICK_S = 0.001
+"""A loop may run a timer this much early."""
 
 
 class Dispatcher:
-    """Assigns a channel's calls to packs, and replaces a pack that is full or lost. Not thread-safe."""
+    """The calls and packs of one channel on an event loop. Not thread-safe."""
 
     def __init__(
         self,
@@ -105,13 +56,10 @@ class Dispatcher:
         self.is_open = self.is_closed = False
         self._opening = asyncio.Lock()
         self._sizings: dict[str, Sizing] = {}
-        self._waiting = deque[_Call]()
-        self._unchecked: list[_Open] = []
-        self._current: _Open | None = None
-        self._next: _Open | None = None
-        self._is_ordering = self._lacks_money = self._failure_was_raised = False
-        self._losses = self._flushes = 0
-        self._failure: Exception | None = None
+        self._schedule = Schedule[PendingCall]()
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_s = 0.0
+        self._failure_was_raised = False
         self._tasks: set[asyncio.Task[None]] = set()
 
     # ---- what the user does
@@ -135,17 +83,18 @@ class Dispatcher:
         self._raise_failure()
         self.require_open()
         loop = asyncio.get_running_loop()
-        calls = [_Call(unit, loop.create_future(), on_piece) for unit in units]
-        self._waiting += calls
+        calls = [PendingCall(unit, self._sizings[unit.kind], loop.create_future(), on_piece) for unit in units]
+        self._schedule.add(calls)
         self._dispatch()
         try:
             return [await call.outcome for call in calls]
         except BaseException as error:
-            self._failure_was_raised |= error is self._failure
+            self._failure_was_raised |= error is self._schedule.failure
             for call in calls:
                 if not call.outcome.cancel() and not call.outcome.cancelled():
                     call.outcome.exception()  # the first has been raised
-            loop.call_later(_UNWANTED_S, self._stop_unwanted, calls)
+            self._schedule.abandoned(loop.time())
+            loop.call_soon(self._wake_early)  # not at once: other calls may be about to be cancelled too
             raise
 
     async def _sized(self, unit: Unit) -> Unit:
@@ -159,7 +108,7 @@ class Dispatcher:
 
     @property
     def has_failed(self) -> bool:
-        return self._failure is not None
+        return self._schedule.failure is not None
 
     def require_open(self) -> None:
         if self.is_closed:
@@ -167,8 +116,8 @@ class Dispatcher:
 
     def move(self, server: int) -> None:
         self.packs.near = server
-        if self._current is not None and self._current.pack.server != server:
-            self._renew(self._current)
+        self._schedule.move(server)
+        self._wake_early()
 
     async def flush(self) -> None:
         """Wait until all answers so far are certified. Raises what a check has found."""
@@ -183,12 +132,13 @@ class Dispatcher:
     async def close(self, *, is_interrupted: bool) -> None:
         """Raises what a check has found and no call has raised."""
         self.is_closed = True
-        unwanted = [call for call in self._calls() if is_interrupted or call.on_piece or call.outcome.done()]
-        for call in unwanted:
-            call.fail(Refused("the channel was closed before the answer came", field="channel"))
-        self._stop_unwanted(unwanted)
+        for call in self._schedule.calls:
+            if is_interrupted or call.on_piece:
+                call.fail(Refused("the channel was closed before the answer came", field="channel"))
+        self._schedule.abandoned(_now_s(), at_once=True)
+        self._dispatch()
         try:
-            if wanted := [call.outcome for call in self._calls() if not call.outcome.done()]:
+            if wanted := [call.outcome for call in self._schedule.calls if not call.is_done]:
                 await asyncio.wait(wanted)
             with suppress(TimeoutError):
                 async with asyncio.timeout(PACK_S if is_interrupted else None):
@@ -202,117 +152,43 @@ class Dispatcher:
             self._raise_failure()
 
     async def _end_packs(self, tasks: set[asyncio.Task[None]]) -> None:
-        for opened in self._unchecked:
-            self._retire(opened)
-        self._flushes += 1
+        self._schedule.flush()
         self._dispatch()
         while running := [task for task in tasks if not task.done()]:
             await asyncio.wait(running)
 
-    def _calls(self) -> list[_Call]:
-        return [*self._waiting, *(call for opened in self._unchecked for call in opened.sent)]
-
     def _fail(self, error: Exception) -> None:
-        self._failure = self._failure or error
-        for call in self._calls():
-            call.fail(self._failure)
+        self._schedule.fail(error)
 
     def _raise_failure(self) -> None:
-        if self._failure is not None:
+        if self._schedule.failure is not None:
             self._failure_was_raised = True
-            raise self._failure
+            raise self._schedule.failure
 
-    def _stop_unwanted(self, calls: Sequence[_Call]) -> None:
-        for opened in self._unchecked:
-            if opened.sent and opened.sent[0] in calls and not opened.pack.is_ended:
-                self._retire(opened)
-                opened.pack.end()
-                self._start(self.packs.cancel(opened.pack))
-        self._dispatch()
-
-    # ---- from calls to packs
+    # ---- what the schedule decides
 
     def _dispatch(self) -> None:
-        while True:
-            if self._next is not None and (self._current is None or not self._next.pack.unanswered):
-                if self._current is not None:
-                    self._retire(self._current)
-                self._current, self._next = self._next, None
-            while self._waiting and self._waiting[0].outcome.done():
-                self._waiting.popleft()
-            if not self._waiting or self._current is None or len(self._current.sent) >= _MAX_SENT:
-                break
-            self._send(self._current, self._waiting[0])
-        if self._is_ordering or self._next or self._lacks_money or len(self._unchecked) >= _MAX_PACKS:
-            return
-        if self._current is None and self._waiting:
-            self._order(self._waiting[0].unit)
-        elif self._current is not None and self._current.is_due and not (self._current.is_renewed or self._failure):
-            self._current.is_renewed = True
-            self._order(self._sample)
+        for verb, subject in self._schedule.actions(_now_s()):
+            if isinstance(subject, Unit):
+                self._start(self._live(subject))
+            elif verb == "end":
+                _carrier(subject).pack.end()
+            else:
+                self._start(self.packs.cancel(_carrier(subject).pack))
+        due_s = self._schedule.due_s
+        if self._timer is not None and self._timer_s != due_s:
+            self._timer.cancel()
+            self._timer = None
+        if self._timer is None and due_s is not None:
+            self._timer, self._timer_s = asyncio.get_running_loop().call_at(due_s + _TICK_S, self._wake), due_s
 
-    def _send(self, opened: _Open, call: _Call) -> None:
-        """Send the first waiting call, or retire the pack if it is not one for that."""
-        transcript, wanted = opened.pack.transcript, self._sizings[call.unit.kind].wanted(call.unit)
-        try:
-            encoded = opened.form.encode(call.unit, opened.rung, self.packs.client.unix_ms())
-            # Such a pack costs all of its time once it has begun, so one that was ordered ahead waits for a call.
-            start = opened.form.start() if opened.pack.kind.is_paid_by_time and not opened.calls else b""
-            is_roomy = all(map(operator.le, wanted, opened.rung))
-            if encoded and is_roomy and not opened.calls and not transcript.fits(len(encoded) + 2 * len(start)):
-                most = format_bytes(min(MAX_CALL_BYTES, opened.rung.output_bytes))
-                raise TooLarge(
-                    f"the call has {len(encoded):,} bytes; a channel takes {most}",
-                    field="input",
-                    fix="send it as a task",
-                )
-        except EdgoraError as error:
-            call.fail(error)
-            return
-        may_follow = not call.comes_first and opened.sizing.has_fuel(
-            opened.pack, (one.unit for one in chain(opened.sent, [call]))
-        )
-        if not (encoded and is_roomy and transcript.fits(len(encoded))) or (opened.calls and not may_follow):
-            self._retire(opened)
-            return
-        if not opened.calls:
-            opened.first_call_s = asyncio.get_running_loop().time()
-            opened.timers.append(asyncio.get_running_loop().call_later(PACK_S, self._renew, opened))
-            if start:
-                opened.pack.call(start)
-        if not opened.sent:
-            opened.turn_s = asyncio.get_running_loop().time()
-        opened.calls += 1
-        opened.sent.append(self._waiting.popleft())
-        opened.pack.call(encoded)
-        self._sample = call.unit
-        if opened.sizing.is_for_one_call(opened.pack):
-            self._retire(opened)
+    def _wake(self) -> None:
+        self._timer = None
+        self._wake_early()
 
-    def _renew(self, opened: _Open) -> None:
-        opened.is_due = True
-        self._dispatch()
-
-    def _retire(self, opened: _Open) -> None:
-        """Send it no more calls, and have it filed once it has answered."""
-        opened.is_retired = True
-        self._current = None if self._current is opened else self._current
-        self._next = None if self._next is opened else self._next
-        if not opened.sent:
-            opened.pack.end()
-
-    def _take_back(self, opened: _Open) -> None:
-        for call in opened.sent:
-            call.is_repeat = True
-        self._waiting.extendleft(reversed(opened.sent))
-        opened.sent.clear()
-        self._retire(opened)
-
-    # ---- the life of a pack
-
-    def _order(self, unit: Unit) -> None:
-        self._is_ordering, self._sample = True, unit
-        self._start(self._live(unit, self._flushes))
+    def _wake_early(self) -> None:
+        if self._schedule.has_packs:
+            self._dispatch()
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
         def ended(task: asyncio.Task[None]) -> None:
@@ -325,177 +201,119 @@ class Dispatcher:
         self._tasks.add(task := asyncio.ensure_future(work))
         task.add_done_callback(ended)
 
-    async def _live(self, unit: Unit, flushes: int) -> None:
-        is_alone, sizing = not self._unchecked, self._sizings[unit.kind]
+    # ---- the life of a pack
+
+    async def _live(self, unit: Unit) -> None:
+        is_alone, sizing = not self._schedule.has_packs, self._sizings[unit.kind]
         try:
-            opened = _Open(*await sizing.order(unit, is_alone=is_alone), sizing)
+            ordered = await sizing.order(unit, is_alone=is_alone)
         except EdgoraError as error:
-            self._is_ordering = False
-            if isinstance(error, OverBudget | DepositShort | BudgetHeld) and not is_alone:
-                self._lacks_money = bool(self._unchecked)  # each frees most of its reserve when it ends
-            elif self._current is None:
-                self._fail_waiting(error)
+            lacks_money = isinstance(error, OverBudget | DepositShort | BudgetHeld)
+            self._schedule.not_ordered(error, may_get_money=lacks_money and not is_alone)
             return
-        self._unchecked.append(opened)
+        slot = self._schedule.ordered(PackCarrier(*ordered, sizing, self.packs.client.unix_ms))
         try:
-            if flushes != self._flushes:
-                self._retire(opened)
-            await self._settle(opened, await self._talk(opened))
+            self._dispatch()
+            await self._settle(slot, is_lost=not await self._talk(slot))
         except Exception as error:
             self._fail(error)
         finally:
-            self._unchecked.remove(opened)
-            self._lacks_money = False
+            self._schedule.checked(slot)
 
-    def _fail_waiting(self, error: Exception) -> None:
-        while self._waiting:
-            self._waiting.popleft().fail(error)
-
-    async def _talk(self, opened: _Open) -> EdgoraError | None:
-        """Return how the pack's server was lost."""
-        pack = opened.pack
+    async def _talk(self, slot: _Slot) -> bool:
+        """Return whether the pack's server has closed it."""
+        carrier, pack, loss, is_closed = _carrier(slot), _carrier(slot).pack, None, False
         try:
-            try:
-                await self.packs.connect(pack)
-            finally:
-                self._is_ordering = False
-            pack.on_piece, pack.on_answer = partial(self._on_piece, opened), partial(self._on_answer, opened)
-            if not opened.is_retired:
-                if not pack.kind.is_paid_by_time and (start := opened.form.start()):
-                    pack.call(start)
-                self._next = opened
-                # A call that crosses the server's close would have to wait for the ledger.
-                opened.timers.append(
-                    asyncio.get_running_loop().call_later(0.9 * pack.open_ms / 1000, self._retire, opened)
-                )
-            self._dispatch()
+            await self._connect(slot)
             await pack.talk()
         except EdgoraError as error:
-            if not opened.is_retired or opened.calls:
-                self._count_loss(pack.server, error)
-            return error
+            loss = error if slot.takes_calls or slot.groups else None
         else:
-            if opened.sent and not opened.sent[0].outcome.done():
-                opened.sizing.needs_seat |= asyncio.get_running_loop().time() - opened.turn_s >= HAND_BACK_MS / 1000
-            if not opened.is_retired or (opened.sent and not opened.sent[0].outcome.done()):
-                self._count_loss(
-                    pack.server, Unavailable(f"server {pack.server} has closed task {hex0x(pack.ticket.task)} early")
-                )
-            return None
-        finally:
-            for timer in opened.timers:
-                timer.cancel()
-            self._retire(opened)
-
-    def _count_loss(self, server: int, error: Exception) -> None:
-        self.packs.avoid(server)
-        for spare in (self._current, self._next):
-            if spare is not None and spare.pack.server == server:
-                self._retire(spare)
-        self._losses += 1
-        if self._losses > _MAX_LOSSES:
-            self._losses = 0
-            for call in self._calls():
-                call.fail(error)
-
-    async def _settle(self, opened: _Open, loss: EdgoraError | None) -> None:
-        pack = opened.pack
+            is_closed = True
+            carrier.sizing.needs_seat |= slot.owes_wanted and _now_s() - slot.turn_s >= HAND_BACK_MS / 1000
+            if slot.takes_calls or slot.owes_wanted:
+                loss = Unavailable(f"server {pack.server} has closed task {hex0x(pack.ticket.task)} early")
         if loss is not None:
-            await self.packs.ask_last(pack.server)
-        if opened.sent and not (self._current or self._next or self._is_ordering or opened.sent[-1].outcome.done()):
-            self._order(opened.sent[0].unit)  # so that it is open when the ledger has ended this one
+            self.packs.avoid(pack.server)
+        self._schedule.closed(slot, loss)
+        return is_closed
+
+    async def _connect(self, slot: _Slot) -> None:
+        carrier, pack, until_s = _carrier(slot), _carrier(slot).pack, None
+        try:
+            await self.packs.connect(pack)
+            until_s = _now_s() + 0.9 * pack.open_ms / 1000  # a call that crosses the close would wait for the ledger
+        finally:
+            self._schedule.connected(slot, until_s)
+        pack.on_piece = lambda output: carrier.show(slot.sent[0][0], output) if slot.sent else None
+        pack.on_answer = partial(self._on_answer, slot)
+        if slot.takes_calls and not pack.kind.is_paid_by_time and (start := carrier.form.start()):
+            pack.call(start)
         self._dispatch()
-        result = await self.packs.result(pack, is_lost=loss is not None)
+
+    async def _settle(self, slot: _Slot, *, is_lost: bool) -> None:
+        pack = _carrier(slot).pack
+        if is_lost:
+            await self.packs.ask_last(pack.server)
+        self._schedule.order_ahead(slot)
+        self._dispatch()
+        result = await self.packs.result(pack, is_lost=is_lost)
         if not isinstance(result, NoResult):
             await self.checks.filed(pack, result)
             fuel = max(0, result.fuel_used - pack.transcript.fuel)
             if result.code is ResultCode.SLOW:
-                self._answer_first(opened, CallResult(result.code, fuel, b""), result.log or RunLog())
-            elif result.code is ResultCode.CANCELLED and opened.sent:
-                self._note_cost(opened.sent[0], pack, fuel)
-        elif not is_lost(result.reason) and result.reason != "CANCELLED":
-            for call in opened.sent:
+                self._answer_first(slot, CallResult(result.code, fuel, b""), result.log or RunLog())
+            elif result.code is ResultCode.CANCELLED and slot.sent:
+                self._note_cost(slot, fuel)
+        elif not losses.is_lost(result.reason) and result.reason != "CANCELLED":
+            for call in slot.calls:
                 call.fail(result)
-        if isinstance(result, NoResult) and any(call.shown and call.outcome.done() for call in opened.sent):
+        if isinstance(result, NoResult) and any(call.shown and call.is_done for call in slot.calls):
             # An honest server that crashes does the same, so the channel goes on.
             _log.warning(
                 "edgora: server %d never signed or filed what you read of %s; nobody can check it",
                 pack.server,
                 self.work.name,
             )
-        self._take_back(opened)
+        self._schedule.take_back(slot)
         self._dispatch()
         if isinstance(result, NoResult):
             await self.checks.unfiled(pack, result)
 
-    # ---- from answers to outcomes
+    # ---- answers
 
-    def _on_piece(self, opened: _Open, output: bytes | bytearray) -> None:
-        call, form = opened.sent[0] if opened.sent else None, opened.form
-        if call is None or call.on_piece is None or call.outcome.done():
-            return
-        if call.is_repeat and len(output) >= len(call.shown):
-            if not output.startswith(call.shown):
-                call.fail(_yields_otherwise(self.work))
-                return
-            call.is_repeat = False
-        try:
-            for start, end in piece_spans(output, len(call.shown)):
-                call.shown += output[len(call.shown) : end]
-                call.on_piece(form.read(bytes(output[start:end])))
-        except Refused as malformed:
-            call.fail(malformed)
-
-    def _on_answer(self, opened: _Open, answer: CallResult, log: RunLog) -> None:
-        transcript, offer = opened.pack.transcript, opened.pack.ticket.offer
-        self.server, opened.turn_s = opened.pack.server, asyncio.get_running_loop().time()
-        lacks_fuel = opened.sizing.learn(opened.pack, asyncio.get_running_loop().time() - opened.first_call_s)
-        is_start = opened.pack.terms.given.is_resident and len(transcript.answers) == 1
+    def _on_answer(self, slot: _Slot, answer: CallResult, log: RunLog) -> None:
+        pack, sizing = _carrier(slot).pack, _carrier(slot).sizing
+        transcript = pack.transcript
+        self.server, slot.turn_s = pack.server, _now_s()
+        lacks_fuel = sizing.learn(pack, slot.turn_s - slot.first_call_s)
+        is_start = pack.terms.given.is_resident and len(transcript.answers) == 1
         if not is_start or answer.code != ResultCode.OK:
-            self._losses = 0
-            self._answer_first(opened, answer, log)
-        if opened.sent and opened.sent[0].outcome.done():
-            asyncio.get_running_loop().call_later(_UNWANTED_S, self._stop_unwanted, [opened.sent[0]])
-        has_many_bytes = max(3 * transcript.answer_bytes, 4 * transcript.call_bytes // 3) > offer.output_octets
-        if has_many_bytes:
-            opened.sizing.allow_more_bytes()
-        is_worn = has_many_bytes or lacks_fuel or 2 * opened.calls > MAX_CALLS
-        opened.is_due |= is_worn and not is_start
+            self._answer_first(slot, answer, log)
+        most_bytes = max(3 * transcript.answer_bytes, 4 * transcript.call_bytes // 3)
+        if has_many_bytes := most_bytes > pack.ticket.offer.output_octets:
+            sizing.allow_more_bytes()
+        if not is_start and (has_many_bytes or lacks_fuel or 2 * slot.groups > MAX_CALLS):
+            self._schedule.renew(slot)
         if transcript.is_full:
-            self._take_back(opened)
-        elif opened.is_retired:
-            self._retire(opened)
+            self._schedule.take_back(slot)
         self._dispatch()
 
-    def _note_cost(self, call: _Call, pack: Pack, fuel: int) -> None:
-        offer = pack.ticket.offer
-        self._on_cost(call.unit, pack.ticket.task, fuel * offer.fine_price * (offer.runs if self._audits_all else 1))
+    def _answer_first(self, slot: _Slot, answer: CallResult, log: RunLog) -> None:
+        if slot.sent:
+            self._note_cost(slot, answer.fuel)
+            is_settled = _carrier(slot).settle(slot.sent[0], answer, log, was_first=slot.groups == len(slot.sent))
+            self._schedule.answered(slot, _now_s(), is_settled=is_settled)
 
-    def _answer_first(self, opened: _Open, answer: CallResult, log: RunLog) -> None:
-        if not opened.sent:
-            return
-        self._on_piece(opened, answer.output)
-        pack, was_first, call = opened.pack, opened.calls == len(opened.sent), opened.sent.popleft()
-        self._note_cost(call, pack, answer.fuel)
-        if answer.code == ResultCode.OK and not answer.output.startswith(call.shown):
-            call.fail(_yields_otherwise(self.work))
-        if call.outcome.done():
-            return
-        try:
-            call.outcome.set_result(opened.form.outcome(call.unit, pack.ticket, pack.server, answer, log))
-        except TaskFailed as failed:
-            if failed.met and (opened.sizing.raise_limit(pack.ticket.offer, failed.met, answer, log) or not was_first):
-                call.is_repeat = call.comes_first = True
-                self._waiting.appendleft(call)
-            else:
-                call.outcome.set_result(failed.error)
-        except EdgoraError as malformed:
-            call.fail(malformed)
+    def _note_cost(self, slot: _Slot, fuel: int) -> None:
+        ticket = _carrier(slot).pack.ticket
+        runs = ticket.offer.runs if self._audits_all else 1
+        self._on_cost(slot.sent[0][0].unit, ticket.task, fuel * ticket.offer.fine_price * runs)
 
 
-def _yields_otherwise(work: Computation) -> EdgoraError:
-    if work.form == "model":  # its seed is part of the call
-        detail = f"{work.name} had to start again, and gives another text than before: a server has lied"
-        return Untrusted(detail, field="result", fix="do not rely on what you have read; ask again with verify=True")
-    detail = f"{work.name} had to start again, and yields other values than before: it is random, or a server has lied"
-    return Refused(detail, field="function", fix="call it again; with a seed as an argument, it could have gone on")
+def _carrier(slot: _Slot) -> PackCarrier:
+    return cast("PackCarrier", slot.carrier)
+
+
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()

@@ -1,12 +1,15 @@
 """What a channel sends for an item of a map's `Computation`, and what it makes of the answer."""
 
+import pickle
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import takewhile
 from typing import Any, NoReturn
 
 from edgora.client.files import Uploaded
 from edgora.client.functions.calls import Batch, Outcome, stages_of
+from edgora.client.functions.capture import PROTOCOL
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.sizing import Unit
 from edgora.client.maps.work import Computation, Draft
@@ -19,7 +22,11 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.generation import FRAME_HEAD
 from edgora.wire.tasks.inputs import RunLog
 
-__all__ = ["FreshRuns", "ResidentFunction", "form_of", "piece_spans"]
+__all__ = ["GROUP_BYTES", "FreshRuns", "ResidentFunction", "form_of", "piece_spans"]
+
+GROUP_BYTES = 2**16
+"""The most input of the calls under one signature, and the most output that is expected of them."""
+_GROUP = b"\2"
 
 
 class _Uncertified(Delivery):
@@ -85,7 +92,19 @@ class ResidentFunction(FreshRuns):
     def encode(self, unit: Unit, rung: AttemptLimits, unix_ms: int) -> bytes | None:  # noqa: ARG002 - they are the pack's
         function, arguments = unit.payload
         head = bytes((function.is_generator,)) + unix_ms.to_bytes(6)
-        return head + arguments if unit.group == self.group and stages_of(arguments) <= self.stages else None
+        return head + arguments if self._takes(unit) else None
+
+    def encode_group(self, units: Sequence[Unit], unix_ms: int) -> tuple[int, bytes] | None:
+        """Return how many of the first units go into one call, and that call. None if they are fewer than two."""
+        items, size = [], 0
+        for unit in takewhile(self._takes, units):
+            if (size := size + unit.size) > GROUP_BYTES or unit.payload.function.is_generator:
+                break
+            items.append(unit.payload.arguments)
+        return (len(items), _GROUP + unix_ms.to_bytes(6) + pickle.dumps(items, PROTOCOL)) if items[1:] else None
+
+    def _takes(self, unit: Unit) -> bool:
+        return unit.group == self.group and stages_of(unit.payload.arguments) <= self.stages
 
     def outcome(self, unit: Unit, ticket: Ticket, server: int, answer: CallResult, log: RunLog) -> Any:
         if answer.code != ResultCode.OK:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
 
-from edgora.client.account.budget import require_budget
+from edgora.client.account.budget import Spending, require_budget
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, retry_unavailable, server_url, source_url
@@ -61,11 +61,12 @@ class Packs:
     budget: int | None
     near: int | None = None
     """The server to ask first. None leaves that to the order of the client's nodes."""
-    committed: int = 0
-    """The most that all packs so far can cost. It never exceeds `budget`."""
-    cost: int = 0
+    spending: Spending = field(init=False)
     tasks: list[bytes] = field(default_factory=list)
     _avoided_until: dict[int, float] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.spending = Spending(self.budget)
 
     def avoid(self, server: int) -> None:
         self._avoided_until[server] = asyncio.get_running_loop().time() + _AVOID_S
@@ -110,14 +111,14 @@ class Packs:
     async def submit(self, terms: PackTerms, quote: Quote) -> Pack:
         """Raises OverBudget, or what `submit` does."""
         session = self.client.session
-        require_budget(None if self.budget is None else self.budget - self.committed, quote.maximum, "the next pack")
-        self.committed += quote.maximum
+        require_budget(self.spending.left, quote.maximum, "the next pack")
+        self.spending.reserve(quote.maximum)
         try:
             flow = submit_with_files(session, terms.order, terms.files, quote, {"name": self.name}, _PATIENCE_MS)
             ticket: Ticket = await self.client.run(flow)
         finally:  # if it reached the ledger after all, it gets no call and costs nothing
-            self.committed -= quote.maximum
-        self.committed += ticket.offer.max_cost + quote.settling
+            self.spending.settle(quote.maximum)
+        self.spending.reserve(ticket.offer.max_cost + quote.settling)
         self.tasks.append(ticket.task)
         return Pack(terms, ticket, quote.settling, session.known()[0])
 
@@ -175,13 +176,12 @@ class Packs:
         except NoResult as nothing:
             if not (nothing.is_certain or await run(confirm_loss(session, ticket.task))):
                 raise
-            self.committed -= ticket.offer.max_cost + pack.settling
+            self.spending.settle(ticket.offer.max_cost + pack.settling)
             return nothing
         finally:
             cancelling.cancel()
         most = most_cost(ticket.offer, delivery)
         if self.budget is not None:
             most = await run(confirmed_most_cost(session, ticket.offer, delivery))
-        self.committed -= ticket.offer.max_cost - most
-        self.cost += delivery.cost
+        self.spending.settle(ticket.offer.max_cost, delivery.cost, most)
         return delivery

@@ -10,15 +10,17 @@ from edgora.client.account.orders import Order
 from edgora.client.account.session import account
 from edgora.client.amounts import format_money
 from edgora.client.channels.audits import not_repeatable
-from edgora.client.channels.forms import FreshRuns, ResidentFunction, form_of
+from edgora.client.channels.forms import GROUP_BYTES, FreshRuns, ResidentFunction, form_of
 from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.channels.packs import Packs
+from edgora.client.channels.schedule import PACK_S
 from edgora.client.files.transfer import in_thread
 from edgora.client.maps.sizing import Measured, Sizer, Timed, Unit
 from edgora.client.maps.work import Computation
 from edgora.client.network.steps import Entropy, Flow
 from edgora.client.programs.ladder import FIRST_SIGNED_MS, LEAST_SIGNED_MS, AttemptLimits, Ladder, Limit, Needs
 from edgora.client.programs.plans import affordable_fuel
+from edgora.client.programs.results import needs_of_run
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import DepositShort, OverBudget, Refused
@@ -32,14 +34,14 @@ from edgora.wire.tasks.runtimes import PAGE, WASI
 
 __all__ = ["CORE_MS", "FIRST_BYTES", "PACK_S", "Sizing", "StatedLimits", "sizing_for"]
 
-PACK_S = 8.0
-"""How long after its first call a pack is renewed."""
 CORE_MS = 24_000
 """A pack's fuel as a core's time. It is renewed at a third of that, so even a busy channel files one in 8 s."""
 _SEAT_MS = 2 * OPEN_MS
 """With this much fuel a pack is a long run, also on a server that is quicker than most."""
 _SHARE_OF_SERVER = 8
 FIRST_BYTES = 16 * 2**20
+_GROUP_CALLS, _GROUP_FUEL = 32, 40_000_000
+"""A group's answers come together, so it has only about 10 ms of work."""
 _AT_LIMIT = frozenset((ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUTPUT))
 
 
@@ -58,6 +60,7 @@ class Sizing:
         """Whether a crowded server has handed a call back. The ledger lets a long run wait for a core instead."""
         self.dearest_fuel = START_FUEL
         """Of the calls so far."""
+        self.group_size = 1
 
     def wanted(self, unit: Unit) -> AttemptLimits:
         """Return the least limits of a pack in which the unit may come last."""
@@ -69,6 +72,13 @@ class Sizing:
         """Note a pack's latest answer, so long after its first call. Return whether its fuel calls for the next pack."""
         self.dearest_fuel = max(self.dearest_fuel, pack.transcript.answers[-1].fuel)
         return 3 * pack.transcript.fuel > pack.ticket.offer.fuel_limit
+
+    def learn_group(self, calls: int, answer: CallResult) -> None:
+        """One dear answer makes the groups small at once, and only many cheap ones make them large."""
+        by_fuel = _GROUP_FUEL * calls // max(1, answer.fuel - START_FUEL)
+        by_bytes = GROUP_BYTES * calls // max(1, len(answer.output))
+        most = min(by_fuel, by_bytes, _GROUP_CALLS, self.group_size + calls)
+        self.group_size = max(1, most) if answer.code == ResultCode.OK else 1
 
     def _with_fuel(self, rung: AttemptLimits) -> AttemptLimits:
         return rung
@@ -86,7 +96,7 @@ class Sizing:
     def raise_limit(self, offer: Offer, met: Limit, answer: CallResult, log: RunLog) -> bool:
         """Return whether later packs get more of what a call has lacked."""
         rung = AttemptLimits.of(offer)
-        needs = Needs(answer.fuel, log.memory_wanted, max(log.output_wanted, rung.output_bytes), log.cpu_ms)
+        needs = needs_of_run(offer, ResultCode(answer.code), answer.fuel, len(answer.output), log)
         above = self._sizer.above(rung, met, needs)
         if above is None or (met == "output" and rung.output_bytes >= self._top.output_bytes):
             return False
@@ -107,7 +117,7 @@ class Sizing:
             fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes
         )  # the next item may be a little larger
         rung = AttemptLimits(*map(min, _larger(wanted, self._with_fuel(_larger(first, roomy))), self._top))
-        left = None if packs.budget is None else packs.budget - packs.committed
+        left = packs.spending.left
         try:
             return *await self._order_within(unit, rung, left, is_alone=is_alone), rung
         except DepositShort as short:

@@ -470,7 +470,7 @@ class Driver:
             total=total,
             seconds=elapsed_ms / 1000,
             seconds_left=max(0, total - done) * elapsed_ms / 1000 / computed if total and computed else None,
-            cost=schedule.cost if schedule else 0,
+            cost=schedule.spending.cost if schedule else 0,
             tasks=schedule.tasks if schedule else 0,
             repeated=schedule.repeated if schedule else 0,
             wasted=schedule.wasted if schedule else 0,

@@ -15,9 +15,10 @@ from itertools import pairwise
 from statistics import median_low
 from typing import Any, Literal, NamedTuple
 
+from edgora.client.account.budget import Spending
 from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Timed, Unit
 from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
-from edgora.client.tasks.losses import REPEATS
+from edgora.client.tasks.losses import Losses
 
 __all__ = ["Action", "Attempt", "Ending", "Recalled", "Schedule", "Seen"]
 
@@ -60,7 +61,7 @@ class _Span:
     least_fuel: int = 0
     is_raised: bool = False
     """Whether its one unit has met lower limits."""
-    losses: int = 0
+    losses: Losses = field(default_factory=Losses)
     copies: int = 0
     avoid: int | None = None
     recalled: list[Recalled] = field(default_factory=list)
@@ -145,7 +146,7 @@ class Seen(NamedTuple):
 
 
 class Schedule:
-    """Invariant: `committed` never exceeds `budget`, if no attempt reserves more than its allowance."""
+    """The units and attempts of one map. It keeps to `budget`, if no attempt reserves more than its allowance."""
 
     def __init__(
         self,
@@ -165,8 +166,7 @@ class Schedule:
         The spans of `recalled` are equal or disjoint. `cost` and `committed` are for an earlier run's other tasks.
         """
         self._new_sizer, self._sizers = new_sizer, dict[str, Sizer]()
-        self._window, self._ordered, self._budget = window, ordered, budget
-        self._repeats = REPEATS if repeats else 0
+        self._window, self._ordered, self._repeats = window, ordered, repeats
         self._copies = _COPIES if repeats and copies else 0
         self._recalled = deque[_Span]()
         for task in sorted(recalled):
@@ -187,9 +187,8 @@ class Schedule:
         self._probe_until_ms: int | None = None
         self._times = deque[tuple[int, int]](maxlen=_SAMPLES)
         """The milliseconds and the fuel of the latest tasks."""
-        self.committed = committed + sum(task.reserve for task in recalled)
-        """The most that ended attempts can have cost, and the reserves of the others."""
-        self.cost = self.wasted = cost
+        self.spending = Spending(budget, cost, committed + sum(task.reserve for task in recalled))
+        self.wasted = cost
         self.tasks = self.repeated = 0
         self.error: Exception | None = None
         """Why the map cannot go on. What is ready can still be taken."""
@@ -256,7 +255,7 @@ class Schedule:
 
     def accepted(self, attempt: Attempt, now_ms: int, reserve: int, rung: AttemptLimits) -> None:
         """The attempt's task is on the ledger, with these limits."""
-        self.committed += reserve - attempt.reserve
+        self.spending.reserve(reserve - attempt.reserve)
         attempt.reserve, attempt.rung = reserve, rung
         attempt.accepted_ms = attempt.check_ms = now_ms
         if attempt.recalled is None and (sizer := self._sizer(attempt.units[0])).is_probing:
@@ -268,9 +267,9 @@ class Schedule:
 
     def wasted_on(self, attempt: Attempt, cost: int, most: int) -> None:
         """The attempt has paid its part of a shared task that gave it no result, and is still to be submitted."""
-        self.cost, self.wasted, self.committed = self.cost + cost, self.wasted + cost, self.committed + most
-        if attempt.allowance is not None:
-            attempt.allowance -= most
+        self.spending.settle(0, cost, most)
+        self.wasted += cost
+        attempt.allowance = self.spending.left
 
     def short_of_money(self, attempt: Attempt, error: Exception) -> None:
         """The budget or the deposit does not cover the attempt, and nothing was signed."""
@@ -302,8 +301,7 @@ class Schedule:
         """Return for how many units this attempt's ending is the result."""
         self._forget(attempt)
         self._awaits_money, self._probe_until_ms = False, None
-        self.committed += ending.most - attempt.reserve
-        self.cost += ending.cost
+        self.spending.settle(attempt.reserve, ending.cost, ending.most)
         count = self._decide(attempt, now_ms, ending) if attempt.is_wanted else 0
         if not count:
             self.wasted += ending.cost
@@ -372,11 +370,11 @@ class Schedule:
                 span,
                 units,
                 span.rung,
-                allowance=None if self._budget is None else self._budget - self.committed,
+                allowance=self.spending.left,
                 least_fuel=None if self._live else least_fuel,
                 avoid=span.avoid,
                 is_crowded=len(self._live) > 1,
-                is_repeat=bool(span.losses or span.attempts),
+                is_repeat=bool(span.losses.count or span.attempts),
             )
             attempts.append(attempt)
         span.attempts += attempts
@@ -409,7 +407,7 @@ class Schedule:
     def _check_due_ms(self, attempt: Attempt) -> int | None:
         if attempt.accepted_ms is None or attempt.check_ms is None:
             return None
-        if not attempt.is_wanted or attempt.span.losses >= self._repeats:
+        if not (attempt.is_wanted and self._repeats and attempt.span.losses.allows_another):
             return None
         return max(attempt.accepted_ms + self._late_ms(), attempt.check_ms + _CHECK_MS)
 
@@ -425,7 +423,7 @@ class Schedule:
             attempt.stranded_ms = None
         elif attempt.stranded_ms is None:
             attempt.stranded_ms = now_ms
-        elif now_ms - attempt.stranded_ms >= _STRANDED_MS and attempt.span.losses < self._repeats:
+        elif now_ms - attempt.stranded_ms >= _STRANDED_MS and attempt.span.losses.allows_another:
             attempt.is_given_up, attempt.cause, attempt.span.avoid = True, seen.cause, seen.server
             self._due.append(Action("cancel", attempt))
 
@@ -438,11 +436,11 @@ class Schedule:
     def _decide(self, attempt: Attempt, now_ms: int, ending: Ending) -> int:
         span, units = attempt.span, attempt.units
         if ending.is_lost:
-            span.losses += attempt.recalled is None
+            is_repeated = attempt.recalled is not None or (span.losses.add() and self._repeats)
             span.avoid = span.avoid if ending.server is None else ending.server
             if span.attempts or span in self._waiting:
                 return 0
-            if span.losses <= self._repeats:
+            if is_repeated:
                 self._requeue(span if attempt.recalled is None else _Span(span.start, span.end))
                 return 0
             return self._finish(span.start, [ending.failure] * len(units), 0)

@@ -21,7 +21,16 @@ from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import OfferId, Wei
 
-__all__ = ["ProgramFailed", "Result", "fetch_result", "limit_met", "needs_of", "program_output", "result_of"]
+__all__ = [
+    "ProgramFailed",
+    "Result",
+    "fetch_result",
+    "limit_met",
+    "needs_of",
+    "needs_of_run",
+    "program_output",
+    "result_of",
+]
 
 _LIMIT_OF: Mapping[ResultCode, Limit] = {
     ResultCode.OUT_OF_FUEL: "fuel",
@@ -157,9 +166,16 @@ def limit_met(delivery: Delivery) -> Limit | None:
 
 
 def needs_of(offer: Offer, delivery: Delivery) -> Needs:
-    """Return what is certified, and the log's figures as far as they agree with that."""
-    log, met, limit = delivery.log or RunLog(), limit_met(delivery), offer.memory_pages * PAGE
-    memory, output = max(log.peak_memory, log.memory_wanted) or limit, len(delivery.output)
+    log, spent = delivery.log or RunLog(), None if delivery.share else delivery.certified.spent
+    return needs_of_run(offer, delivery.code, delivery.fuel_used, len(delivery.output), log, spent)
+
+
+def needs_of_run(
+    offer: Offer, code: ResultCode, fuel: int, output: int, log: RunLog, spent: int | None = None
+) -> Needs:
+    """Return what is certified or signed, and the log's figures as far as they agree with that. `output` is in bytes."""
+    met, limit = _LIMIT_OF.get(code), offer.memory_pages * PAGE
+    memory = max(log.peak_memory, log.memory_wanted) or limit
     if met == "memory":
         memory = max(memory, limit)
     elif met is None:
@@ -170,8 +186,7 @@ def needs_of(offer: Offer, delivery: Delivery) -> Needs:
     if offer.runtime_kind.is_paid_by_time:  # its filing has that time, and its server does not measure memory
         used_ms = offer.run_ms if met == "fuel" else min(log.cpu_ms or offer.run_ms // 2, offer.run_ms)
         return Needs(used_ms * offer.cores * FUEL_PER_MS, memory, output, used_ms, 0, too_little)
-    spent = None if delivery.share else delivery.certified.spent
-    return Needs(delivery.fuel_used, memory, output, log.cpu_ms, spent, too_little)
+    return Needs(fuel, memory, output, log.cpu_ms, spent, too_little)
 
 
 def _is_said_to_lack_memory(delivery: Delivery) -> bool:

@@ -233,7 +233,7 @@ class SharedTask(Driver):
                 self._on_accepted(attempts.signed[attempt])
             case Ended(_, _, ending, Ticket() as ticket, delivery):
                 self._last_task = ticket.task
-                self.parts = _parts(ticket, delivery, schedule.cost, schedule.committed)
+                self.parts = _parts(ticket, delivery, schedule.spending.cost, schedule.spending.committed)
                 if isinstance(ending.failure, NoResult) and ending.most and not ending.is_lost:
                     self.failure = ending.failure
 

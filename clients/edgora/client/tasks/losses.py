@@ -3,16 +3,34 @@
 Such a task costs nothing, so its work is sent again, unless another task would end alike or its owner has ruled that out.
 """
 
+from dataclasses import dataclass
+
 from edgora.client.account.session import Session
 from edgora.client.network.steps import Flow
 from edgora.client.tasks.agreement import validators_agree
 from edgora.client.tasks.watch import has_ended_empty
 
-__all__ = ["REPEATS", "blames_source", "confirm_loss", "is_lost", "may_repeat"]
+__all__ = ["REPEATS", "Losses", "blames_source", "confirm_loss", "is_lost", "may_repeat"]
 
 REPEATS = 3
 """How often the same work is sent again with the same limits."""
 _LASTING_REASONS = frozenset(("CANCELLED", "BAD_INPUT", "BAD_MODULE", "NOT_REPEATABLE", None))
+
+
+@dataclass(slots=True)
+class Losses:
+    """Counts the tasks in a row that have lost the same work, for a pack of a map or the calls of a channel."""
+
+    count: int = 0
+
+    def add(self) -> bool:
+        """Count one more, and return whether the work is sent again."""
+        self.count += 1
+        return self.count <= REPEATS
+
+    @property
+    def allows_another(self) -> bool:
+        return self.count < REPEATS
 
 
 def may_repeat(deadline: float | None, *, lock: bool = False) -> bool:

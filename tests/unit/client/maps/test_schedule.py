@@ -143,7 +143,7 @@ def test_each_item_comes_once_within_the_budget_whatever_servers_do(seed: int) -
     assert len(set(world.indices)) == len(world.indices)
     assert not world.ordered or world.indices == list(range(len(world.indices)))
     assert len(world.indices) == len(items) or (world.budget is not None and world.schedule.error)
-    assert world.schedule.cost == world.paid
+    assert world.schedule.spending.cost == world.paid
     for index, outcome in world.results:
         if isinstance(outcome, TimeoutError):
             assert sum(unit.place.item == index for attempt in world.started for unit in attempt.units) >= 4

@@ -1,7 +1,7 @@
 """Answers the calls of a channel, as a resident program.
 
-A call is whether the function is a generator, the caller's time, and an item. Its output is frames: whether more follow,
-a length, and the answer to one item. Each value that a generator yields is a frame.
+A call is its kind, the caller's time, and an item. The kinds are a plain call, that of a generator, and a group, which has
+a pickled list of items. Its output is frames: whether it is one of several, a length, and the answer to one item.
 """
 
 import io
@@ -22,14 +22,19 @@ from edgora.client.functions.guest.calls import (
     set_clock,
 )
 
+_GENERATOR, _GROUP = 1, 2
 _NO_ARGUMENTS = pickle.dumps(((), {}))
 
 
-def write(outcome: Answer, *, more: bool) -> None:
+def frame(outcome: Answer, *, more: bool) -> bytes:
     output, status = output_of([outcome])
     if status:
         os._exit(status)
-    os.write(1, more.to_bytes() + len(output).to_bytes(4) + output)
+    return more.to_bytes() + len(output).to_bytes(4) + output
+
+
+def write(outcome: Answer, *, more: bool) -> None:
+    os.write(1, frame(outcome, more=more))
     if more:
         os.fsync(1)
 
@@ -82,12 +87,14 @@ def serve() -> None:
     while True:
         given = b"".join(iter(lambda: os.read(0, 2**18), b""))
         set_clock(int.from_bytes(given[1:7]))
-        if not callable(loaded[0]):
-            write(answer(loaded[0], given[7:]), more=False)
-        elif given[0]:
-            stream(call, given[7:])
-        else:
-            write(answer(call, given[7:]), more=False)
-        if call.has_changed():
-            load_function()
-            call = Given()
+        frames, is_group = [], given[0] == _GROUP
+        for item in pickle.loads(given[7:]) if is_group else (given[7:],):  # noqa: S301 - from the task's owner
+            if given[0] == _GENERATOR and callable(loaded[0]):
+                stream(call, item)
+            else:
+                frames.append(frame(answer(call if callable(loaded[0]) else loaded[0], item), more=is_group))
+            if call.has_changed():
+                load_function()
+                call = Given()
+        if frames:
+            os.write(1, b"".join(frames))
