@@ -86,6 +86,16 @@ async def test_a_wrong_limit_is_refused_by_name(platform, name: str) -> None:
         assert refused.value.field == name
 
 
-async def test_a_limit_that_is_given_to_the_function_points_to_limited(platform) -> None:
-    with pytest.raises(TypeError, match=r"edge\.limited\(deadline="):
-        await platform.user().call(lambda: 1, deadline=5)
+async def test_work_with_one_runtime_refuses_another_by_name(platform) -> None:
+    edge, program = platform.user(), Program(MODULE)
+    for operation in (
+        lambda: edge.run(program, runtime="native"),
+        lambda: edge.run("spin", runtime="native"),
+        lambda: edge.map(program, [b""], runtime="science"),
+        lambda: edge.channel("spin", runtime="native"),
+        lambda: edge.chat("Hello", runtime="sandbox"),
+        lambda: edge.call(lambda: 1, runtime=7),
+    ):
+        with pytest.raises(Refused) as refused:
+            await operation()
+        assert (refused.value.field, edge.journal.tasks()) == ("runtime", {})

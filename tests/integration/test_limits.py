@@ -10,12 +10,14 @@ from typing import Any, NamedTuple
 import msgspec
 import numpy as np
 import pytest
+from typer.main import get_group
 from typer.testing import CliRunner
 
 import small_models
 from edgora import Client, EdgoraError, Program, ResultCode
 from edgora.cli import app
 from edgora.client.keys.trust import offer_of
+from edgora.client.tools import LIMITS
 from edgora.compute.limits import RunResult
 from edgora.wire import rest
 from edgora.wire.market.events import TaskOpened
@@ -31,6 +33,7 @@ pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL
 Limits = dict[str, Any]
 ROW = {"x": np.ones((1, 8), np.float32)}
 ALL = {"seconds": 20, "memory": "256MiB", "max_cost": "0.001 ether", "max_price": 50, "verify": True, "deadline": 400}
+ALL |= {"price": 40, "runtime": "sandbox"}
 
 
 @pytest.fixture(scope="module")
@@ -99,6 +102,44 @@ def executor(user: User, limits: Limits) -> None:
         assert pool.submit(abs, -7).result() == 7
 
 
+def call_with_keywords(user: User, limits: Limits) -> None:
+    assert user.edge.limited(runtime="native").call(abs, -7, **limits) == 7
+
+
+def run_with_keywords(user: User, limits: Limits) -> None:
+    assert user.edge.run(Program(user.home / "say.wasm"), **limits).ok
+
+
+def program_map_with_keywords(user: User, limits: Limits) -> None:
+    assert [result.ok for result in user.edge.map(Program(user.home / "say.wasm"), [b""], **limits)] == [True]
+
+
+def path_map_with_keywords(user: User, limits: Limits) -> None:
+    assert [result.ok for result in user.edge.map(user.home / "say.wasm", [b""], **limits)] == [True]
+
+
+def kernel_with_keywords(user: User, limits: Limits) -> None:
+    assert user.edge.run("spin", options={"rounds": 1_000}, **limits).ok
+
+
+def model_with_keywords(user: User, limits: Limits) -> None:
+    assert user.edge.model(user.home / "dense.onnx").run(ROW, **limits)["y"].shape == (1, 4)
+
+
+def model_map_with_keywords(user: User, limits: Limits) -> None:
+    assert len(list(user.edge.model(user.home / "dense.onnx").map([ROW], **limits))) == 1
+
+
+def executor_with_keywords(user: User, limits: Limits) -> None:
+    with user.edge.executor(**limits) as pool:
+        assert pool.submit(abs, -7).result() == 7
+
+
+def kernel_over_http(user: User, limits: Limits) -> None:
+    with user.platform.gateway(user.edge.wallet, is_play=True, limit=10**17) as http:
+        assert http.post("/v1/run/spin", params=limits | {"rounds": 1_000}).status_code == 200
+
+
 def command_line(user: User, limits: Limits) -> None:
     words = ["submit", "--module", str(user.home / "say.wasm"), "--out", str(user.home / "out"), "--yes", "--json"]
     words += [f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}") for name, value in limits.items()]
@@ -157,13 +198,45 @@ def test_the_same_limits_and_faults_have_the_same_outcome(user: User, monkeypatc
     assert len(tasks) == case.tasks
     if case.blamed is not None:
         assert not any(int(task.amount) for task in tasks)
-    for task in tasks if case.limits is ALL else ():
+    if case.limits is ALL:
+        check_all_limits(tasks)
+
+
+@pytest.mark.parametrize(
+    "way",
+    [
+        call_with_keywords,
+        run_with_keywords,
+        program_map_with_keywords,
+        path_map_with_keywords,
+        kernel_with_keywords,
+        model_with_keywords,
+        model_map_with_keywords,
+        executor_with_keywords,
+        kernel_over_http,
+    ],
+)
+def test_an_operation_takes_every_limit_itself(user: User, way) -> None:
+    assert set(ALL) == set(LIMITS)
+    way(user, ALL)
+    check_all_limits(user.tasks())
+
+
+@pytest.mark.parametrize("verb", ["submit", "quote", "map", "classify", "detect", "embed", "chat", "transcribe"])
+def test_a_command_has_every_limit(verb: str) -> None:
+    options = {name for parameter in get_group(app).commands[verb].params for name in parameter.opts}
+    assert options >= {f"--{name.replace('_', '-')}" for name in LIMITS}
+
+
+def check_all_limits(tasks: list[rest.Task]) -> None:
+    assert tasks
+    for task in tasks:
         offer = offer_of(task.offer)
         assert offer.flags & OfferFlag.VERIFY
         assert 0 < offer.run_ms <= 20_000
         assert offer.memory_pages <= 4_096
         assert offer.max_cost <= 10**15
-        assert offer.price <= 50
+        assert offer.price == 40
         assert 390_000 < offer.deadline_ms - task.opened_ms <= 400_000
 
 

@@ -6,7 +6,7 @@ its function.
 
 This is the top layer: it may import every other package, and none imports it. Commands parse options, call those
 packages and print the result. A new command goes into the module of its topic, into that module's `app_commands`, and
-into COMMAND_MODULES below. Its docstring is its --help text.
+into COMMAND_MODULES below. Its docstring is its --help text, whose first paragraph `summaries.py` repeats.
 """
 
 import importlib
@@ -16,13 +16,15 @@ import re
 import signal
 import sys
 from collections.abc import Iterator, Mapping
+from copy import copy
 from functools import cache
 from typing import Any
 
 import typer
-from typer.core import TyperGroup
+from typer.core import TyperCommand, TyperGroup
 
 from edgora import __version__
+from edgora.cli.summaries import SUMMARIES
 
 __all__ = ["COMMAND_MODULES", "app", "main"]
 
@@ -127,6 +129,13 @@ def _load_commands(module: str) -> Mapping[str, Any]:
 class _LazyGroup(TyperGroup):
     def __init__(self, **settings: Any) -> None:
         super().__init__(**{**settings, "commands": _LazyCommands()})
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        listing = copy(self)
+        listing.commands = {
+            name: TyperCommand(name, help=SUMMARIES[name], rich_help_panel=_group_of(name)) for name in self.commands
+        }
+        TyperGroup.format_help(listing, ctx, formatter)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         return super().parse_args(ctx, _with_amounts_joined(args))

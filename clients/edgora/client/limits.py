@@ -19,7 +19,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PAGE, PYTHON
 from edgora.wire.units import ceil_div
 
-__all__ = ["CHOICES", "LIMITS", "Limits", "refuse_unknown"]
+__all__ = ["CHOICES", "LIMITS", "Limits", "in_runtime", "refuse_unknown", "require_runtime"]
 
 
 _MEASURES: Mapping[str, Callable[[Any, str], int]] = {
@@ -47,7 +47,7 @@ class Limits:
     verify: bool = False
     deadline: float | None = None
     runtime: str | None = None
-    """A choice and no bound: the last one holds, and only `limited` takes it."""
+    """A choice and no bound: the last one holds. A client's choice passes over work that has only one runtime."""
     cores: int | None = None
     expected_seconds: float | None = None
 
@@ -94,8 +94,17 @@ class Limits:
             raise Refused(detail, field="price", fix="leave the price out, or raise max_price")
         return joined
 
-    def program(self, program: Program) -> Program:
-        """Return a copy within these limits. Raises Refused."""
+    def choosing(self, runtime: object) -> "Limits":
+        """Return these limits with an operation's own runtime, if it names one. Raises Refused."""
+        return self if runtime is None else replace(self, runtime=checked_choice(runtime))
+
+    def program(self, program: Program, own: Mapping[str, Any] | None = None) -> Program:
+        """Return a copy within these limits, and within an operation's `own`. Raises Refused."""
+        if own:
+            refuse_unknown(own, "a Program", CHOICES if program.runtime == PYTHON else (), "give it to the Program")
+            if program.runtime != PYTHON:
+                require_runtime(own.get("runtime"), SANDBOX, program.name)
+            return self.tightened(own).program(program)
         self._require_memory(program.info.memory_pages)
         within = copy(program)
         vars(within).update(self._terms(program))
@@ -105,6 +114,8 @@ class Limits:
             within.ask_for(
                 self.cores if program.cores == 1 else None, None if program.expected_ms else self.expected_seconds
             )
+        if program.has_chosen_runtime:
+            return within
         if self.runtime == SANDBOX and within.wanted is not None:
             raise Refused(within.wanted.cause or "the program is native", field="runtime", fix="leave runtime= out")
         if self.runtime not in {None, SANDBOX} and program.runtime == PYTHON:
@@ -150,7 +161,19 @@ class Limits:
             raise Refused(detail, field="memory", fix="allow more, or leave the limit out")
 
 
-LIMITS = tuple(field.name for field in fields(Limits) if field.name not in {"runtime", *CHOICES})
+LIMITS = tuple(field.name for field in fields(Limits) if field.name not in CHOICES)
+"""Every operation, command and route takes these."""
+
+
+def require_runtime(asked: object, only: str, what: str) -> None:
+    """Raise Refused if an operation asks for another runtime than the only one that its work has."""
+    if asked is not None and checked_choice(asked) != only:
+        raise Refused(f"{what} has no runtime {asked!r}, only {only!r}", field="runtime", fix="leave it out")
+
+
+def in_runtime(program: Program, asked: str | None) -> Program:
+    """Return the program as it runs where an operation asks. Raises Refused."""
+    return program if asked is None else Limits().program(program, {"runtime": asked})
 
 
 def refuse_unknown(options: Iterable[str], what: str, others: Iterable[str] = (), fix: str | None = None) -> None:

@@ -23,7 +23,7 @@ from edgora.client.generation.requests import MAX_TOKENS, TEMPERATURE, Messages,
 from edgora.client.generation.results import ChatReply, ChatStream, Segment, Transcription
 from edgora.client.generation.tools import ToolChoice, Tools
 from edgora.client.generation.work import OnCost
-from edgora.client.limits import Limits
+from edgora.client.limits import CHOICES, LIMITS, Limits
 from edgora.client.maps import kernels
 from edgora.client.maps.arguments import (
     Mappable,
@@ -169,7 +169,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         on_result: Stores the result. Until it has returned, an equal call gets this result and pays nothing.
         share: Let short runs that wait at the same time share a task, as those of `call` do. The task's id then no longer
         names this run alone. It cannot be combined with the four arguments above.
-        options: For a kernel: its own as `options={...}`, and the limits of `limited`.
+        options: The limits of `limited`, and for a kernel its own as `options={...}`.
         """
         manner: dict[str, Any] = {"patience_ms": patience_ms, "detach": detach, "remark": remark}
         for name, value in {**manner, "on_result": on_result}.items() if share else ():
@@ -180,12 +180,12 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
             driver = kernel_driver(self.session, self.journal, program, self.limits, options, **manner)
             driver.sharing = Sharer(self.shared_calls) if share else None
             result = await self._only_result(driver, agreed or b"", on_result)
-        elif options or not isinstance(agreed, Plan | None):
+        elif options.keys() - {*LIMITS, *CHOICES} or not isinstance(agreed, Plan | None):
             raise Refused("a Program has its input and its options already", field="program", fix="give them to it")
         else:
             if agreed is not None:
-                self.limits.require_plan(agreed)
-            program = self.limits.program(program)
+                self.limits.tightened(options).require_plan(agreed)
+            program = self.limits.program(program, options)
             driver = RunDriver(self.session, program, agreed, on_result=on_result, **manner)
             if share or (program.may_share and not any((*manner.values(), on_result))):
                 driver.sharing = Sharer(self.shared_calls)
@@ -213,8 +213,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         Short calls that are made at the same time, from threads or asyncio, share a task.
 
         Keywords go to the function, except for the limits `seconds`, `memory`, `max_cost` and `verify`, and the two
-        below. For the other limits, write `edge.limited(deadline=5).call(f, x)`. `cores` and `expected_seconds`
-        are taken as by `limited`, unless the function accepts a keyword of that name.
+        below. The other keywords of `limited`, such as `deadline`, are limits too, unless the function accepts a
+        keyword of that name. For such a function, write `edge.limited(deadline=5).call(f, x)`.
 
         packages: Installed packages to send besides those that the function is seen to use.
         files: Files and folders that it may read, as for a `Program`.
@@ -258,7 +258,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         progress: Whether to show a bar on stderr, or a callback for each `MapProgress`. None: on a terminal only.
         proof: The file for the proof of the whole map, which `edgora verify` checks. It holds the results too.
         options: For a function `kwargs`, `packages` and `files`; for a kernel `options`; for a path, what `Program`
-        takes. For all but a `Program`, which has its own: the limits of `limited`.
+        takes. For all: the limits of `limited`.
         """
         driver, items = map_driver(
             self.session,

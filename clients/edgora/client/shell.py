@@ -168,7 +168,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         verify: Whether to deliver a result only after f + 1 servers computed the same. Each of them is paid.
         deadline: Stop a task after this many seconds, and do not repeat it.
         runtime: Where Python runs: "sandbox", "native", or an environment by its name. By default it is the sandbox
-        unless the code needs a C extension or threads, or is given a value of numpy.
+        unless the code needs a C extension or threads, or is given a value of numpy. "sandbox" also holds for ONNX models.
         cores: How many cores of one server each Python task reserves and pays for. With more than one, it runs natively.
         expected_seconds: How long a native call takes, if you know. Its first attempt then signs half as much more.
         """

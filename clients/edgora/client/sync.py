@@ -214,10 +214,9 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         refuse_unknown(
             limits, "an executor", ("fuel_limit", "output_bytes", "lock", "source", "public_files", *CHOICES)
         )
+        runtime = self._limits.choosing(limits.pop("runtime", None)).runtime
         limits = self._limits.keywords({**self._limits.choices, **limits, "max_cost": max_cost})
-        return Executor(
-            self.session, self._maps, packages, files, budget_of(limits.pop("max_cost")), limits, self._limits.runtime
-        )
+        return Executor(self.session, self._maps, packages, files, budget_of(limits.pop("max_cost")), limits, runtime)
 
     @property
     def _operations(self) -> _Blocking:

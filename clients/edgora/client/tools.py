@@ -10,6 +10,7 @@ from edgora.client.kernels import from_kernel_output, to_kernel_output
 from edgora.client.keys.home import Pins, edgora_home, is_loopback_url, journal_path, open_key, pin_name
 from edgora.client.keys.keystore import export_wallet, import_wallet, load_signing_key, stored_passphrase
 from edgora.client.keys.trust import hex0x, unhex
+from edgora.client.limits import LIMITS, Limits, in_runtime, require_runtime
 from edgora.client.maps.arguments import NamedProof, budget_of
 from edgora.client.maps.kernels import KernelInput, KernelWork, check_file, largest_file
 from edgora.client.maps.memory import is_dropped
@@ -19,6 +20,7 @@ from edgora.client.models.cards import CARD, DEFAULTS, purpose_of, read_card
 from edgora.client.models.results import Found, Photo
 from edgora.client.models.sources import locate, ready_folder
 from edgora.client.network.steps import OpenLock
+from edgora.client.programs.environments import SANDBOX
 from edgora.client.programs.program import MAX_MODULE_FILE, read_file
 from edgora.client.proofs import Check, ProofDocument, check_document, document_of, read_documents
 from edgora.client.shell import node_urls
@@ -28,12 +30,15 @@ from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
 __all__ = [
     "CARD",
     "DEFAULTS",
+    "LIMITS",
     "MAX_MODULE_FILE",
+    "SANDBOX",
     "Check",
     "Found",
     "Header",
     "KernelInput",
     "KernelWork",
+    "Limits",
     "LocalFile",
     "NamedProof",
     "OpenLock",
@@ -60,6 +65,7 @@ __all__ = [
     "from_kernel_output",
     "hex0x",
     "import_wallet",
+    "in_runtime",
     "is_dropped",
     "is_loopback_url",
     "is_map_proof",
@@ -81,6 +87,7 @@ __all__ = [
     "ready_folder",
     "rebuild_outputs",
     "require_libraries",
+    "require_runtime",
     "save_files",
     "script_program",
     "stored_passphrase",

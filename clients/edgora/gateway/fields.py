@@ -77,7 +77,7 @@ def sort_fields(limits: Limits, query: QueryParams, others: Iterable[tuple[str, 
         elif value is None:
             continue
         elif name in _LIMITS:
-            is_amount = name in {"max_cost", "max_price", "memory"} and type(value) in {int, float}
+            is_amount = name in {"max_cost", "max_price", "price", "memory"} and type(value) in {int, float}
             value = getattr(Limits.model_validate({name: str(value) if is_amount else value}), name)
             if given.setdefault(name, value) != value:
                 raise _twice(name, [given[name], value])

@@ -48,11 +48,11 @@ _FORM_BODY = {
 class _GenerationLimits(Limits):
     model_config = ConfigDict(extra="forbid")
 
-    def keywords(self) -> dict[str, Any]:
+    def keywords(self, *without: str) -> dict[str, Any]:
         if self.channel is False:
             fix = "leave it out; verify=true waits until several servers agree"
             raise Refused("chat and speech always go through a channel", field="channel", fix=fix)
-        return self.model_dump(exclude={"channel"}, exclude_defaults=True)
+        return super().keywords(*without)
 
 
 def _example(**fields: object) -> dict[str, Any]:

@@ -73,7 +73,7 @@ class Models:
         """Raises Refused."""
         if entry.is_outdated:
             raise Conflict(f"{entry.name} has got new weights", field="model", fix=f"upload {entry.name} again too")
-        given, source = _given(limits), await self._source(entry)
+        given, source = limits.keywords(), await self._source(entry)
         key = repr((source, given))
         if key in entry.opened and entry.path and not entry.upload and entry.opened[key].has_changed():
             entry.opened.clear()
@@ -116,7 +116,7 @@ class Models:
         """Return the options of `classify`, `detect` and `embed`."""
         if self._channels.are_for(limits):
             return {"channel": partial(self.run, await self.open(entry, limits), limits, output)}
-        return {**_given(limits), **of_a_task}
+        return {**limits.keywords(), **of_a_task}
 
     async def embed(
         self, entry: Entry, limits: Limits, texts: Sequence[str], output: Output, how: TextOptions
@@ -182,10 +182,6 @@ class Models:
                     ready_folder, entry.path or entry.kind, progress=False
                 )
         return self._folders[entry.name]
-
-
-def _given(limits: Limits) -> Mapping[str, Any]:
-    return limits.model_dump(include=set(Limits.model_fields) - {"channel"}, exclude_defaults=True)
 
 
 def _is_json_object(file: Path) -> bool:

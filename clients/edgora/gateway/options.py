@@ -1,9 +1,10 @@
 """The options of a request, which stand in its URL."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from edgora.client.tools import LIMITS
 from edgora.wire.errors import Refused
 
 __all__ = ["Limits", "RunOptions"]
@@ -12,23 +13,29 @@ _Seconds = Annotated[float, Field(gt=0, le=86_400)]
 
 
 class Limits(BaseModel):
-    """They have the SDK's names."""
+    """The limits of the SDK under the same names, and the choice of a channel."""
 
     verify: bool = Field(default=False, description="Answer only after several servers have computed the same.")
     max_cost: str | None = Field(default=None, description="The most to pay, such as `5000gwei`.")
     max_price: str | None = Field(default=None, description="The highest price, in gwei per Mfuel, or `lowest`.")
+    price: str | None = Field(default=None, description="The price to offer, in gwei per Mfuel.")
     seconds: _Seconds | None = Field(default=None, description="The most processor time.")
     deadline: _Seconds | None = Field(
         default=None,
         description="Stop a task after this many seconds. It is free if its server was late. If it has had its processor "
         "time by then, that time is paid, up to `max_cost` and the gateway's limit.",
     )
-    memory: str | None = Field(default=None, description="The most memory of a program or model, such as `1GB`.")
+    memory: str | None = Field(default=None, description="The most memory, such as `1GB`.")
+    runtime: str | None = Field(default=None, description="`sandbox`, `native`, or for Python an environment.")
     channel: bool | None = Field(
         default=None,
         description="Answer in one round trip, on one server's signed word, which is certified seconds later. "
         "The default is the gateway's `--channels`.",
     )
+
+    def keywords(self, *without: str) -> dict[str, Any]:
+        """Return the limits that are set, as the SDK's operations take them."""
+        return self.model_dump(include=set(LIMITS).difference(without), exclude_defaults=True)
 
 
 class RunOptions(Limits):

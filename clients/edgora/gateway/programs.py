@@ -10,7 +10,17 @@ from typing import Any
 import msgspec
 
 from edgora.client import KernelResult, Program, ProgramFailed, Result
-from edgora.client.tools import KernelInput, KernelWork, budget_of, check_file, document_of, script_program
+from edgora.client.tools import (
+    SANDBOX,
+    KernelInput,
+    KernelWork,
+    budget_of,
+    check_file,
+    document_of,
+    in_runtime,
+    require_runtime,
+    script_program,
+)
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.options import RunOptions
@@ -51,16 +61,10 @@ def _within_limit(jobs: Jobs, asked: int | None) -> Iterator[int]:
 
 
 def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> JobPlan:
-    options.refuse(entry.name, "memory", "arg", "env", "output")
+    options.refuse(entry.name, "arg", "env", "output")
     own, file, asked = options.model_extra or {}, only_file(entry.name, parts), budget_of(options.max_cost)
-    kernel = KernelWork(
-        entry.name,
-        own,
-        seconds=options.seconds,
-        max_price=options.max_price,
-        verify=options.verify,
-        deadline=options.deadline,
-    )
+    require_runtime(options.runtime, SANDBOX, entry.name)
+    kernel = KernelWork(entry.name, own, **options.keywords("max_cost", "runtime"))
     is_picture = result_suffix(entry.name) == ".png"
 
     def read() -> KernelInput:
@@ -70,7 +74,7 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Job
     async def run(jobs: Jobs, output: Output) -> None:
         given = await asyncio.to_thread(read)
         if jobs.channels.are_for(options):
-            key = entry.name, options.seconds, options.max_price  # its own options are part of each input
+            key = entry.name, *options.keywords().items()  # its own options are part of each input
             with _within_limit(jobs, asked):
                 result = await jobs.channels.call(output.in_channel, key, kernel, given)
         else:
@@ -117,15 +121,12 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Jo
                 args=options.arg,
                 env=env,
                 files=[(part.name, part.path) for part in parts if part not in stdins],
-                seconds=options.seconds,
-                memory=options.memory,
                 max_cost=max_cost,
-                max_price=options.max_price,
-                verify=options.verify,
-                deadline=options.deadline,
+                **options.keywords("max_cost", "runtime"),
             )
+            program = in_runtime(program, options.runtime)
             if in_channel:
-                key = program.fingerprint(), options.seconds, options.memory, options.max_price
+                key = program.fingerprint(), *options.keywords().items()
                 try:
                     result = await jobs.channels.call(output.in_channel, key, program, stdin)
                 except ProgramFailed as failed:

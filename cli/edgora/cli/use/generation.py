@@ -11,7 +11,8 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, cli_command, print_wrapped, progress
-from edgora.cli.use.inference import MaxCost, Verify, Yes, agreed_client
+from edgora.cli.use.inference import Yes, agreed_client
+from edgora.cli.use.limits import LimitOptions, takes_limits
 from edgora.cli.use.submit import ProofFile, check_writable
 from edgora.client import ChatReply, Client, Segment
 from edgora.client.tools import budget_of, format_money, hex0x
@@ -35,7 +36,9 @@ def _show(text: str) -> None:
 
 
 @cli_command()
+@takes_limits
 def chat(
+    limits: LimitOptions,
     words: Annotated[
         list[str] | None,
         typer.Argument(
@@ -49,8 +52,6 @@ def chat(
         float, typer.Option("--temperature", min=0, max=2, help="0 takes the likeliest tokens.")
     ] = 0.3,
     seed: Annotated[int | None, typer.Option("--seed", help="The same seed gives the same answer.")] = None,
-    max_cost: MaxCost = None,
-    verify: Verify = False,
     proof: ProofFile = None,
     node: NodeUrls = None,
     key: KeyFile = None,
@@ -66,10 +67,11 @@ def chat(
         )
     check_writable(None, proof)
     questions = _typed() if is_conversation else [" ".join(_piped() if word == "-" else word for word in words or "-")]
-    messages, left = [{"role": "system", "content": system}] if system else [], budget_of(max_cost)
-    options = {"model": model, "max_tokens": max_tokens, "temperature": temperature, "seed": seed, "verify": verify}
+    messages, left = [{"role": "system", "content": system}] if system else [], budget_of(limits.max_cost)
+    options = {"model": model, "max_tokens": max_tokens, "temperature": temperature, "seed": seed}
+    options |= limits.keywords("max_cost")
     document: dict[str, Any] = {}
-    with agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json), quiet=True) as edge:
+    with agreed_client(node, key, genesis_id, limits.max_cost, asks=not (yes or as_json), quiet=True) as edge:
         for question in questions:
             messages.append({"role": "user", "content": question})
             reply = _answer(edge, {"messages": messages, "max_cost": left, **options}, is_shown=not as_json)
@@ -115,14 +117,14 @@ def _answer(edge: Client, options: dict[str, Any], *, is_shown: bool) -> ChatRep
 
 
 @cli_command(needs_extra="audio")
+@takes_limits
 def transcribe(
+    limits: LimitOptions,
     file: Annotated[Path, typer.Argument(metavar="FILE", help="WAV, MP3, M4A, OGG, WebM or FLAC; - is stdin.")],
     language: Annotated[
         str | None, typer.Option("--language", help="A code such as en. By default the model finds it.")
     ] = None,
     model: _Model = "transcribe",
-    max_cost: MaxCost = None,
-    verify: Verify = False,
     proof: ProofFile = None,
     node: NodeUrls = None,
     key: KeyFile = None,
@@ -143,11 +145,9 @@ def transcribe(
         if progress.is_terminal and (as_json or not sys.stdout.isatty()):
             progress.print(f"{segment.end:,.0f} s are done", end="\r", highlight=False)
 
-    with agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json), quiet=True) as edge:
+    with agreed_client(node, key, genesis_id, limits.max_cost, asks=not (yes or as_json), quiet=True) as edge:
         audio = sys.stdin.buffer if str(file) == "-" else file
-        heard = edge.transcribe(
-            audio, model=model, language=language, on_segment=show, max_cost=max_cost, verify=verify
-        )
+        heard = edge.transcribe(audio, model=model, language=language, on_segment=show, **limits.keywords())
     document = {name: getattr(heard, name) for name in ("text", "language", "seconds", "model")}
     shown = ("start", "end", "text", "language", "is_cut")
     document["segments"] = [{name: getattr(segment, name) for name in shown} for segment in heard.segments]

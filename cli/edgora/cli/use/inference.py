@@ -4,7 +4,6 @@ import csv
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any, NamedTuple
 
@@ -13,6 +12,7 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, cli_command, progress, sanitise
+from edgora.cli.use.limits import LimitOptions, takes_limits
 from edgora.cli.use.submit import ProofFile, check_writable
 from edgora.cli.use.ue_client import end_progress, open_client
 from edgora.client import Box, Client
@@ -32,15 +32,10 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.text import decode_text
 from edgora.wire.units import shown_price
 
-__all__ = ["MaxCost", "Verify", "Yes", "agreed_client", "app_commands"]
+__all__ = ["Yes", "agreed_client", "app_commands"]
 
 _MAX_TEXT_BYTES = 2**30
 _WHERE = {"native": "natively", "sandbox": "in the sandbox"}
-
-
-class Where(StrEnum):
-    NATIVE = "native"
-    SANDBOX = "sandbox"
 
 
 def _model_option(task: str) -> Any:
@@ -50,26 +45,16 @@ def _model_option(task: str) -> Any:
 
 
 Photos = Annotated[list[Path], typer.Argument(metavar="PHOTO...", help="JPEG, PNG, HEIC or another usual format.")]
-Runtime = Annotated[
-    Where | None, typer.Option("--runtime", help="Default: native if enough servers have the model installed.")
-]
-MaxCost = Annotated[
-    str | None, typer.Option("--max-cost", metavar="AMOUNT", help="The most to pay in all, such as 5000gwei.")
-]
-Verify = Annotated[
-    bool, typer.Option("--verify", help="Deliver the result only after f + 1 servers computed the same. Each is paid.")
-]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signing. Only a terminal is asked.")]
 
 
 @cli_command(needs_extra="models")
+@takes_limits
 def classify(
+    limits: LimitOptions,
     photos: Photos,
     top: Annotated[int, typer.Option("--top", min=1, help="The number of labels.")] = 5,
     model: Annotated[str | None, _model_option("classify")] = None,
-    runtime: Runtime = None,
-    max_cost: MaxCost = None,
-    verify: Verify = False,
     proof: ProofFile = None,
     node: NodeUrls = None,
     key: KeyFile = None,
@@ -79,21 +64,22 @@ def classify(
 ) -> CommandResult:
     """Say what a photo shows. The model is downloaded at first use."""
     _check_photos(photos, proof=proof)
-    with agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
-        options: dict[str, Any] = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
-        answers = _each(photos, max_cost, lambda photo, left: edge.classify(photo, top, max_cost=left, **options))
+    with agreed_client(node, key, genesis_id, limits.max_cost, asks=not (yes or as_json)) as edge:
+        options: dict[str, Any] = {"model": model, **limits.keywords("max_cost")}
+        answers = _each(
+            photos, limits.max_cost, lambda photo, left: edge.classify(photo, top, max_cost=left, **options)
+        )
     return _report(photos, answers, "labels", proof, lambda label: f"{label.score:6.1%}  {label.label}")
 
 
 @cli_command(needs_extra="models")
+@takes_limits
 def detect(
+    limits: LimitOptions,
     photos: Photos,
     threshold: Annotated[float, typer.Option("--threshold", min=0, max=1, help="The lowest score to report.")] = 0.8,
     out: Annotated[Path | None, typer.Option("--out", help="Save the photo with its boxes, as .png or .jpg.")] = None,
     model: Annotated[str | None, _model_option("detect")] = None,
-    runtime: Runtime = None,
-    max_cost: MaxCost = None,
-    verify: Verify = False,
     proof: ProofFile = None,
     node: NodeUrls = None,
     key: KeyFile = None,
@@ -104,9 +90,11 @@ def detect(
     """Find the objects in a photo, each with its box. The model is downloaded at first use."""
     _check_suffix(out, ".png", ".jpg", ".jpeg")
     _check_photos(photos, out=out, proof=proof)
-    with agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
-        options: dict[str, Any] = {"model": model, "runtime": runtime and runtime.value, "verify": verify}
-        answers = _each(photos, max_cost, lambda photo, left: edge.detect(photo, threshold, max_cost=left, **options))
+    with agreed_client(node, key, genesis_id, limits.max_cost, asks=not (yes or as_json)) as edge:
+        options: dict[str, Any] = {"model": model, **limits.keywords("max_cost")}
+        answers = _each(
+            photos, limits.max_cost, lambda photo, left: edge.detect(photo, threshold, max_cost=left, **options)
+        )
     if out is not None and not isinstance(answers[0], _Failure):
         _draw(photos[0], answers[0], out)
 
@@ -117,16 +105,15 @@ def detect(
 
 
 @cli_command(needs_extra="models")
+@takes_limits
 def embed(
+    limits: LimitOptions,
     texts: Annotated[list[str] | None, typer.Argument(metavar="[TEXT]...", show_default=False)] = None,
     file: Annotated[Path | None, typer.Option("--file", help="Take a text from each line; - is stdin.")] = None,
     out: Annotated[
         Path | None, typer.Option("--out", help="A .npy, .csv or .json file. Default: a line of JSON for each text.")
     ] = None,
     model: Annotated[str | None, _model_option("embed")] = None,
-    runtime: Runtime = None,
-    max_cost: MaxCost = None,
-    verify: Verify = False,
     proof: ProofFile = None,
     node: NodeUrls = None,
     key: KeyFile = None,
@@ -148,10 +135,15 @@ def embed(
     _check_suffix(out, ".npy", ".csv", ".json")
     check_writable(out, proof)
     lines = texts if file is None else _lines(file)
-    with agreed_client(node, key, genesis_id, max_cost, asks=not (yes or as_json)) as edge:
-        limits = {"runtime": runtime and runtime.value, "max_cost": max_cost, "verify": verify}
+    with agreed_client(node, key, genesis_id, limits.max_cost, asks=not (yes or as_json)) as edge:
         vectors = edge.embed(
-            lines or (), model=model, proof=proof, prompt=prompt, prompt_name=prompt_name, truncate=truncate, **limits
+            lines or (),
+            model=model,
+            proof=proof,
+            prompt=prompt,
+            prompt_name=prompt_name,
+            truncate=truncate,
+            **limits.keywords(),
         )
     count, size = vectors.shape
     document = {

@@ -4,7 +4,7 @@ import functools
 import inspect
 import shlex
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Any, Final, TypeVar
 
@@ -12,14 +12,14 @@ import typer
 from typer.core import TyperCommand, TyperOption
 
 from edgora.cli.output import progress
-from edgora.client.tools import Price, exact_limit, parse_bytes
+from edgora.cli.use.limits import LimitOptions, limit_option, parameters_of
+from edgora.client.tools import LIMITS, parse_bytes
 from edgora.kernels import names
 from edgora.wire.errors import Refused
 
 __all__ = [
     "Env",
     "Files",
-    "Memory",
     "MemoryPages",
     "OutDir",
     "ProgramCommand",
@@ -33,7 +33,6 @@ T = TypeVar("T")
 
 _WORDS: Final = "edgora.words"
 _PROGRAM: Final = "Your own program"
-_LIMITS: Final = "Limits"
 
 Files = Annotated[
     list[str] | None,
@@ -66,26 +65,13 @@ OutDir = Annotated[
     Path | None,
     typer.Option("--out-dir", help="Save the files that the program writes in this folder.", rich_help_panel=_PROGRAM),
 ]
-Memory = Annotated[
-    str | None,
-    typer.Option(
-        "--memory",
-        metavar="SIZE",
-        help="With --module: the most memory, such as 1GB. Default: raised as needed.",
-        rich_help_panel=_LIMITS,
-    ),
-]
 MemoryPages = Annotated[
     int | None, typer.Option("--memory-pages", hidden=True, help="The older form of --memory, in units of 64 KiB.")
 ]
 
 
-def _limit(name: str, text: str, metavar: str | None = None) -> Any:
-    return typer.Option(name, help=text, metavar=metavar, rich_help_panel=_LIMITS)
-
-
 @dataclass(frozen=True, kw_only=True)
-class SubmitOptions:
+class SubmitOptions(LimitOptions):
     """Each field but `words` is an option or an argument of the commands."""
 
     file: Annotated[
@@ -117,35 +103,12 @@ class SubmitOptions:
             rich_help_panel=_PROGRAM,
         ),
     ] = None
-    verify: Annotated[
-        bool,
-        typer.Option("--verify", help="Deliver the result only after f + 1 servers computed the same. Each is paid."),
-    ] = False
-    seconds: Annotated[float | None, _limit("--seconds", "The most processor time. Default: what servers allow.")] = (
+    fuel_limit: Annotated[int | None, limit_option("--fuel-limit", "The most fuel. Default: as much as is needed.")] = (
         None
     )
-    max_cost: Annotated[str | None, _limit("--max-cost", "The most to pay in all, such as 0.001 ETH.", "AMOUNT")] = None
-    memory: Memory = None
-    max_price: Annotated[
-        str | None,
-        _limit(
-            "--max-price",
-            "Highest price, in gwei per Mfuel, such as 0.02, or `lowest`. Default: twice the median ask.",
-            "PRICE",
-        ),
-    ] = None
-    deadline: Annotated[
-        float | None,
-        _limit(
-            "--deadline",
-            "Stop a task after this many seconds. It is free if its server was late. If it has had its processor time by "
-            "then, that time is paid, up to the quote's maximum cost.",
-        ),
-    ] = None
-    fuel_limit: Annotated[int | None, _limit("--fuel-limit", "The most fuel. Default: as much as is needed.")] = None
     max_output: Annotated[
         str | None,
-        _limit("--max-output", "With --module: the most output, such as 5MB. Default: raised as needed.", "SIZE"),
+        limit_option("--max-output", "With --module: the most output, such as 5MB. Default: raised as needed.", "SIZE"),
     ] = None
     output_octets: Annotated[
         int | None, typer.Option("--output-octets", hidden=True, help="The older form of --max-output, in bytes.")
@@ -153,17 +116,6 @@ class SubmitOptions:
     memory_pages: MemoryPages = None
     words: Sequence[str] = ()
     """What follows `--`."""
-
-    @property
-    def price_limit(self) -> Price | None:
-        """Raises Refused if --max-price is not a price."""
-        if self.max_price is None:
-            return None
-        try:
-            return int(self.max_price)
-        except ValueError:
-            exact_limit(self.max_price, "max_price")
-            return self.max_price
 
     @property
     def output_bytes(self) -> int | None:
@@ -207,7 +159,6 @@ class SubmitOptions:
             ("file", self.files),
             ("public-file", self.public_files),
             ("env", self.env),
-            ("memory", self.memory),
             ("max-output", self.max_output),
         ):
             if value and self.kernel is not None:
@@ -242,9 +193,7 @@ def takes_job(command: Callable[..., T]) -> Callable[..., T]:
     """Let typer see the fields of `SubmitOptions` in place of a command's first parameter."""
     signature = inspect.signature(command)
     kind = inspect.Parameter.POSITIONAL_OR_KEYWORD
-    options = [
-        inspect.Parameter(f.name, kind, default=f.default, annotation=f.type) for f in fields(SubmitOptions)[:-1]
-    ]
+    options = sorted(parameters_of(SubmitOptions)[:-1], key=lambda option: option.name in LIMITS)
 
     @functools.wraps(command)
     def run(context: typer.Context, **given: Any) -> T:

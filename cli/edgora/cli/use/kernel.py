@@ -12,7 +12,8 @@ from rich.console import Console
 
 from edgora.cli.options import Json
 from edgora.cli.output import build_table, cli_command, console, print_json, progress
-from edgora.cli.use.jobs import Env, Files, Memory, MemoryPages, OutDir, SubmitOptions
+from edgora.cli.use.jobs import Env, Files, MemoryPages, OutDir, SubmitOptions
+from edgora.cli.use.limits import Memory
 from edgora.cli.use.programs import STDOUT, build_program, check_out_dir, write_stdout
 from edgora.cli.use.submit import check_writable, print_log
 from edgora.client import Program

@@ -14,7 +14,7 @@ from edgora.cli.output import COLUMNS, build_table, progress, sanitise
 from edgora.cli.use.jobs import SubmitOptions
 from edgora.cli.use.orders import read_input, read_module
 from edgora.client import Plan, Program, Result
-from edgora.client.tools import exact_price, format_bytes, format_money, format_ms, hex0x, script_program
+from edgora.client.tools import exact_price, format_bytes, format_money, format_ms, hex0x, in_runtime, script_program
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PAGE, RUNTIMES, WASI
 
@@ -58,24 +58,21 @@ def build_program(job: SubmitOptions, *, lock: bool = False) -> Program:
         progress.print(f"{job.file} is empty, so the program gets no input", soft_wrap=True)
     make: Callable[..., Program] = partial(script_program, packages=job.packages or ()) if job.is_script else Program
     try:
-        return make(
+        program = make(
             read_module(job.module) if job.module.suffix == ".wat" or job.module == STDOUT else job.module,
             stdin,
             args=[*options.get("args", "").split(), *job.words],
             env=parse_pairs([_with_value(variable) for variable in job.env or ()], "env", field="env"),
             files=list(map(_named_path, job.files or ())),
             public_files=list(map(_named_path, job.public_files or ())),
-            seconds=job.seconds,
             memory=job.memory if job.memory_pages is None else PAGE * job.memory_pages,
-            max_cost=job.max_cost,
-            max_price=job.price_limit,
-            verify=job.verify,
-            deadline=job.deadline,
             fuel_limit=job.fuel_limit,
             output_bytes=job.output_bytes,
             lock=lock,
             name="task" if job.is_metered_by_hand else job.module.stem,
+            **job.keywords("memory", "runtime"),
         )
+        return in_runtime(program, job.runtime)
     except Refused as error:
         options_of = {
             "stdin": "FILE",

@@ -45,6 +45,7 @@ from edgora.cli.use.timeline import end_progress
 from edgora.cli.use.ue_client import open_client
 from edgora.client import Client, Delivery, KernelResult, Program, Quote, Result, Ticket
 from edgora.client.tools import (
+    SANDBOX,
     KernelInput,
     KernelWork,
     ProofDocument,
@@ -58,6 +59,7 @@ from edgora.client.tools import (
     from_kernel_output,
     hex0x,
     largest_file,
+    require_runtime,
 )
 from edgora.wire.errors import Refused
 from edgora.wire.urls import redact
@@ -136,15 +138,13 @@ def quote(
 
 def kernel_work(job: SubmitOptions, *, lock: bool = False) -> KernelWork:
     assert job.kernel is not None
+    require_runtime(job.runtime, SANDBOX, job.kernel)
     return KernelWork(
         job.kernel,
         parse_pairs(job.arg, "arg", field="arg"),
-        seconds=job.seconds,
-        max_price=job.price_limit,
-        verify=job.verify,
-        deadline=job.deadline,
         fuel_limit=job.fuel_limit,
         lock=lock,
+        **job.keywords("max_cost", "runtime"),
     )
 
 

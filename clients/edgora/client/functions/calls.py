@@ -28,7 +28,7 @@ from edgora.client.functions.sources import definition_of
 from edgora.client.functions.surroundings import check_paths, looks_for_files, warn
 from edgora.client.functions.values import Sent, decode, malformed
 from edgora.client.limits import CHOICES, LIMITS
-from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked_cores
+from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked_choice, checked_cores
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
 from edgora.wire.errors import EdgoraError, Refused
@@ -502,14 +502,19 @@ def single_call(
 ) -> Batch:
     """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
     options = {name: keywords[name] for name in _OPTIONS if name in keywords}
-    options |= {name: keywords[name] for name in CHOICES if name in keywords and not _accepts(function, name)}
-    runtime = runtime_for(runtime, options.get("cores"))
+    for name in (*LIMITS, *CHOICES):
+        if name in keywords and not _accepts(function, name):
+            options[name] = keywords[name]
     kwargs = {name: value for name, value in keywords.items() if name not in options}
+    asked = options.pop("runtime", None)
+    runtime = runtime_for(runtime if asked is None else checked_choice(asked), options.get("cores"))
     if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
         _check_arguments(function, args, kwargs, options)
     captured = Function(function, options.pop("packages", ()), options.pop("files", ()), calls="one", runtime=runtime)
     captured, item = captured.route(args, kwargs)
-    return captured.batch([item], **options)
+    batch = captured.batch([item], **options)
+    batch.program.has_chosen_runtime = asked is not None
+    return batch
 
 
 def _check_arguments(
@@ -525,9 +530,4 @@ def _check_arguments(
         if name not in signature.bind_partial(*args).arguments:
             detail = f"{name}= is an option of call, and also a parameter of the function"
             raise Refused(detail, field=name, fix=f"give the function's by position, or by partial(f, {name}=...)")
-    try:
-        signature.bind(*args, **kwargs)
-    except TypeError as error:
-        for name in sorted(set(kwargs).intersection(LIMITS).difference(signature.parameters)):
-            error.add_note(f"fix: for a limit, write edge.limited({name}=...).call(...)")
-        raise
+    signature.bind(*args, **kwargs)

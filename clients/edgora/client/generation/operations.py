@@ -19,9 +19,10 @@ from edgora.client.generation.requests import ChatRequest
 from edgora.client.generation.results import ChatReply, Phrase, Segment, ToolCall, Transcription
 from edgora.client.generation.speech import transcribe_window
 from edgora.client.generation.work import Exchange, Generated, GenerationWork, OldServers, OnCost, choose_model
-from edgora.client.limits import Limits, refuse_unknown
+from edgora.client.limits import Limits, refuse_unknown, require_runtime
 from edgora.client.maps.arguments import budget_of
 from edgora.client.network.steps import Flow
+from edgora.client.programs.environments import NATIVE
 from edgora.wire.errors import EdgoraError, OverBudget, Refused
 from edgora.wire.extras import install_command
 from edgora.wire.tasks.generation import LongSpeechCall, Skill, SpeechCall
@@ -55,6 +56,7 @@ class Generation:
         refuse_unknown(given, self.skill)
         if not (self.on_cost is None or callable(self.on_cost)):
             raise Refused(f"on_cost is {self.on_cost!r:.60}", field="on_cost", fix="give a function of task and wei")
+        require_runtime(given.get("runtime"), NATIVE, self.skill)
         limits = self.limits.tightened(given)
         if limits.deadline is not None:
             fix = "limit the processor time with seconds="

@@ -9,18 +9,20 @@ from typing import Any, NamedTuple, cast
 
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import Function, fix_shown, runtime_for
-from edgora.client.limits import CHOICES, Limits, refuse_unknown
+from edgora.client.limits import CHOICES, Limits, refuse_unknown, require_runtime
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.driver import Driver, Settings
 from edgora.client.maps.kernels import KernelWork
 from edgora.client.maps.modules import ModuleWork
 from edgora.client.maps.progress import MapProgress, has_screen
 from edgora.client.maps.work import Computation, ProgramWork
+from edgora.client.programs.environments import SANDBOX
 from edgora.client.programs.program import Program
 from edgora.client.tasks.journal import Journal, MemoryJournal
 from edgora.kernels import names
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
+from edgora.wire.tasks.runtimes import RUNTIMES
 
 __all__ = [
     "Mappable",
@@ -124,11 +126,7 @@ def kernel_driver(
     """Return the driver of a map over one file. See `Client.run`."""
     options = dict(keywords)
     budget = budget_within(options.pop("max_cost", None), limits)
-    if isinstance(kernel, str):
-        work = _kernel_work(kernel, options, limits)
-    else:
-        refuse_unknown(options, "a KernelWork", fix="give it to the KernelWork")
-        work = kernel_within(kernel, limits.tightened(options))
+    work = _kernel_work(kernel, options, limits)
     settings = Settings(
         budget=budget,
         total=1,
@@ -160,28 +158,30 @@ def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channe
         with_kwargs = partial(what, **kwargs) if kwargs else what
         packages, files = options.pop("packages", ()), options.pop("files", ())
         options = limits.choices | options
-        runtime = runtime_for(limits.runtime, options.get("cores"))
+        runtime = runtime_for(limits.choosing(options.pop("runtime", None)).runtime, options.get("cores"))
         function = Function(with_kwargs, packages, files, may_yield=for_channel, runtime=runtime)
         refuse_unknown(options, "a function", CHOICES, fix="its own keywords go into kwargs={...}")
         return FunctionWork(function, _of_a_task(limits).keywords(options))
     if isinstance(what, ProgramWork):
         return cast("Computation", what)
-    if isinstance(what, Program | KernelWork):
-        for name in sorted(options):
-            raise Refused(f"{name}= is not an option for a Program", field=name, fix="give it to the Program")
-        if isinstance(what, KernelWork):
-            return kernel_within(what, limits)
-        return ModuleWork(_of_a_task(limits).program(what), inline=for_channel)
-    if isinstance(what, str) and not Path(what).suffix and not Path(what).is_file():
+    if isinstance(what, Program):
+        return ModuleWork(_of_a_task(limits).program(what, options), inline=for_channel)
+    if isinstance(what, KernelWork) or (isinstance(what, str) and not Path(what).suffix and not Path(what).is_file()):
         return _kernel_work(what, options, limits)
     if not isinstance(what, str | os.PathLike):
         fix = "give a function, a Program, the path of a module, or the name of a kernel"
         raise Refused(f"a {type(what).__name__} cannot be mapped", field="function", fix=fix)
+    # A Program's own `runtime` says what kind of file it is.
+    own = {} if options.get("runtime") in {None, *RUNTIMES} else {"runtime": options.pop("runtime")}
     program = Program(what, **_of_a_task(limits).keywords(options))
-    return ModuleWork(Limits(runtime=limits.runtime, **limits.choices).program(program), inline=for_channel)
+    return ModuleWork(Limits(runtime=limits.runtime, **limits.choices).program(program, own), inline=for_channel)
 
 
-def _kernel_work(kernel: str, keywords: Mapping[str, Any], limits: Limits) -> KernelWork:
+def _kernel_work(kernel: str | KernelWork, keywords: dict[str, Any], limits: Limits) -> KernelWork:
+    require_runtime(keywords.pop("runtime", None), SANDBOX, "a kernel")
+    if not isinstance(kernel, str):
+        refuse_unknown(keywords, "a KernelWork", fix="give it to the KernelWork")
+        return kernel_within(kernel, limits.tightened(keywords))
     if kernel not in names():
         fix = f"name one of {', '.join(names())}; for a module of your own, give Program(path)"
         raise Refused(f"there is no kernel {kernel!r}", field="kernel", fix=fix)

@@ -20,9 +20,9 @@ class AsyncModel(ModelBase):
         super().__init__(caller)
         self._models = models
 
-    async def run(self, inputs: Mapping[str, Any], outputs: Sequence[str] = ()) -> Outputs:
+    async def run(self, inputs: Mapping[str, Any], outputs: Sequence[str] = (), **limits: Any) -> Outputs:
         """Like `Model.run`. Cancelling the call cancels the task."""
-        return await self._models.run(self._caller, inputs, outputs)
+        return await self._models.run(self._caller.within(limits), inputs, outputs)
 
     def map(
         self,

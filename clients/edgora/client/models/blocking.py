@@ -11,7 +11,6 @@ from edgora.client.models.graphs import TensorInfo
 from edgora.client.models.operations import Models
 from edgora.client.models.results import Outputs, Where
 from edgora.client.models.work import Batching, ModelWork
-from edgora.wire.errors import Refused
 
 __all__ = ["Model", "ModelBase"]
 
@@ -42,11 +41,8 @@ class ModelBase:
         return self._caller.has_changed()
 
     def channel_work(self, options: Mapping[str, Any]) -> tuple[Computation, int | str | None]:
-        for name in sorted(options.keys() - {"outputs"}):
-            raise Refused(
-                f"{name}= is not an option of a model's channel", field=name, fix="give limits to `edge.model`"
-            )
-        return ModelWork(self._caller, options.get("outputs", ()), batches=False), self._caller.max_cost
+        caller = self._caller.within({name: value for name, value in options.items() if name != "outputs"})
+        return ModelWork(caller, options.get("outputs", ()), batches=False), caller.max_cost
 
     def __repr__(self) -> str:
         inputs, outputs = (", ".join(map(str, infos)) for infos in (self.inputs, self.outputs))
@@ -60,15 +56,16 @@ class Model(ModelBase):
         super().__init__(caller)
         self._models = models
 
-    def run(self, inputs: Mapping[str, Any], outputs: Sequence[str] = ()) -> Outputs:
+    def run(self, inputs: Mapping[str, Any], outputs: Sequence[str] = (), **limits: Any) -> Outputs:
         """Return the model's outputs for arrays by name. The model is uploaded if no server has it.
 
         Raises Refused, before anything is paid, for a wrong name, shape or type. Raises ProgramFailed if the model
         fails on these values, or meets a limit.
 
         outputs: The names of the outputs that you want. By default all.
+        limits: Those of `Client.limited`.
         """
-        return to_its_end(self._models.run(self._caller, inputs, outputs))
+        return to_its_end(self._models.run(self._caller.within(limits), inputs, outputs))
 
     def map(
         self,
@@ -81,6 +78,6 @@ class Model(ModelBase):
         """Like `run` for each item, in batches and on many servers at once.
 
         batches: With False, each item is a task of its own. "join" says that the first axis is a batch, where the graph does not show it.
-        options: `ordered`, `return_exceptions`, `max_cost`, `progress` and `proof`, as for `Client.map`.
+        options: `ordered`, `return_exceptions`, `progress`, `proof` and the limits, as for `Client.map`.
         """
         return self._models.map(self._caller, items, outputs, options, batches=batches)

@@ -12,7 +12,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.files import LocalFile
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import Trust, hex0x
-from edgora.client.limits import refuse_unknown
+from edgora.client.limits import Limits, refuse_unknown
 from edgora.client.models.arrays import Arrays, checked, pack, uneven_axis, unpack
 from edgora.client.models.graphs import ModelFile
 from edgora.client.models.limits import FirstOffer, first_offer
@@ -124,10 +124,7 @@ class Caller:
         progress: ShowsDownload = None,
         **limits: Any,
     ) -> None:
-        if runtime not in {None, "native", "sandbox"}:
-            raise Refused(
-                f"there is no runtime {runtime!r} for models", field="runtime", fix='name "native" or "sandbox"'
-            )
+        _check_runtime(runtime)
         refuse_unknown(limits, "a model")
         self._source, self._version = source, version_of(source)
         path, self.name, is_published = locate(source, progress)
@@ -135,10 +132,26 @@ class Caller:
         for fault in self.file.faults():
             raise fault
         self.wanted, self._public, self._limits = runtime, is_published if public is None else public, limits
-        self.used: Where | None = None
-        """The runtime of the latest task."""
+        self._used: list[Where | None] = [None]  # shared with the copies that `within` makes
         self._programs: dict[ModelClass | None, ModelProgram] = {}
         self._program(None)  # raises Refused for a wrong limit, and notes the version of the files that was read
+
+    def within(self, limits: Mapping[str, Any]) -> "Caller":
+        """Return this model within the limits of one operation as well. Raises Refused."""
+        own = {name: value for name, value in limits.items() if value is not None}
+        if not own:
+            return self
+        refuse_unknown(own, "a model")
+        _check_runtime(wanted := own.pop("runtime", self.wanted))
+        within = copy(self)
+        vars(within).update(wanted=wanted, _programs={}, _limits=Limits().tightened(self._limits).keywords(own))
+        within._program(None)  # noqa: SLF001 - of this class; raises Refused for a wrong limit
+        return within
+
+    @property
+    def used(self) -> Where | None:
+        """The runtime of the latest task."""
+        return self._used[0]
 
     def has_changed(self) -> bool:
         return self.file.has_changed() or version_of(self._source) != self._version
@@ -197,7 +210,7 @@ class Caller:
             raise Refused(f"too few servers have {self.name} installed to run it natively", field="runtime", fix=fix)
         program = self._program(chosen)
         if (where := where_of(program.runtime)) != self.used:
-            self.used = where
+            self._used[0] = where
             why = "" if self.wanted or refusal else ": too few servers have it installed"
             yield Tell("runtime", f"{self.name} runs natively" if chosen else f"{self.name} runs in the sandbox{why}")
         return program
@@ -228,3 +241,8 @@ class Caller:
     def read(result: Result, trust: Trust, *, is_shared: bool = False) -> Outputs:
         """Raises ProgramFailed, with onnxruntime's words for what went wrong."""
         return Outputs(unpack(result.check().stdout), result, trust, is_shared=is_shared)
+
+
+def _check_runtime(runtime: object) -> None:
+    if runtime not in {None, "native", "sandbox"}:
+        raise Refused(f"there is no runtime {runtime!r} for models", field="runtime", fix='name "native" or "sandbox"')

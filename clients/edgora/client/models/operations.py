@@ -16,6 +16,7 @@ from edgora.client.models.ready import Ready, ReadyModels, Vectors, check_thresh
 from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo
 from edgora.client.models.work import Batching, ModelWork
 from edgora.client.network.steps import Flow
+from edgora.client.programs.environments import SANDBOX
 from edgora.wire.errors import Refused
 
 __all__ = ["Models"]
@@ -47,7 +48,7 @@ class Models(Generic[MapT]):
 
     async def open(self, source: ModelSource, options: _Options) -> Caller:
         with fix_shown():
-            return await self._read(partial(Caller, source, **self._edge.limits.keywords(_given(options))))
+            return await self._read(partial(Caller, source, **self._within(_given(options))))
 
     async def run(self, caller: Caller, inputs: Mapping[str, Any], outputs: Sequence[str] = ()) -> Outputs:
         edge = self._edge
@@ -60,9 +61,8 @@ class Models(Generic[MapT]):
     ) -> MapT:
         options = _given(options)
         with fix_shown():
-            for name in sorted(options.keys() - {"ordered", "return_exceptions", "max_cost", "progress", "proof"}):
-                fix = "give limits to `edge.model`"
-                raise Refused(f"{name}= is not an option of a model's map", field=name, fix=fix)
+            limits = options.keys() - {"ordered", "return_exceptions", "max_cost", "progress", "proof"}
+            caller = caller.within({name: options.pop(name) for name in limits})
             if isinstance(items, Mapping):
                 raise Refused("the items are one dict", field="items", fix="give a list of them, or use `run`")
             work = ModelWork(caller, outputs, batches=True if batches is None else batches)
@@ -129,8 +129,13 @@ class Models(Generic[MapT]):
                 raise Refused(
                     f"{name}= has no effect beside channel=", field=name, fix="give it to the channel's model"
                 )
-        options = self._edge.limits.keywords(options)
+        options = self._within(options)
         return await self._read(partial(ReadyModels(self._edge.ready_models).get, task, source, options))
+
+    def _within(self, options: _Options) -> dict[str, Any]:
+        """Any other runtime of the client is one of Python. A model runs natively by itself where it can."""
+        limits = self._edge.limits
+        return ({"runtime": SANDBOX} if limits.runtime == SANDBOX else {}) | limits.keywords(options)
 
     async def _read(self, read: Callable[[], T]) -> T:
         return await self._edge.perform(in_thread(read))

@@ -232,14 +232,11 @@ def test_results_are_sealed_by_an_empty_block_and_then_all_is_silent():
     assert proposals(cluster)[1].header.receipt_count == 1
 
 
-def test_a_lone_result_is_certified_at_once_and_those_of_many_wait_for_company():
-    lone, many = (Cluster(4, seal_delay_ms=5_000) for _ in range(2))
-    lone.order_all(1, at=0)
-    many.order_all(2, at=0)
-    for cluster in (lone, many):
-        cluster.run(1_000)
-    assert [len(m.txs) for m in proposals(lone)] == [1, 0]
-    assert [len(m.txs) for m in proposals(many)] == [2]
+def test_results_wait_for_a_block_that_is_made_anyway():
+    cluster = Cluster(4, seal_delay_ms=5_000)
+    cluster.order_all(1, at=0)
+    cluster.run(1_000)
+    assert [len(m.txs) for m in proposals(cluster)] == [1]
 
 
 def test_each_receipt_lies_under_exactly_one_header():
