@@ -15,6 +15,7 @@ from typer.core import TyperGroup
 from typer.testing import CliRunner
 
 from edgora import __version__, cli
+from edgora.cli.summaries import SUMMARIES
 
 START = {"edgora", "edgora.cli", "edgora.compat"}
 MESSAGES = START | {"edgora.wire"}
@@ -63,6 +64,11 @@ def test_every_verb_is_listed_with_its_module() -> None:
             register(room)
             found |= dict.fromkeys(main.get_group(room).commands, module.name.removeprefix("edgora.cli."))
     assert found == cli.COMMAND_MODULES
+
+
+def test_the_list_of_verbs_says_what_their_own_help_begins_with() -> None:
+    commands = main.get_group(cli.app).commands
+    assert {name: " ".join(command.help.split("\n\n")[0].split()) for name, command in commands.items()} == SUMMARIES
 
 
 def test_the_help_groups_verbs_by_who_needs_them() -> None:

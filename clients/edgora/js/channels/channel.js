@@ -7,6 +7,7 @@ import { newSigner } from "../keys/wallet.js";
 import { tooDear } from "../account/orders.js";
 import { advertisers, median, rulesOf } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
+import { REPEATS } from "../tasks/losses.js";
 import { MAX_CALL_BYTES, OPEN_MS, START_FUEL } from "./pack.js";
 
 /** @typedef {import("./pack.js").Pack} Pack */
@@ -18,7 +19,6 @@ const SHARE_OF_SERVER = 8;
 const [FIRST_BYTES, MOST_BYTES] = [2 ** 24, 2 ** 26];
 const MOST_CALLS = 2 ** 15;
 const MAX_UNDER_WAY = 256;
-const MAX_LOSSES = 4;
 const GENERATING = /^native\/.*\/(chat|transcribe)$/; // their calls state much fuel, and people pause between them
 
 export class Channel {
@@ -68,7 +68,7 @@ export class Channel {
       const answer = await pack?.call(order.plaintext, onPiece);
       if (pack && answer) return this.#delivered(pack, answer);
       const tried = pack ?? this.#current?.pack;
-      if (tried?.isRetired && !tried.answered && (losses += 1) > MAX_LOSSES) throw (await tried.closed) ?? unavailable("no server answers this call");
+      if (tried?.isRetired && !tried.answered && (losses += 1) > REPEATS) throw (await tried.closed) ?? unavailable("no server answers this call");
     }
   }
 

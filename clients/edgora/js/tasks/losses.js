@@ -5,7 +5,7 @@
 import { validatorsAgree } from "./agreement.js";
 import { hasEndedEmpty } from "./watch.js";
 
-const REPEATS = 3;
+export const REPEATS = 3;
 const LASTING_REASONS = ["CANCELLED", "BAD_INPUT", "BAD_MODULE", "NOT_REPEATABLE", null];
 
 /**

@@ -20,6 +20,7 @@ import numpy as np
 import pytest
 
 from edgora import Refused
+from edgora.client.functions import guest_code
 from edgora.client.functions.calls import Function, single_call
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.wire.market.transactions import ResultCode
@@ -280,3 +281,8 @@ def test_a_batch_stops_when_it_has_used_enough() -> None:
     calls = [(1000,)] * 10
     assert len(outcomes(bytes, calls, stop_after_bytes=2500)) == 3
     assert len(outcomes(bytes, calls, stop_after_fuel=1)) == 1
+
+
+@pytest.mark.parametrize("name", guest_code.COMPILED)
+def test_the_bytecode_of_the_guest_is_that_of_its_source(name):
+    assert guest_code.part(name, is_native=False)[2], "run `make artifacts`"

@@ -1,0 +1,222 @@
+"""Concurrent calls share tasks, and each keeps its meaning. Every task is audited, so a run that does not repeat shows."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
+
+import msgspec
+import pytest
+
+from edgora import Program, ResultCode
+from edgora.client.account.budget import OverBudget
+from edgora.client.proofs import check_document, document_of
+from edgora.compute.limits import RunResult
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import Refused
+from edgora.wire.market.events import TaskOpened
+from edgora.wire.tasks.shares import index_of, output_of, shares_in
+from embedded import spin
+from integration.test_channels import on_platform, paid
+from python_runtime import INSTALL_S, python_offered
+from virtual import Virtual
+
+pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+SEEN = []
+
+
+def tasks(platform):
+    return len(platform.events(TaskOpened))
+
+
+def together(*calls):
+    return asyncio.gather(*calls, return_exceptions=True)
+
+
+def script(source, **limits):
+    return Program(source.encode(), runtime="python", **limits)
+
+
+def remember(number):
+    import builtins
+    from pathlib import Path
+
+    SEEN.append(number)
+    found = hasattr(builtins, "mark"), Path("mark").exists()
+    builtins.mark = Path("mark").write_text("")
+    return SEEN, found, 12 // number
+
+
+@on_platform()
+async def test_each_call_has_a_fresh_state_and_its_own_exception(platform, edge):
+    outcomes = await together(*(edge.call(remember, number) for number in range(-6, 6)))
+    assert isinstance(outcomes.pop(6), ZeroDivisionError)
+    assert outcomes == [([n], (False, False), 12 // n) for n in range(-6, 6) if n]
+    assert tasks(platform) <= 5
+
+
+@on_platform()
+async def test_each_has_its_own_limits_and_the_costs_add_up_to_what_is_paid(platform, edge):
+    greedy = "x = bytearray(90_000_000); print(len(x))"
+    programs = [script("print(0)"), script("print(1)"), script("print(sum(range(200_000)))"), script(greedy)]
+    programs += [script(greedy, memory="64MB"), script("raise SystemExit('no')"), script("print(2)", max_cost=1)]
+    *results, poor = await together(*(edge.run(program, share=True) for program in programs))
+    _, small, large, allowed, forbidden, failed = results
+    assert isinstance(poor, OverBudget)
+    assert (small.stdout, allowed.stdout, forbidden.ok) == (b"1\n", b"90000000\n", False)
+    assert (failed.exit_status, failed.stderr, small.stderr) == (1, b"no\n", b"")
+    assert sum(result.delivery.share is not None for result in results) >= 4
+    assert large.cost > 3 * small.cost
+    assert sum(result.cost for result in results) == await paid(platform, edge)
+
+
+@on_platform(audit_bps=0)
+async def test_a_proof_shows_its_own_result_and_nothing_of_the_others(_platform, edge):
+    results = await together(*(edge.run(script(f"print('secret {n}')"), share=True) for n in range(5)))
+    ours, other = [result for result in results if result.delivery.share][-2:]
+    assert ours.task == other.task
+    document = document_of(edge.session.known()[0], ours.ticket, ours.delivery, with_salt=True)
+
+    def holds(document, output):
+        return all(check.ok for check in check_document(document, None, output))
+
+    assert holds(document, ours.delivery.output)
+    assert not holds(document, other.delivery.output), "or a reader could guess the other's result"
+    assert not holds(msgspec.structs.replace(document, share=None), document.share.index)
+    saved = msgspec.msgpack.encode(document)
+    assert (ours.delivery.share.salt in saved, other.delivery.share.salt in saved) == (True, False)
+    with pytest.raises(Refused, match="shared"):
+        await edge.fetch_result(ours.task)
+
+
+@on_platform(audit_bps=0)
+async def test_a_call_that_never_ends_holds_up_no_other_and_can_be_cancelled(platform, edge):
+    def count(end):
+        return sum(range(end))
+
+    await edge.call(count, 1)
+    calls = [asyncio.ensure_future(edge.call(count, end)) for end in (2, 3, 10**15, 4, 5)]
+    endless = calls.pop(2)
+    assert await together(*calls) == [1, 3, 6, 10]
+    endless.cancel()
+    await asyncio.wait([endless])
+    assert endless.cancelled()
+    await paid(platform, edge)
+
+
+@pytest.mark.parametrize("cancelled", [2, 8], ids=["some", "all"])
+@on_platform()
+async def test_a_cancelled_call_leaves_its_task_to_the_others(platform, edge, cancelled):
+    running, released, stopped = asyncio.Event(), asyncio.Event(), []
+
+    async def held(real, job):
+        if job.limits.is_shared and not released.is_set():
+            running.set()
+            job.stop.listen(lambda: (stopped.append(job), released.set()))
+            await released.wait()
+        return await real(job)
+
+    await edge.call(abs, 0)
+    for runner in platform.runners:
+        runner.run = partial(held, runner.run)
+    calls = [asyncio.ensure_future(edge.call(abs, -number)) for number in range(8)]
+    await running.wait()
+    for call in calls[-cancelled:]:
+        call.cancel()
+    await asyncio.wait(calls[-cancelled:])
+    if cancelled == len(calls):
+        await platform.until(lambda: stopped, seconds=5)
+    released.set()
+    assert await together(*calls[:-cancelled]) == list(range(8 - cancelled))
+    assert bool(stopped) == (cancelled == len(calls))
+
+
+@on_platform(audit_bps=0)
+async def test_a_lost_task_is_sent_again_and_paid_once(platform, edge):
+    losses = [RunResult(ResultCode.WALL)] * 4  # on every server that it is passed to
+
+    async def losing(real, job):
+        return losses.pop() if job.limits.is_shared and losses else await real(job)
+
+    for runner in platform.runners:
+        runner.run = partial(losing, runner.run)
+    results = await asyncio.gather(*(edge.run(script(f"print({n})"), share=True) for n in range(6)))
+    assert ([int(result.stdout) for result in results], losses) == (list(range(6)), [])
+    assert sum(result.cost for result in results) == await paid(platform, edge)
+
+
+@pytest.mark.parametrize("keeps_index", [False, True], ids=["with its index", "under the true index"])
+def test_a_server_that_changes_one_result_is_found_out(keeps_index):
+    lies = []
+
+    async def lying(real, job):
+        result = await real(job)
+        if not job.limits.is_shared or lies:
+            return result
+        lies.append(job)
+        first, second, *rest = shares_in(result.output)
+        false = msgspec.structs.replace(first, output=second.output), second, *rest
+        return replace(result, output=index_of(result.output) + encode(false) if keeps_index else output_of(false))
+
+    async def use():
+        async with platform.async_client() as edge:
+            return await together(*(edge.call(abs, -number, verify=not keeps_index) for number in range(6)))
+
+    with python_offered(), Virtual() as platform:
+        for runner in platform.runners:
+            runner.run = partial(lying, runner.run)
+        assert (platform.run(use()), len(lies)) == (list(range(6)), 1)
+
+
+@on_platform(version=4)
+async def test_calls_go_alone_under_the_rules_of_version_4(platform, edge):
+    assert await together(*(edge.call(abs, -number) for number in range(4))) == [0, 1, 2, 3]
+    with pytest.raises(Refused):
+        await edge.submit(replace(spin(), shared=True))
+    assert tasks(platform) == 4
+
+
+@on_platform(audit_bps=0)
+async def test_a_call_with_a_deadline_has_a_task_of_its_own(platform, edge):
+    assert await together(*(edge.call(abs, -number, deadline=60) for number in range(4))) == [0, 1, 2, 3]
+    assert tasks(platform) == 4
+
+
+def test_threads_share_tasks_and_a_blocking_channel():
+    with python_offered(), Virtual() as platform, platform.client() as edge, ThreadPoolExecutor(24) as threads:
+        edge.call(abs, 0)
+        assert list(threads.map(partial(edge.call, abs), range(0, -48, -1))) == list(range(48))
+        assert tasks(platform.simulated) < 48
+        with edge.channel(abs) as near:
+            assert list(threads.map(near, range(0, -48, -1))) == list(range(48))
+
+
+def test_requests_to_a_gateway_share_tasks():
+    with Virtual() as platform, platform.gateway(is_play=True, limit=10**17) as http, ThreadPoolExecutor(24) as threads:
+
+        def post(rounds):
+            return http.post("/v1/run/spin", params={"rounds": 1_000 + rounds % 2}).raise_for_status()
+
+        alone = [post(0), post(1)]
+        assert [answer.content for answer in threads.map(post, range(48))] == [one.content for one in alone] * 24
+        assert alone[0].content != alone[1].content
+        assert tasks(platform.simulated) < 48
+
+
+@on_platform()
+async def test_a_busy_channel_sends_groups_in_which_each_call_has_its_own_outcome(platform, edge, monkeypatch):
+    def divide(number, box):
+        box.append(number)
+        return 1_000 // (number - 200), box
+
+    signatures, sign = [], type(edge.wallet.signing).sign
+    monkeypatch.setattr(
+        type(edge.wallet.signing), "sign", lambda key, digest: signatures.append(key) or sign(key, digest)
+    )
+    async with edge.channel(divide) as near:
+        await near(0, [])
+        outcomes = await together(*(near(number, SEEN) for number in range(600)))
+    assert isinstance(outcomes.pop(200), ZeroDivisionError)
+    assert outcomes == [divide(number, []) for number in range(600) if number != 200]
+    assert 0 < signatures.count(edge.wallet.signing) < 150
+    assert near.cost == await paid(platform, edge)
