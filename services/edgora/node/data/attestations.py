@@ -9,14 +9,13 @@ from collections import defaultdict
 from contextlib import suppress
 from functools import partial
 
-from edgora.adapters.background import BackgroundTasks
 from edgora.crypto.sign import recover
 from edgora.node.data.peers import Peers
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.follower import AppliedBlock, SignedHeaders
 from edgora.node.view.member import Member
 from edgora.ports.store import StoredBlock
-from edgora.wire.errors import Unavailable
+from edgora.wire.errors import EdgoraError
 from edgora.wire.ledger.blocks import EXECUTED_PHASE, Certificate, Executed, Header, Vote, executed_header, quorum
 from edgora.wire.market.events import ResultFiled
 from edgora.wire.tasks import peer
@@ -41,17 +40,16 @@ class Attestations:
         self._signatures = defaultdict[int, BoundedMap[int, bytes]](partial(BoundedMap, _KEPT_HEIGHTS))
         """By server and height. They are checked only when they are needed."""
         self._certified = BoundedMap[int, SignedHeaders](_KEPT_HEIGHTS)
-        self._sending: BackgroundTasks | None = None
+        self._sending: asyncio.TaskGroup | None = None
         self._changed = asyncio.Event()
         member.follower.listen(self._on_block)
 
     async def run(self) -> None:
-        self._sending = sending = BackgroundTasks()
-        try:
-            await asyncio.Future()
-        finally:
-            self._sending = None
-            await sending.stop()
+        async with asyncio.TaskGroup() as self._sending:
+            try:
+                await asyncio.Future()
+            finally:
+                self._sending = None
 
     def take(self, server: int, attestation: peer.Attestation) -> None:
         self._signatures[server][attestation.height] = attestation.signature
@@ -97,10 +95,10 @@ class Attestations:
         self.take(member.index, attestation)
         self.says = f"the results of block {header.height} were attested"
         for source in sorted(sources - {member.index}):
-            self._sending.start(self._send(source, attestation))
+            self._sending.create_task(self._send(source, attestation))
 
     async def _send(self, source: int, attestation: peer.Attestation) -> None:
-        with suppress(Unavailable):  # it is away, or runs an older release
+        with suppress(EdgoraError):  # it is away, or runs an older release
             await self._peers.attest(source, attestation)
 
     def _wake(self) -> None:
