@@ -1,5 +1,6 @@
 """`edgora bench calls`: Python functions as calls, maps and channels."""
 
+from pathlib import Path
 from typing import Annotated, Literal
 
 import typer
@@ -18,15 +19,29 @@ def bench_calls(
     item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
     part: Annotated[
-        Literal["all", "plain", "packages"], typer.Option(help="Plain Python, or numpy and sympy.")
+        Literal["all", "plain", "packages", "crowds"],
+        typer.Option(help="Plain Python, numpy and sympy, or both. `crowds` is many calls at once, in three runs."),
     ] = "all",
+    release: Annotated[
+        Path | None,
+        typer.Option(
+            exists=True,
+            dir_okay=False,
+            metavar="PYTHON",
+            help="For `crowds`: also measure the Edgora that this Python has.",
+        ),
+    ] = None,
 ) -> CommandResult:
     """Measure Python calls, maps and channels on a platform with default settings, beside Dask and joblib."""
     from edgora.deploy.benchmarks.work.calls import Sizes
     from edgora.deploy.benchmarks.work.calls import bench_calls as measure
     from edgora.deploy.benchmarks.work.packages import bench_packages
-    from edgora.wire.errors import NoRuntime
+    from edgora.wire.errors import NoRuntime, Refused
 
+    if part == "crowds":
+        return _crowds(calls, release, quick=quick)
+    if release is not None:
+        raise Refused("only the part `crowds` measures another release", field="release", fix="add --part crowds")
     sizes = Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds)
     packages = []
     try:
@@ -69,4 +84,20 @@ def bench_calls(
         build_table("channels", "what | channel | plain calls | Dask | Ray | bound | holds", channels),
         build_table("Edgora's processor time, in seconds", ["row", "tasks", *parts], causes),
         *tables[: bool(packages)],
+    )
+
+
+def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
+    from edgora.deploy.benchmarks.work.crowds import bench_crowds
+    from edgora.deploy.benchmarks.work.crowds_run import CrowdSizes
+
+    sizes = CrowdSizes(5, 20, 2, 1, 200) if quick else CrowdSizes(lone_calls=max(5, calls))
+    rows = bench_crowds(sizes, 1 if quick else 3, release, progress)
+    figures = [(r.what, *(f"{x:,.1f}" if x else "" for x in (r.edgora, r.release, r.dask, r.ray))) for r in rows]
+    kinds = list(rows[0].cpu_ms)
+    causes = [(row.name, *(f"{row.cpu_ms.get(kind, 0):.2f}" for kind in kinds)) for row in rows if row.cpu_ms]
+    return CommandResult(
+        {"crowds": rows},
+        build_table("many calls", "median | Edgora | release | Dask | Ray", figures),
+        build_table("Edgora's processor time for each call, in ms", ["row", *kinds], causes),
     )

@@ -45,7 +45,8 @@ class Attestations:
         member.follower.listen(self._on_block)
 
     async def run(self) -> None:
-        async with asyncio.TaskGroup() as self._sending:
+        async with asyncio.TaskGroup() as sending:
+            self._sending = sending
             try:
                 await asyncio.Future()
             finally:

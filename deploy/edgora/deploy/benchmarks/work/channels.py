@@ -16,14 +16,14 @@ from rich.console import Console
 from edgora.client import AsyncClient, Client
 from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.benchmarks.transactions import new_wallets
-from edgora.deploy.scenario import Scenario, load
+from edgora.deploy.benchmarks.work.crowds_run import DELAY_MS, Apart
+from edgora.deploy.scenario import load
 from edgora.wire.errors import Broken
 
-__all__ = ["ChannelRow", "channel_rows"]
+__all__ = ["ChannelRow", "channel_rows", "on_ray"]
 
 _DEPOSIT_WEI = 10**18
 _CHANNELS, _PLAIN_CLIENTS = 16, 32
-_DELAY_MS = 50
 _CALLS_FOR_EACH = 25
 """A quick call is timed this many times as often as a plain one."""
 _Trivial = Callable[[int], int]
@@ -45,13 +45,6 @@ class _Figures(NamedTuple):
     opening_ms: float
 
 
-class _Apart(Scenario, frozen=True):
-    """`enforce` would delay the links too, but it also slows the servers down."""
-
-    def delays_ms(self, index: int) -> tuple[int, ...]:
-        return tuple(_DELAY_MS * (peer != index) for peer in range(self.consortium.nodes))
-
-
 def channel_rows(trivial: _Trivial, calls: int, dask_ms: float, progress: Console) -> list[ChannelRow]:
     """Each rate is measured for a fifth of a second for each of `calls`."""
 
@@ -61,12 +54,12 @@ def channel_rows(trivial: _Trivial, calls: int, dask_ms: float, progress: Consol
             urls = list(nodes.urls.values())
             together = await asyncio.to_thread(_one_user, urls, trivial, calls)
             rates = await _many_users(urls, trivial, calls / 5)
-        progress.print(f"channels with {_DELAY_MS} ms between the servers")
-        async with node_processes(_Apart(**msgspec.structs.asdict(load(None, []))), progress) as nodes:
+        progress.print(f"channels with {DELAY_MS} ms between the servers")
+        async with node_processes(Apart(**msgspec.structs.asdict(load(None, []))), progress) as nodes:
             return together, await asyncio.to_thread(_one_user, list(nodes.urls.values()), trivial, calls), rates
 
     near, apart, (rate, plain_rate) = asyncio.run(on_platforms())
-    ray_ms, ray_rate = _on_ray(trivial, _CALLS_FOR_EACH * calls) if importlib.util.find_spec("ray") else (None, None)
+    ray_ms, ray_rate = on_ray(trivial, _CALLS_FOR_EACH * calls) if importlib.util.find_spec("ray") else (None, None)
     return [
         ChannelRow(
             "a trivial call, median ms",
@@ -78,7 +71,7 @@ def channel_rows(trivial: _Trivial, calls: int, dask_ms: float, progress: Consol
             near.call_ms <= dask_ms / 2,
         ),
         ChannelRow(
-            f"the same with {_DELAY_MS} ms between servers",
+            f"the same with {DELAY_MS} ms between servers",
             apart.call_ms,
             apart.plain_ms,
             None,
@@ -159,8 +152,8 @@ async def _many_users(urls: Sequence[str], trivial: _Trivial, seconds: float) ->
         return await rate([edge.channel(trivial) for edge in edges[:_CHANNELS]]), plain
 
 
-def _on_ray(trivial: _Trivial, calls: int) -> tuple[float, float]:
-    """Return the median of a call in ms, and the calls a second if all are sent at once."""
+def on_ray(trivial: _Trivial, calls: int) -> tuple[float, float]:
+    """Return the median of a call in ms, and the calls a second if four times as many are sent at once."""
     os.environ["RAY_USAGE_STATS_ENABLED"] = "0"
     os.environ["RAY_DISABLE_FAILURE_SIGNAL_HANDLER"] = "1"  # wasmtime needs those signals
     ray = importlib.import_module("ray")
