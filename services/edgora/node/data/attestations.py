@@ -1,4 +1,4 @@
-"""Certifies the receipt of a result in one round of signatures, so that its user waits for no later block (ledger.md 8).
+"""Certifies the receipt of a result in one round of signatures, so that its user waits for no later block (ledger.md 3).
 
 Each validator that has executed a small block with a result signs that block's `executed_header`, and sends the
 signature to the task's source. Nothing depends on this: a later block certifies the same receipts in any case.

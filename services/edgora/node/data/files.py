@@ -226,14 +226,19 @@ class Files:
             file.uploaded_ms = self._clock.now_ms()
             self.lease(file)
 
-    async def add_chunk(self, file: KeptFile, index: int, make_chunk: Callable[[], bytes]) -> None:
-        """Store a chunk; `make_chunk` is called in a thread. Raises Refused if it is a wrong one, and NoSpace."""
+    async def add_chunk(
+        self, file: KeptFile, index: int, make_chunk: Callable[[], bytes], *, is_own: bool = False
+    ) -> None:
+        """Store a chunk; `make_chunk` is called in a thread. Raises Refused if it is a wrong one, and NoSpace.
+
+        `is_own` means that this node has just made the manifest from the same bytes, so they are not hashed again.
+        """
         manifest = file.manifest
         _check_index(manifest, index)
 
         def write() -> None:
             chunk = make_chunk()
-            if not manifest.matches(index, chunk):
+            if not (is_own or manifest.matches(index, chunk)):
                 detail = f"these {len(chunk)} bytes are not chunk {index} of file 0x{manifest.id.hex()}"
                 raise Refused(detail, field="body", fix="send the chunk whose SHA-256 the manifest lists there")
             if index in file.missing:

@@ -148,7 +148,7 @@ class TaskFiles:
         file = await self.kept.begin(result.manifest, self._offer_of(offer_id).ue, offer_id)
         with self.kept.using(file):
             for index in sorted(file.missing):
-                await self.kept.add_chunk(file, index, partial(result.chunk, index))
+                await self.kept.add_chunk(file, index, partial(result.chunk, index), is_own=True)
 
     async def hold_result(self, offer_id: bytes, reference: Envelope, executor: int) -> bool:
         """Fetch a result's file from its executor. Return False if that goes on, and the executor must ask again."""

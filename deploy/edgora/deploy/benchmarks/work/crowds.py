@@ -91,7 +91,7 @@ def _on_edgora(python: str, sizes: CrowdSizes) -> dict[str, _Figure]:
 
 def _on_dask(folder: Path, sizes: CrowdSizes) -> dict[str, _Figure]:
     trivial = trivial_in(folder)
-    settings = {"n_workers": 4, "threads_per_worker": 1, "dashboard_address": None, "local_directory": str(folder)}
+    settings = {"n_workers": 2, "threads_per_worker": 1, "dashboard_address": None, "local_directory": str(folder)}
     with distributed.Client(**settings) as dask:  # type: ignore[no-untyped-call]  # Dask has few types
 
         def ms(calls: int) -> float:

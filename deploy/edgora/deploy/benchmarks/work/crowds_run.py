@@ -62,7 +62,7 @@ def trivial_in(folder: Path) -> Callable[[int], int]:
 def _platform(folder: Path) -> Iterator[list[str]]:
     free_ports = [f"--set=ports.{name}=0" for name in ("api", "board", "gateway")]
     words = [*_COMMAND, "up", "--json", "--folder", str(folder / "run"), *free_ports]
-    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as up:  # noqa: S603 - our own command
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as up:
         try:
             printed = ""
             for line in up.stdout or ():
@@ -168,7 +168,7 @@ async def _far_apart(folder: Path, sizes: CrowdSizes) -> dict[str, Any]:
 
 def _help_ms() -> float:
     began = time.perf_counter()
-    subprocess.run([*_COMMAND, "--help"], stdout=subprocess.DEVNULL, check=True)  # noqa: S603 - our own command
+    subprocess.run([*_COMMAND, "--help"], stdout=subprocess.DEVNULL, check=True)
     return 1000 * (time.perf_counter() - began)
 
 

@@ -1,0 +1,23 @@
+"""`edgora bench calls --part crowds`, made small. It checks every result by itself."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from python_runtime import INSTALL_S, python_offered
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(INSTALL_S)
+def test_every_row_is_measured_with_the_processor_time_of_the_nodes():
+    words = Path(sys.executable).with_name("edgora"), "bench", "calls", "--part", "crowds", "--quick", "--json"
+    with python_offered():
+        done = subprocess.run(words, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    rows = {row["name"]: row for row in json.loads(done.stdout)["crowds"]}
+    assert all(row["edgora"] > 0 and row["release"] is None for row in rows.values())
+    assert rows["concurrent"]["dask"] > 0
+    assert all(rows["lone"]["cpu_ms"][kind] > 0 for kind in ("client", "api", "consensus"))
