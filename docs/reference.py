@@ -66,6 +66,8 @@ INTERNAL_BASES = {Model: [ModelBase], edgora.Outputs: [Answer]}
 """Their members are listed with the class."""
 
 TOOL_VALUES = {
+    "LIMITS": "The names of the limits that every operation, command and route takes.",
+    "SANDBOX": "The value of `runtime` that asks for the sandbox.",
     "Arrays": "The type of numpy arrays by name.",
     "CARD": "The name of the file that describes a ready model in its folder.",
     "DEFAULTS": "The default model of `classify`, `detect` and `embed`, each with its `name` and `revision`.",

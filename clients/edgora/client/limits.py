@@ -37,7 +37,10 @@ CHOICES = ("cores", "expected_seconds")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """Those of a client. An operation can tighten each, and loosen none. See `Client.limited`."""
+    """Upper bounds on the time, memory and cost of each operation of a client.
+
+    An operation can tighten each, and loosen none. See `Client.limited`.
+    """
 
     seconds: float | None = None
     memory: int | str | None = None
