@@ -87,6 +87,7 @@ def test_cores_are_reserved_and_paid(platform, edge):
     assert max(used) == pytest.approx(2 / 3), "both seats, and the rest is for short tasks"
     assert list(edge.limited(cores=2, verify=True).map(lambda _: os.cpu_count(), "ab")) == [2, 2]
     assert edge.call(lambda cores: cores, cores=99) == 99
+    assert edge.limited(cores=2).call(lambda _: os.cpu_count(), 0, cores=1) == 1
 
     platform.told.clear()
     for client, cores, words in (
@@ -101,6 +102,8 @@ def test_cores_are_reserved_and_paid(platform, edge):
 
 def test_a_known_time_is_signed_and_a_generous_limit_is_not(platform, edge):
     native = edge.limited(runtime="native")
+    with pytest.raises(Refused, match="expected_seconds cannot be"):
+        native.call(abs, 1, expected_seconds="3")
     native.call(abs, 1, seconds=4)
     native.call(round, 1, seconds=300)
     native.call(abs, 1, expected_seconds=20)

@@ -13,7 +13,7 @@ from edgora.client.account.orders import LOWEST, Order, Price, exact_limit, exac
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.programs.environments import SANDBOX, Wanted, checked_choice, checked_cores
 from edgora.client.programs.plans import Plan
-from edgora.client.programs.program import Program
+from edgora.client.programs.program import Program, expected_ms
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PAGE, PYTHON
@@ -64,7 +64,7 @@ class Limits:
         runtime = self.runtime if (chosen := given.pop("runtime", None)) is None else checked_choice(chosen)
         choices = self.choices | {name: value for name in CHOICES if (value := given.pop(name, None)) is not None}
         checked_cores(choices.get("cores", 1))
-        parse_seconds(choices.get("expected_seconds", 1), "expected_seconds")
+        expected_ms(choices.get("expected_seconds", 1))
         refuse_unknown(given, "a limited client")
         for name, value in given.items():
             if name == "verify" and not isinstance(value, bool | None):
@@ -115,7 +115,7 @@ class Limits:
         within.max_cost = self._least("max_cost", program.max_cost)
         if program.runtime == PYTHON:
             within.ask_for(
-                self.cores if program.cores == 1 else None, None if program.expected_ms else self.expected_seconds
+                None if program.has_own_cores else self.cores, None if program.expected_ms else self.expected_seconds
             )
         if program.has_chosen_runtime:
             return within

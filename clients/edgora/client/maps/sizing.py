@@ -215,6 +215,8 @@ class Timed(Measured):
             self._alone.append(needs.fuel if is_cut_short else needs_of_one(count, needs).fuel)
             if needs.further_fuel:
                 self._further.append(needs.further_fuel)
+            elif self._further and count == 1:  # or one dear pack would keep all later tasks single, and oversized
+                self._further.append(min(needs.fuel, self._further[-1]))
 
     def count(self, unit: Unit, *, is_plenty: bool) -> int:
         if self._told and not self._recent:
@@ -240,6 +242,7 @@ class Timed(Measured):
         fuel = max(self._start() + count * self._per_unit(), self._pace()[0]) + self._fuel_of(_JITTER_MS)
         if self.stops_in_time:  # the ladder doubles it, and only the first unit is lost for want of time
             fuel -= (count - 1) * self._per_unit() * 3 // 8
+            fuel = max(fuel, max(self._alone, default=0) * 5 // 8)
         return self._ladder.first(Needs(fuel, memory, _MARGIN * count * output, 0), same_input=True)
 
     @property
@@ -252,7 +255,7 @@ class Timed(Measured):
         """Return the fuel of a task with one unit, and that of each further unit. Either is 0 if it is not known."""
         if not self._recent and self._known is not None:
             return self._known.fuel, self._known.further_fuel
-        return _expected(self._alone), _expected(self._further)
+        return _mean(self._alone), _mean(self._further)
 
     def _start(self) -> int:
         alone, further = self._pace()
@@ -263,8 +266,8 @@ class Timed(Measured):
         return further or (super()._per_unit() if self._recent else max(1, alone))
 
 
-def _expected(samples: Sequence[int]) -> int:
-    return max(samples[-1], sum(samples) // len(samples)) if samples else 0
+def _mean(samples: Sequence[int]) -> int:
+    return sum(samples) // len(samples) if samples else 0
 
 
 def with_timing(needs: Needs, count: int, further_ns: int) -> Needs:

@@ -24,7 +24,7 @@ from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import Form, ModuleInfo, inspect, module_digest, strip_custom_sections
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, PYTHON, PYTHON_PAGES, RUNTIMES, WASI
 
-__all__ = ["MAX_MODULE_FILE", "Files", "Program", "listed_files", "read_file"]
+__all__ = ["MAX_MODULE_FILE", "Files", "Program", "expected_ms", "listed_files", "read_file"]
 
 AnyPath = str | os.PathLike[str]
 Files = AnyPath | Iterable[AnyPath | tuple[str, AnyPath]] | Mapping[str, AnyPath]
@@ -162,7 +162,7 @@ class Program:
             raise
         self.lineage = hex0x(sha256(repr(self._script).encode()).digest() if self._script else self.info.digest)
         """Runs of the same lineage are expected to need similar limits."""
-        self.cores, self.expected_ms = 1, 0
+        self.cores, self.has_own_cores, self.expected_ms = 1, False, 0
         self.ask_for(cores, expected_seconds)
         if self.memory_pages is not None and self.memory_pages < self.info.memory_pages:
             needed = self.info.memory_pages
@@ -205,9 +205,9 @@ class Program:
     def ask_for(self, cores: int | None, expected_seconds: float | None) -> None:
         """Set these two, unless they are None. Raises Refused."""
         if expected_seconds is not None:
-            self.expected_ms = parse_seconds(expected_seconds, "expected_seconds")
+            self.expected_ms = expected_ms(expected_seconds)
         if cores is not None:
-            self.cores = checked_cores(cores)
+            self.cores, self.has_own_cores = checked_cores(cores), True
         if self.cores > 1:
             if self.runtime != PYTHON:
                 raise Refused(f"cores is {cores}, and only Python can use several", field="cores", fix="leave it out")
@@ -278,6 +278,15 @@ class Program:
                 field="files",
                 fix="split the work, or leave out what the program does not read",
             )
+
+
+def expected_ms(seconds: float) -> int:
+    """Raises Refused."""
+    try:
+        return parse_seconds(seconds, "expected_seconds")
+    except (TypeError, ArithmeticError):
+        detail = f"expected_seconds cannot be {seconds!r:.60}"
+        raise Refused(detail, field="expected_seconds", fix="give a number of seconds") from None
 
 
 def _runtime_of(module: AnyPath | bytes, named: str | None) -> str:
