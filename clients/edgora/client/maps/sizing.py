@@ -279,7 +279,7 @@ def with_timing(needs: Needs, count: int, further_ns: int) -> Needs:
 def needs_of_one(count: int, needs: Needs) -> Needs:
     """Return what a native task of `count` units would have needed for the first alone."""
     further = needs.further_fuel or (count > 1) * max(1, (needs.fuel - 2 * _JITTER_MS * FUEL_PER_MS) // count)
-    fuel = max(1, needs.fuel - (count - 1) * further)
+    fuel = max(1, needs.fuel - max(1, count - 1) * further)  # a lone result may be followed by a call that was cut off
     return needs._replace(
         fuel=fuel,
         run_ms=needs.run_ms * fuel // max(1, needs.fuel),

@@ -53,3 +53,8 @@ def test_from_its_second_use_the_bill_follows_the_work(start_ms, call_ms):
         for count in (1, 7, 300):
             tasks, _ = mapped(count, start_ms, call_ms, mapped(before, start_ms, call_ms)[1])
             assert sum(signed for signed, _ in tasks) <= sum(2.5 * used + 100 for _, used in tasks), (before, tasks)
+
+
+def test_a_call_that_was_cut_off_is_not_taken_for_a_dear_start():
+    needs = with_timing(Needs(1500 * FUEL_PER_MS, 0, 1, 1500, 0), 1, further_ns=900 * 10**6)
+    assert needs_of_one(1, needs).run_ms == 600

@@ -9,12 +9,9 @@ from edgora.client.functions.guest.calls import Answer, answer, finish, library,
 
 
 def _native_clock() -> int:
-    """Return the nanoseconds that an environment counts: waiting for a processor is not among them."""
-    try:
-        with open("/proc/self/schedstat", "rb", buffering=0) as sums:  # noqa: PTH123 - no import is needed
-            return time.monotonic_ns() - int(sums.read().split()[1])
-    except OSError:  # a server of an earlier release
-        return time.process_time_ns()
+    """Return the nanoseconds of its time that a native task has used, as its server counts them."""
+    told_ns = os.fstat(2).st_atime_ns  # all but the processor time. A server of an earlier release leaves a date there
+    return time.process_time_ns() // (os.cpu_count() or 1) + (told_ns if told_ns < 10**15 else 0)
 
 
 class Pack:
@@ -25,7 +22,7 @@ class Pack:
         self._is_timed = "science" in parts and os.environ.get("EDGORA_REPEATABLE") == "0"
         """Whether the clock is real. Otherwise all servers read the same from it."""
         self._clock = _native_clock if self._is_timed else time.monotonic_ns
-        self._began_ns = self._clock() - (time.process_time_ns() if self._is_timed else 0)
+        self._began_ns = 0 if self._is_timed else self._clock()
         self._read_ns = self._first_ns = self._began_ns
         self._next_reading = self._stride = 1
         self._answers: list[Answer] = []
@@ -74,7 +71,7 @@ class Pack:
     def _finish_in_time(self) -> None:
         """Return the finished calls while a long one still runs. A task that overran its time would lose them."""
         while (left_ns := self._began_ns + self._stop_ns * 9 // 8 - self._clock()) > 0:
-            time.sleep(left_ns / 1e9)
+            time.sleep(max(left_ns / 1e9, 0.002))
         self._finish()
 
     def _finish(self) -> Any:

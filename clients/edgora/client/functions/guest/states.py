@@ -11,7 +11,7 @@ from operator import is_
 from types import BuiltinFunctionType, CellType, FunctionType, MappingProxyType, MethodType, ModuleType
 from typing import Any
 
-from edgora.client.functions.guest.calls import compiled, kept_data, made
+from edgora.client.functions.guest.calls import compiled, kept_data, made, parts
 
 _CONSTANTS = frozenset((type(None), bool, int, float, complex, str, bytes))
 _CODE = (type, FunctionType, ModuleType)
@@ -79,8 +79,8 @@ class State:
         self._held = gc.get_referents(*self._holders)
         rebinds = any(word in source[0] for source in compiled for word in ("global", "nonlocal"))
         may_change = rebinds or self._data or any(isinstance(each, type) for each in made.values())
-        self.is_compared_always = bool(may_change) and self._sum[0] <= _SMALL_BYTES
-        """Whether to compare it after each call. That costs too much if it is large, or if it is only code and constants."""
+        self.is_compared_always = bool(may_change or "science" in parts) and self._sum[0] <= _SMALL_BYTES
+        """Whether to compare it after each call. That costs too much if it is large, or in the sandbox if it is constant."""
 
     def has_changed(self) -> bool:
         held = gc.get_referents(*self._holders)

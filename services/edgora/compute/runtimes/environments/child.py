@@ -119,6 +119,7 @@ class Child:
             raise Unavailable(f"a task cannot be confined: {tail_of(self._stderr).decode(errors='replace').strip()}")
         self._control.setblocking(False)
         self._memory = MemoryMeter(self._pid)
+        self._tell_time()
         return self._resume()
 
     def _resume(self) -> End | None:
@@ -139,6 +140,7 @@ class Child:
             ready = self._wait(events, min(_LOOK_US, call.time_us - self._used_us()))
             self._slept_us += self._sleep.look()
             woke_ns = time.monotonic_ns()
+            self._tell_time()
             if self._handle in ready:
                 return self._exited(call)
             if node.fileno() in ready:
@@ -210,6 +212,10 @@ class Child:
         self._stderr.seek(self._stderr.truncate(size))
         self._stderr.write(b"".join((f"{STACK_HEADING}\n".encode(), *reversed(frames))))
         return End(ResultCode.TRAP, "it was blocked, and used no processor, when its time ran out")
+
+    def _tell_time(self) -> None:
+        """Let the task read what it has used beside its processor time, as the time of access of its standard error."""
+        os.utime(self._stderr.fileno(), ns=(1000 * self._slept_us + time.thread_time_ns(), 0))
 
     def _word(self) -> bytes:
         try:

@@ -27,7 +27,7 @@ from .places import CONFINED, CONTROL, PACKAGES, PACKAGES_FD, ROOT, THREAD_BYTES
 _STANDARD = "asyncio bz2 csv dataclasses decimal fractions gzip lzma pathlib pickle pyexpat sqlite3 ssl statistics tempfile uuid"
 _SYSTEM_LIBRARIES = "libstdc++.so.6 libgcc_s.so.1 libdl.so.2 librt.so.1 libpthread.so.0 libutil.so.1 libz.so.1"
 """What modules and wheels may need of the system. It is loaded now, because a task cannot read the system's folders."""
-_ABOUT_ITSELF = ("/proc/self/maps", "/proc/self/schedstat", "/proc/cpuinfo", "/sys/devices/system/cpu", "/dev/urandom")
+_ABOUT_ITSELF = ("/proc/self/maps", "/proc/cpuinfo", "/sys/devices/system/cpu", "/dev/urandom")
 _MAX_OPEN_FILES = 256
 _BUFFER_BYTES = 2**26
 """The address space that the BLAS of numpy and that of scipy take for each further core."""
