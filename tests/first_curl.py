@@ -27,7 +27,7 @@ def assert_edges(picture: bytes, edges: bytes) -> None:
 
 
 def assert_curl_returns_edges(url: str, folder: Path) -> None:
-    line = re.findall(r"^curl .*", PAGE.read_text(), re.MULTILINE)[0]
+    line = re.findall(r"^curl .*/sobel .*", PAGE.read_text(), re.MULTILINE)[0]
     (folder / "photo.jpg").write_bytes(jpeg())
     subprocess.run(
         [*shlex.split(line.replace(URL_IN_THE_MANUAL, url)), "-sS", "--noproxy", "*"], cwd=folder, check=True

@@ -1,6 +1,8 @@
 """The reviewed gas table is what anvil's receipts say, to the unit, and within its limits (contracts.md 10)."""
 
+import re
 from importlib.resources import files
+from pathlib import Path
 
 import pytest
 
@@ -19,6 +21,13 @@ def test_reviewed_table_is_within_its_limits() -> None:
     over = {name: (table[name], most) for name, most in BUDGETS.items() if table[name] > most}
     assert not over
     assert set(GOALS) <= set(BUDGETS)
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/gas.md"])
+def test_the_manual_shows_rows_of_the_reviewed_table(page: str) -> None:
+    rows = re.findall(r"│ (\w+) +│ +([\d,]+) │", (Path(__file__).parents[2] / page).read_text())
+    assert rows
+    assert rows == [(name, f"{gas_table()[name]:,}") for name, _ in rows]
 
 
 SHAPES = {

@@ -30,11 +30,8 @@ def run_manual(urls, folder):
     (folder / "manual.py").write_text("\n".join(blocks_of("docs/channels.md", "python")))
     env = {**os.environ, "EDGORA_NODE": " ".join(urls), "EDGORA_HOME": str(folder / "home")}
     lines = subprocess.check_output([sys.executable, "manual.py"], cwd=folder, env=env, text=True).splitlines()
-    assert lines[:100] == [f"{shade}.0" for shade in range(100)]
-    assert lines[101:] == ["one", "by", "one", "[0.0, 1.0, 2.0, 3.0, 4.0]"]
-    subprocess.check_call(
-        [Path(sys.executable).with_name("edgora"), "verify", lines[100].split()[1]], cwd=folder, env=env
-    )
+    assert lines == "".join(blocks_of("docs/channels.md", "text")).splitlines()
+    subprocess.check_call([Path(sys.executable).with_name("edgora"), "verify", "proof.json"], cwd=folder, env=env)
 
 
 def doubt(urls, lie):

@@ -195,7 +195,7 @@ def test_the_page_of_the_manual(http, tmp_path, capsys):
     (tmp_path / "count.py").write_text(COUNT)
     (tmp_path / "notes.txt").write_text("one two\nthree\n")
     small_models.save(small_models.dense(), tmp_path / "dense.onnx")
-    lines = blocks("docs/gateway.md", "sh")[1].replace(URL_IN_THE_MANUAL, url_of(http)).splitlines()
+    lines = blocks("docs/gateway.md", "sh")[2].replace(URL_IN_THE_MANUAL, url_of(http)).splitlines()
     said = [subprocess.check_output([*shlex.split(line), "-fsS"], cwd=tmp_path, text=True) for line in lines]
     assert said[1:3] == ["3 words\n"] * 2
     assert said[4].startswith('{"y":[[')
@@ -219,7 +219,7 @@ def test_every_example_is_listed_and_run():
     assert (
         files
         == EXAMPLES.keys()
-        == set(re.findall(r" examples/([\w.]+)", (ROOT / "examples" / "README.md").read_text()))
+        == set(re.findall(r" examples/(\w+\.\w+)", (ROOT / "examples" / "README.md").read_text()))
     )
 
 

@@ -50,7 +50,9 @@ def test_resnet_from_a_file_matches_onnxruntime(servers):
 def test_the_ready_models_see_an_espresso_and_a_paraphrase(servers, capsys):
     shutil.copy(Path(small_models.__file__).parent / "photos/espresso.jpg", "photo.jpg")
     run(PROGRAMS[0])
-    best, _, _, *boxes, similarity = capsys.readouterr().out.splitlines()
+    printed = capsys.readouterr().out
+    assert f"```text\n{printed}```" in PAGE
+    best, _, _, *boxes, similarity = printed.splitlines()
     assert best.startswith("espresso 0.9")
     assert {"cup", "spoon"} <= {box.split()[0] for box in boxes}
     assert 0.3 < float(similarity) < 0.9
