@@ -224,7 +224,12 @@ quick: $(VENV)/.references node_modules/.ready ## every table and figure of the 
 bench: $(VENV)/.dev node_modules/.ready ## what trust costs: end to end beside the direct call
 	$(BIN)/edgora bench spine
 
-benchmarks: $(VENV)/.tools ## measure all of docs/benchmarks.md and write its tables; needs etcd, and half an hour of an idle machine
+run/release/.ready: | $(BIN)/uv
+	mkdir -p $(@D) && git archive 8e880e7b | tar -xC $(@D)
+	$(MAKE) -C $(@D) .venv/.dev node_modules/.ready
+	@touch $@
+
+benchmarks: $(VENV)/.tools run/release/.ready ## measure all of docs/benchmarks.md and write its tables; needs etcd, and half an hour of an idle machine
 	$(BIN)/python docs/benchmarks.py
 
 mutants: mutants-ledger mutants-market mutants-contracts ## planted bugs: each must be caught

@@ -29,8 +29,6 @@ def cell(value: object) -> str:
     match value:
         case None:
             return ""
-        case bool():
-            return "yes" if value else "**no**"
         case int() | float():
             return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
     return str(value)
@@ -57,35 +55,56 @@ def bars(name: str, unit: str, values: dict[str, int]) -> str:
     return f"![{unit}](images/{name}.png)"
 
 
+def crowds(found: Any) -> Iterator[str]:
+    rows = found["crowds"]
+    yield table(
+        "median of three runs | Edgora | release 8e880e7b | Dask | Ray", columns(rows, "what edgora release dask ray")
+    )
+    names = {"lone": "alone", "concurrent": "200 at once", "clients": "from 32 clients"}
+    names |= {"waiting channel": "in a channel", "busy channel": "in a busy channel"}
+    kinds = "client", "api", "consensus", "sandbox"
+    yield table(
+        "processor ms of a call | client | 4 API processes | 4 consensus processes | sandbox workers",
+        ([names[row["name"]], *map(row["cpu_ms"].get, kinds)] for row in rows if row["name"] in names),
+    )
+
+
+def solvers(found: Any) -> Iterator[str]:
+    rows = found["solvers"]
+    cells = [[f"`{row['solver']}`", round(row["gap_percent"], 2) or 0, row["cpu_s"]] for row in rows]
+    yield table(
+        "paper | its algorithm | gap, % | seconds | our solver | gap, % | seconds | gap to",
+        (
+            [row["problem"], *theirs, *ours, "a proven bound" if row["is_proven"] else "the better plan"]
+            for row, theirs, ours in zip(rows[::2], cells[::2], cells[1::2], strict=True)
+        ),
+    )
+
+
 def calls(found: Any) -> Iterator[str]:
     yield table(
-        "in a channel | channel | plain calls | Dask | Ray | bound | met",
-        columns(found["channels"], "what channel plain dask ray bound holds"),
+        "in a channel | channel | plain calls | Dask | Ray", columns(found["channels"], "what channel plain dask ray")
     )
-    yield table("as tasks | Edgora | Dask | goal met", columns(found["rows"], "what edgora dask holds"))
+    yield table("as tasks | Edgora | Dask", columns(found["rows"], "what edgora dask"))
 
 
 def packages(found: Any) -> Iterator[str]:
-    rows = columns(found["packages"], "what edgora_s joblib_s dask_s goal_s")
-    yield table(
-        "median seconds | Edgora | joblib | Dask | goal | met", ([*row, row[4] and row[1] <= row[4]] for row in rows)
-    )
+    yield table("median seconds | Edgora | joblib | Dask", columns(found["packages"], "what edgora_s joblib_s dask_s"))
 
 
 def models(found: Any) -> Iterator[str]:
-    head = "median ms | runtime | onnxruntime | channel | within 1.1 times + 10 ms | task | a task's goal | met"
-    yield table(head, columns(found["rows"], "model runtime alone_ms channel_ms channel_holds ms goal_ms holds"))
+    head = "median ms | runtime | onnxruntime | channel | task"
+    yield table(head, columns(found["rows"], "model runtime alone_ms channel_ms ms"))
     yield table(
-        "sentences to `embed` | onnxruntime, s | Edgora, s | goal | met",
-        columns([found["bulk"]], "sentences alone_s seconds goal_s holds"),
+        "sentences to `embed` | onnxruntime, s | Edgora, s", columns([found["bulk"]], "sentences alone_s seconds")
     )
     head = " | ".join(["a task pays for a device so many times slower | runtime", *found["rows"][0]["pays_from"]])
     yield table(head, ([row["model"], row["runtime"], *row["pays_from"].values()] for row in found["rows"]))
 
 
 def chat(found: Any) -> Iterator[str]:
-    head = "model | median | onnxruntime-genai | Edgora | goal | met"
-    yield table(head, columns(found["generating"], "model what alone edgora goal holds"))
+    head = "model | median | onnxruntime-genai | Edgora"
+    yield table(head, columns(found["generating"], "model what alone edgora"))
 
 
 def programs(found: Any) -> Iterator[str]:
@@ -107,10 +126,7 @@ def tasks(found: Any) -> Iterator[str]:
 
 
 def ledger(found: Any) -> Iterator[str]:
-    yield table(
-        "writes | a second | goal | p99 at half that rate, ms | goal",
-        columns(found["rates"], "what per_s goal_per_s half_p99_ms goal_p99_ms"),
-    )
+    yield table("writes | a second | p99 at half that rate, ms", columns(found["rates"], "what per_s half_p99_ms"))
 
 
 def recovery(found: Any) -> Iterator[str]:
@@ -131,7 +147,6 @@ def agreement(found: Any) -> Iterator[str]:
         for time in ("virtual", "real")
     ]
     yield table("scenario | time | missed deadlines, % | utility, gwei | median ms", rows)
-    yield "\n".join(f"- {problem}" for problem in found["problems"]) or "All agree within the limits."
 
 
 def gas(found: Any) -> Iterator[str]:
@@ -144,7 +159,22 @@ def trades(found: Any) -> Iterator[str]:
 
 TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
     each.__name__: each
-    for each in (calls, packages, models, chat, programs, tasks, ledger, recovery, virtual, agreement, gas, trades)
+    for each in (
+        crowds,
+        solvers,
+        calls,
+        packages,
+        models,
+        chat,
+        programs,
+        tasks,
+        ledger,
+        recovery,
+        virtual,
+        agreement,
+        gas,
+        trades,
+    )
 }
 
 

@@ -103,6 +103,8 @@ class Paper:
     """The paper's tables and figures."""
     growth: GrowthBenchmark | None = None
     environments: tuple[EnvBenchmark, ...] = ()
+    compared: tuple[str, ...] = ()
+    """The paper's own algorithm and our solver, for `edgora bench solvers`."""
 
 
 @cache
@@ -146,7 +148,7 @@ def load_part(name: str, kind: Part, field: str = "problem") -> Any:
     return _import(name, path, field)
 
 
-def names_offering(kind: Part | Literal["items", "growth", "environments"]) -> tuple[str, ...]:
+def names_offering(kind: Part | Literal["items", "growth", "environments", "compared"]) -> tuple[str, ...]:
     """Return the names of the papers that offer `kind`. Papers that cannot be imported are skipped with a warning."""
     matches = []
     for name in names():

@@ -11,6 +11,7 @@ PAPER = Paper(
     problem="edgora.allocator.baas.problem:BAAS",
     rounds="edgora.allocator.baas.rounds:BAAS_ROUNDS",
     learners="edgora.allocator.baas.learning:LEARNING",
+    compared=("ddqn", "priced"),
     goals="edgora.allocator.baas.goals:measure",
     reproduction="edgora.allocator.baas.reproduction",
     items=("fig4", "fig5", "fig6", "fig7", "table2", "table3", "training"),

@@ -10,6 +10,7 @@ __all__ = ["PAPER"]
 PAPER = Paper(
     problem="edgora.allocator.dpe.problem:DPE",
     plans="edgora.allocator.dpe.plans:DPE_PLANS",
+    compared=("daur", "priced"),
     goals="edgora.allocator.dpe.goals:measure",
     reproduction="edgora.allocator.dpe.reproduction",
     items=("table2", "fig2", "fig3", "fig4", "fig5", "fig6", "fig7"),

@@ -7,6 +7,7 @@ __all__ = ["PAPER"]
 PAPER = Paper(
     problem="edgora.allocator.mta.problem:MTA",
     rounds="edgora.allocator.mta.problem:MTA",
+    compared=("qlearning", "priced"),
     goals="edgora.allocator.mta.goals:measure",
     reproduction="edgora.allocator.mta.reproduction",
     items=("fig2", "fig3", "fig4"),

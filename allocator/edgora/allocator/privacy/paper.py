@@ -11,6 +11,7 @@ PAPER = Paper(
     problem="edgora.allocator.privacy.problem:PRIVACY",
     mining="edgora.allocator.privacy.mining:MINERS",
     learners="edgora.allocator.privacy.learning:LEARNING",
+    compared=("DRLO", "ddqn-vec"),
     goals="edgora.allocator.privacy.goals:measure",
     reproduction="edgora.allocator.privacy.reproduction",
     items=("fig4", "fig5", "fig6", "fig7", "table2", "table3"),

@@ -7,6 +7,7 @@ __all__ = ["PAPER"]
 PAPER = Paper(
     problem="edgora.allocator.tcr.problem:TCR",
     plans="edgora.allocator.tcr.plans:TCR_PLANS",
+    compared=("dashf", "priced"),
     goals="edgora.allocator.tcr.goals:measure",
     reproduction="edgora.allocator.tcr.reproduction",
     items=("table2", "fig3", "fig4", "fig5", "fig6", "fig7", "fig8", "fig9"),

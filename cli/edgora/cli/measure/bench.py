@@ -18,7 +18,7 @@ from edgora.cli.measure.bench_history import bench_history, bench_journal, bench
 from edgora.cli.measure.bench_work import bench_models, bench_programs
 from edgora.cli.measure.gas import gas
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
-from edgora.cli.research.papers import bench_allocator, bench_env, reproduce
+from edgora.cli.research.papers import bench_allocator, bench_env, bench_solvers, reproduce
 
 if TYPE_CHECKING:
     from edgora.deploy.benchmarks.load import LoadOptions
@@ -304,6 +304,7 @@ def app_commands(app: typer.Typer) -> None:
     bench_app.command("retention")(bench_retention)
     bench_app.command("journal")(bench_journal)
     bench_app.command("allocator")(bench_allocator)
+    bench_app.command("solvers")(bench_solvers)
     bench_app.command("env")(bench_env)
     bench_app.command("agreement")(bench_agreement)
     app.command()(reproduce)

@@ -16,7 +16,7 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.allocator.reproduce.item import Setting
 
-__all__ = ["Device", "LibraryName", "bench_allocator", "bench_env", "limit_to_one_thread", "reproduce"]
+__all__ = ["Device", "LibraryName", "bench_allocator", "bench_env", "bench_solvers", "limit_to_one_thread", "reproduce"]
 
 LibraryName = Annotated[
     str | None,
@@ -163,6 +163,33 @@ def bench_allocator(
         ],
     )
     return CommandResult(document, goals, growth_table)
+
+
+@cli_command(needs_extra="lab")
+def bench_solvers(
+    only: Annotated[
+        list[str] | None, typer.Option("--only", metavar="PROBLEM", help=f"One of {PAPER_NAMES}; repeat for more.")
+    ] = None,
+    seeds: Annotated[int, typer.Option(min=1, help="Number of random instances of each problem.")] = 3,
+) -> CommandResult:
+    """Compare the gap and time of each paper's algorithm with those of our solver."""
+    limit_to_one_thread()
+    from edgora.allocator import papers
+    from edgora.allocator.goals.comparison import compare_solvers
+
+    problems = only or papers.names_offering("compared")
+    rows = [row for problem in problems for row in compare_solvers(problem, seeds, _print_progress)]
+    cells = [
+        (
+            r.problem,
+            r.solver,
+            f"{r.gap_percent:.2f}",
+            "a proven bound" if r.is_proven else "the better",
+            f"{r.cpu_s:.3g}",
+        )
+        for r in rows
+    ]
+    return CommandResult({"solvers": rows}, build_table("solvers", "problem | solver | gap, % | to | CPU s", cells))
 
 
 @cli_command(needs_extra="learn")

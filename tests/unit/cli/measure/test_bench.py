@@ -1,5 +1,7 @@
 """`edgora bench` says what it needs before it starts anything."""
 
+import json
+import subprocess
 import sys
 from pathlib import Path
 
@@ -24,3 +26,11 @@ def test_a_missing_program(arguments: list[str], fix: str, tmp_path: Path, monke
     said = CliRunner().invoke(app, ["bench", *arguments, "--json"])
     assert said.exit_code == 2
     assert fix in said.stdout
+
+
+@pytest.mark.slow
+def test_the_gaps_of_solvers_are_measured_against_a_proven_bound() -> None:
+    words = Path(sys.executable).with_name("edgora"), "bench", "solvers", "--only", "mta", "--seeds", "2", "--json"
+    theirs, ours = json.loads(subprocess.check_output(words))["solvers"]
+    assert (theirs["solver"], ours["solver"], ours["is_proven"]) == ("qlearning", "priced", True)
+    assert 0 <= ours["gap_percent"] < 5 < theirs["gap_percent"] < 50
