@@ -95,6 +95,7 @@ async def test_work_with_one_runtime_refuses_another_by_name(platform) -> None:
         lambda: edge.channel("spin", runtime="native"),
         lambda: edge.chat("Hello", runtime="sandbox"),
         lambda: edge.call(lambda: 1, runtime=7),
+        lambda: edge.limited(cores=2).call(lambda: 1, runtime="sandbox"),
     ):
         with pytest.raises(Refused) as refused:
             await operation()

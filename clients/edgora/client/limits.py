@@ -117,12 +117,11 @@ class Limits:
             within.ask_for(
                 None if program.has_own_cores else self.cores, None if program.expected_ms else self.expected_seconds
             )
-        if program.has_chosen_runtime:
-            return within
-        if self.runtime == SANDBOX and within.wanted is not None:
+        runtime = program.chosen_runtime or self.runtime
+        if runtime == SANDBOX and within.wanted is not None:
             raise Refused(within.wanted.cause or "the program is native", field="runtime", fix="leave runtime= out")
-        if self.runtime not in {None, SANDBOX} and program.runtime == PYTHON:
-            within.run_natively((program.wanted or Wanted())._replace(name=str(self.runtime)))
+        if runtime not in {None, SANDBOX} and program.runtime == PYTHON:
+            within.run_natively((program.wanted or Wanted())._replace(name=str(runtime)))
         return within
 
     def order(self, order: Order) -> Order:

@@ -513,7 +513,7 @@ def single_call(
     captured = Function(function, options.pop("packages", ()), options.pop("files", ()), calls="one", runtime=runtime)
     captured, item = captured.route(args, kwargs)
     batch = captured.batch([item], **options)
-    batch.program.has_chosen_runtime = asked is not None
+    batch.program.chosen_runtime = asked
     return batch
 
 

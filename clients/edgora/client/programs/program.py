@@ -139,8 +139,8 @@ class Program:
         """The Unix time to which a function sets its clock. It gives no other `fingerprint` either."""
         self.may_share = False
         """Whether `run` treats it as if it had `share=True`."""
-        self.has_chosen_runtime = False
-        """Whether its operation has named a runtime, which then holds instead of the client's."""
+        self.chosen_runtime: str | None = None
+        """The runtime that its operation has named, which holds instead of the client's."""
         self.start_fuel = 0
         self._checked: object = None
         """What the first attempt gets besides its usual fuel."""
