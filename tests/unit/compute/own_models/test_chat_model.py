@@ -103,6 +103,7 @@ def variant(server, tmp_path_factory):
     (files / "chat_template.jinja").write_text(WITH_TOOLS)
     config = json.loads((files / CONFIG_FILE).read_text())
     config["search"]["repetition_penalty"] = 1.3
+    config["search"]["no_repeat_ngram_size"] = 2
     (files / CONFIG_FILE).write_text(json.dumps(config))
     yield LoadedModel(files)
     shutil.rmtree(files)
@@ -140,6 +141,13 @@ def test_a_seed_gives_the_answer_of_the_library_alone(server, variant, temperatu
     for step in steps:
         assert np.array_equal(step.logits, alone.get_logits())
         alone.generate_next_token()
+
+
+def test_a_model_that_forbids_repeated_pairs_writes_none(variant):
+    writer = AnswerWriter(variant, PromptEncoder(variant), GrammarCompiler(variant), call_of(turns("Hi", "So")), 9)
+    logits = np.zeros(49_152, np.float32)
+    logits[[101, 102]] = 9, 1
+    assert [writer.write(logits, np.array([100, 101, last])) for last in (100, 103)] == [102, 101]
 
 
 def test_a_kept_conversation_has_the_bits_of_one_that_is_read_anew_and_serves_nobody_else(server):
@@ -190,6 +198,20 @@ class Owner(BaseModel):
 def test_even_a_wild_answer_fits_its_schema(server, schema):
     answer = json.loads(text_of(server.run(call_of("Tell me about Ann.", 80, 2, schema=schema))))
     assert jsonschema_rs.is_valid(schema, answer, validate_formats=True), answer
+
+
+def test_a_union_whose_tags_have_defaults_is_answered_with_a_tag(server):
+    class Cat(BaseModel, extra="forbid"):
+        kind: Literal["cat"] = "cat"
+
+    class Dog(BaseModel, extra="forbid"):
+        kind: Literal["dog"] = "dog"
+
+    class Home(BaseModel):
+        pet: Annotated[Cat | Dog, Field(discriminator="kind")]
+
+    answer = text_of(server.run(call_of("Name a pet.", 30, schema=Home)))
+    assert Home.model_validate_json(answer).pet in (Cat(), Dog())
 
 
 def test_compiling_a_schema_is_paid_by_its_size_even_if_it_fails(server):

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
+from numpy.lib.stride_tricks import sliding_window_view
 
 from edgora.compute.runtimes.own_models.generating.grammars import GrammarCompiler
 from edgora.compute.runtimes.own_models.generating.library import LoadedModel
@@ -60,6 +61,9 @@ class AnswerWriter:
             return self._forced.pop(0)
         if self._grammar:
             self._grammar.restrict(scores)
+        elif 0 < (size := self._loaded.no_repeat_ngram_size) <= len(earlier):  # a grammar may demand a repeat
+            ngrams = sliding_window_view(earlier, size)
+            scores[ngrams[(ngrams[:, :-1] == ngrams[-1, 1:]).all(axis=1), -1]] = -np.inf
         token = self._sampler.choose(scores)
         if token in self._loaded.end_tokens:
             self.has_ended = True

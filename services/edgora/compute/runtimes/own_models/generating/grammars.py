@@ -109,6 +109,8 @@ def _json_rule(schema: dict[str, Any]) -> str:
     JSON Schema allows others by default, and a small model invents them until its tokens run out.
     """
     parts = list(_subschemas(schema))
+    for part in parts:
+        _require_tag(part)
     objects = [part for part in parts if isinstance(part.get("properties"), dict)]
     if not any(map(_joins, parts)):
         for part in objects:
@@ -116,6 +118,13 @@ def _json_rule(schema: dict[str, Any]) -> str:
             if isinstance(required, list) and all(str(name) in part["properties"] for name in required):
                 part.setdefault("additionalProperties", False)
     return f"%json {json.dumps(schema | {'x-guidance': _LAYOUT})}"
+
+
+def _require_tag(schema: dict[str, Any]) -> None:
+    """pydantic needs the tag of a union, but lists none with a default as required. Without it, the choices overlap."""
+    match schema, schema.get("required", []):
+        case {"oneOf": _, "discriminator": {"propertyName": str(tag)}}, list(required) if tag not in required:
+            schema["required"] = [*required, tag]
 
 
 def _joins(schema: dict[str, Any]) -> bool:
@@ -132,5 +141,5 @@ def _subschemas(schema: object) -> Iterator[dict[str, Any]]:
         for key, value in schema.items():
             if key in {"properties", "$defs", "definitions"} and isinstance(value, dict):
                 yield from _subschemas(list(value.values()))
-            elif key in {"items", "prefixItems", "anyOf", "additionalProperties"}:
+            elif key in {"items", "prefixItems", "anyOf", "oneOf", "additionalProperties"}:
                 yield from _subschemas(value)

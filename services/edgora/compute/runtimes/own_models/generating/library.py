@@ -59,7 +59,9 @@ class LoadedModel:
         self.model = self.library.Model(config)
         self.tokenizer = self.library.Tokenizer(self.model)
         self.end_tokens = frozenset(map(int, self.tokenizer.eos_token_ids))
-        self.repetition_penalty: float = self.settings(CONFIG_FILE).get("search", {}).get("repetition_penalty", 1)
+        search = self.settings(CONFIG_FILE).get("search", {})
+        self.repetition_penalty: float = search.get("repetition_penalty", 1)
+        self.no_repeat_ngram_size: int = search.get("no_repeat_ngram_size", 0)
 
     def settings(self, name: str) -> Any:
         """Return one of the model's JSON files, which is empty if it is missing."""
