@@ -59,6 +59,8 @@ async def test_no_argument_gets_around_a_limit(platform) -> None:
         ("price", lambda: thrifty.run(Program(MODULE, price=3, max_price=9))),
         ("price", lambda: thrifty.run("spin", price=3)),
         ("memory", lambda: edge.run(KernelWork("spin"), memory=1)),
+        ("price", lambda: edge.run(program, plan, price=3)),
+        ("expected_seconds", lambda: edge.channel(abs, expected_seconds=3)),
         ("typo", lambda: edge.run(KernelWork("spin"), typo=1)),
         ("memory", lambda: small.compute(ORDER)),
         ("memory", lambda: small.run(program)),

@@ -90,7 +90,7 @@ async def test_a_proof_shows_its_own_result_and_nothing_of_the_others(_platform,
 
 
 @on_platform(audit_bps=0)
-async def test_a_call_that_never_ends_holds_up_no_other_and_can_be_cancelled(platform, edge):
+async def test_a_call_that_never_ends_leaves_the_others_their_results_and_can_be_cancelled(platform, edge):
     def count(end):
         return sum(range(end))
 
@@ -129,6 +129,54 @@ async def test_a_cancelled_call_leaves_its_task_to_the_others(platform, edge, ca
     released.set()
     assert await together(*calls[:-cancelled]) == list(range(8 - cancelled))
     assert bool(stopped) == (cancelled == len(calls))
+
+
+async def riding_calls(platform, edge, *, has_computed):
+    """Make six calls. Return those that wait for a shared task which ends only when it is stopped, by their results."""
+
+    async def held(real, job):
+        if not job.limits.is_shared or stopped.is_set():
+            return await real(job)
+        result = await real(job) if has_computed else None
+        job.stop.listen(stopped.set)
+        jobs.append(job)
+        await stopped.wait()
+        return result or await real(job)
+
+    jobs, stopped = [], asyncio.Event()
+    await edge.call(abs, 0)
+    for runner in platform.runners:
+        runner.run = partial(held, runner.run)
+    calls = {number: asyncio.ensure_future(edge.call(abs, -number)) for number in range(1, 7)}
+
+    def are_all_placed():
+        entries = [entry for entry in edge.journal.tasks().values() if "shares" in entry]
+        riding = sum(len(entry["shares"].split()) for entry in entries if entry["stage"] == "accepted")
+        return 0 < riding == sum(not call.done() for call in calls.values()) and len(jobs) == len(entries)
+
+    await platform.until(are_all_placed)
+    return {number: call for number, call in calls.items() if not call.done()}
+
+
+@on_platform(audit_bps=0)
+async def test_calls_that_were_cancelled_too_late_are_free_when_they_are_made_again(platform, edge):
+    calls = await riding_calls(platform, edge, has_computed=True)
+    for call in calls.values():
+        call.cancel()
+    await asyncio.wait(calls.values())
+    before = tasks(platform)
+    assert await together(*(edge.call(abs, -number) for number in calls)) == list(calls)
+    assert tasks(platform) == before
+
+
+@pytest.mark.parametrize("field", ["client", "task"])
+@on_platform(audit_bps=0)
+async def test_calls_are_not_sent_again_when_their_client_is_closed_or_their_task_cancelled(platform, edge, field):
+    calls = await riding_calls(platform, edge, has_computed=False)
+    before, shared = tasks(platform), [task for task, fields in edge.journal.tasks().items() if "shares" in fields]
+    await (edge.aclose() if field == "client" else edge.cancel(shared[0]))
+    assert {error.field for error in await together(*calls.values()) if isinstance(error, Exception)} == {field}
+    assert tasks(platform) == before
 
 
 @on_platform(audit_bps=0)

@@ -208,6 +208,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     def _new_maps(self) -> AsyncMaps:
         maps = AsyncMaps(self._run)
         self._shared_calls = SharedCalls(self.session, maps.run_beside)
+        maps.before_close = self._shared_calls.close
         return maps
 
     async def aclose(self) -> None:

@@ -184,6 +184,9 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
             raise Refused("a Program has its input and its options already", field="program", fix="give them to it")
         else:
             if agreed is not None:
+                for name in ("price", "runtime", *CHOICES):
+                    if options.get(name) is not None:
+                        raise Refused(f"the agreed plan has decided {name}", field=name, fix="make the plan with it")
                 self.limits.tightened(options).require_plan(agreed)
             program = self.limits.program(program, options)
             driver = RunDriver(self.session, program, agreed, on_result=on_result, **manner)
@@ -292,6 +295,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         with fix_shown():
             if not isinstance(audit, bool):
                 raise Refused(f"audit is {audit!r:.60}", field="audit", fix="give True or False")
+            if options.get("expected_seconds") is not None:
+                raise Refused("a channel learns its time from its calls", field="expected_seconds", fix="leave it out")
             if hasattr(what, "channel_work"):  # a model, whose class needs libraries that may be missing
                 work, own_cost = what.channel_work(options)
             else:

@@ -80,7 +80,8 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Job
         else:
             quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
             kernel.keep_to(quote)
-            jobs.budget.promise(quote.maximum)
+            if len(given) > 1:  # one task cannot stop half way, and if it is shared it would hold the money again
+                jobs.budget.promise(quote.maximum)
             result = await jobs.client.run(kernel, given, max_cost=asked, share=True)
         output.media_type = "image/png" if is_picture else "application/json"
         await asyncio.to_thread(_keep_kernel_result, result, output)

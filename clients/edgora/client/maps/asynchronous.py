@@ -30,6 +30,7 @@ class AsyncMaps:
         self.left: list[Driver] = []
         self.channels: set[Any] = set()
         self._beside: set[asyncio.Task[None]] = set()
+        self.before_close: Callable[[], None] = lambda: None
 
     def run_beside(self, driver: Driver) -> None:
         async def run() -> None:
@@ -41,6 +42,7 @@ class AsyncMaps:
         task.add_done_callback(self._beside.discard)
 
     async def close(self, *, is_interrupted: bool = False) -> None:
+        self.before_close()
         for task in self._beside:
             task.cancel()
         await asyncio.gather(*self._beside, return_exceptions=True)

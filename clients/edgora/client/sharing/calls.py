@@ -19,7 +19,7 @@ from edgora.client.maps.sizing import PACK_BYTES
 from edgora.client.network.steps import Entropy, Flow, ReadJournal, Tell
 from edgora.client.sharing.lines import Lines
 from edgora.client.sharing.task import MAP_KEY, Part, Request, SharedTask, listed_shares
-from edgora.wire.errors import EdgoraError
+from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.tasks.shares import SHARE_FUEL
 from edgora.wire.units import whole_price
@@ -125,6 +125,7 @@ class SharedCalls:
         self._session, self._run_beside = session, run_beside
         self._lock = threading.RLock()
         self._lines = Lines[Sharer]()
+        self._placed: set[Sharer] = set()
         self._interrupted = defaultdict[str, deque[tuple[_Ride, int]]](deque)
         """The places in the tasks of an interrupted client, by the key of the call that had each."""
         self._known_maps: set[str] = set()
@@ -147,6 +148,7 @@ class SharedCalls:
     def place(self, calls: Sequence[Sharer], most: int | None = None) -> None:
         """Give each call the place that an equal one had before an interruption, or else one in its line."""
         with self._lock:
+            self._placed.update(calls)
             joining = defaultdict[Hashable, list[Sharer]](list)
             for call in calls:
                 if self._take_up(call):
@@ -168,6 +170,7 @@ class SharedCalls:
     def leave(self, call: Sharer) -> SharedTask | None:
         """Take out a call that has ended or was cancelled. Return its task if that has no other."""
         with self._lock:
+            self._placed.discard(call)
             self.pass_turn(call)
             state, call.state, ride = call.state, _State.DONE, call.ride
             if state is _State.WAITING:
@@ -176,6 +179,13 @@ class SharedCalls:
                 return None
             ride.calls = {place: other for place, other in ride.calls.items() if other is not call}
             return None if ride.calls or ride.earlier else ride.task  # more calls may come for an earlier one
+
+    def close(self) -> None:
+        """Fail the calls that wait or ride. They would take the end of their task for a reason to go alone."""
+        with self._lock:
+            for call in [call for call in self._placed if call.state in {_State.WAITING, _State.RIDING}]:
+                self.leave(call)
+                self._report(call, Refused("the client was closed before the result came", field="client"))
 
     def _take_up(self, call: Sharer) -> bool:
         while self._interrupted.get(call.key):
@@ -219,7 +229,7 @@ class SharedCalls:
     def _ended(self, ride: _Ride) -> None:
         with self._lock:
             ride.has_ended = True
-            if ride.task is not None and ride.task.failure:
+            if ride.task is not None and (ride.task.failure or ride.task.is_unwanted):
                 self._must_read = True
                 self._known_maps.discard(ride.earlier or "")
             self._hand_out(ride)

@@ -169,34 +169,35 @@ class SharedTask(Driver):
         self._claims += [earlier] if earlier else []
         self._post: Callable[[Any], None] | None = None
         self._last_task: bytes | None = None
-        self._is_unwanted = False
+        self.is_unwanted = False
         self.parts: Sequence[Part] = ()
         """One for each call, unless no task has ended."""
         self.failure: Exception | None = None
-        """Set if a task may still be paid, so that its calls must not be sent again."""
+        """Set if a task may still be paid, or was cancelled by its id, so that its calls must not be sent again."""
 
     def steps(self, post: Callable[[Any], None]) -> MapFlow[None]:
         self._post = post
-        if not self._is_unwanted:
+        if not self.is_unwanted:
             yield from super().steps(post)
 
     def cancel(self) -> Flow[None]:
         """Stop it from outside, when the last of its calls has left."""
-        self._is_unwanted = True
+        self.is_unwanted = True
         try:
             yield from super().stop()
         finally:
             if self._post is not None:
                 self._post(_Over())
+            self.release()  # at once, so that calls which are made again find a result that came too early to cancel
 
     def stop(self) -> Flow[None]:
-        if self._attempts is not None and (self._is_unwanted or self.failure):
+        if self._attempts is not None and (self.is_unwanted or self.failure):
             self._attempts.is_stopped = True
         else:
             yield from super().stop()
 
     def forget(self) -> Flow[None]:
-        if self._last_task is not None and not (self.failure or self._is_unwanted):
+        if self._last_task is not None and not (self.failure or self.is_unwanted):
             yield WriteJournal(self._last_task, (yield ReadJournal())[self._last_task]["stage"], {"closed": True})
 
     def release(self) -> None:
@@ -214,7 +215,7 @@ class SharedTask(Driver):
         return Interrupted(self._claims[0], (), {}, 0, 0)
 
     def _start(self, attempts: Attempts, attempt: Any) -> MapFlow[None]:
-        if self._is_unwanted or (self._earlier is not None and attempt.recalled is None):
+        if self.is_unwanted or (self._earlier is not None and attempt.recalled is None):
             raise _Over
         yield from super()._start(attempts, attempt)
 
@@ -231,11 +232,19 @@ class SharedTask(Driver):
         match report:
             case Accepted(attempt):
                 self._on_accepted(attempts.signed[attempt])
-            case Ended(_, _, ending, Ticket() as ticket, delivery):
+            case Ended(attempt, _, ending, Ticket() as ticket, delivery):
                 self._last_task = ticket.task
                 self.parts = _parts(ticket, delivery, schedule.spending.cost, schedule.spending.committed)
                 if isinstance(ending.failure, NoResult) and ending.most and not ending.is_lost:
                     self.failure = ending.failure
+                elif self._earlier is None and attempt.is_wanted and _was_cancelled(delivery, ending.failure):
+                    self.failure = Refused(f"the shared task 0x{ticket.task.hex()} was cancelled", field="task")
+
+
+def _was_cancelled(delivery: Delivery | None, failure: Exception | None) -> bool:
+    if delivery is not None:
+        return delivery.code is ResultCode.CANCELLED
+    return isinstance(failure, NoResult) and failure.reason == "CANCELLED"
 
 
 def _parts(ticket: Ticket, delivery: Delivery | None, cost: int, most: int) -> list[Part]:
