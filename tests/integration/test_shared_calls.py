@@ -14,7 +14,7 @@ from edgora.client.proofs import check_document, document_of
 from edgora.compute.limits import RunResult
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
-from edgora.wire.market.events import TaskOpened
+from edgora.wire.market.events import ResultFiled, TaskOpened
 from edgora.wire.tasks.shares import index_of, output_of, shares_in
 from embedded import spin
 from integration.test_channels import on_platform, paid
@@ -164,9 +164,10 @@ async def test_calls_that_were_cancelled_too_late_are_free_when_they_are_made_ag
     for call in calls.values():
         call.cancel()
     await asyncio.wait(calls.values())
-    before = tasks(platform)
     assert await together(*(edge.call(abs, -number) for number in calls)) == list(calls)
-    assert tasks(platform) == before
+    await paid(platform, edge)
+    one, *others = (filed.fuel_used for filed in platform.events(ResultFiled))
+    assert round(sum(others) / one) == 6
 
 
 @pytest.mark.parametrize("field", ["client", "task"])
