@@ -224,7 +224,7 @@ quick: $(VENV)/.references node_modules/.ready ## every table and figure of the 
 bench: $(VENV)/.dev node_modules/.ready ## what trust costs: end to end beside the direct call
 	$(BIN)/edgora bench spine
 
-run/release/.ready: | $(BIN)/uv
+run/release/.ready:
 	mkdir -p $(@D) && git archive 8e880e7b | tar -xC $(@D)
 	$(MAKE) -C $(@D) .venv/.dev node_modules/.ready
 	@touch $@

@@ -121,7 +121,8 @@ class Dispatcher:
 
     async def flush(self) -> None:
         """Wait until all answers so far are certified. Raises what a check has found."""
-        await self._end_packs(set(self._tasks))
+        if running := {task for task in self._tasks if not task.done()}:  # a closed channel may have no event loop
+            await self._end_packs(running)
         self._raise_failure()
 
     async def audit(self) -> None:

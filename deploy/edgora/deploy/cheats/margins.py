@@ -1,4 +1,4 @@
-"""The gains that the rules knowingly leave to the faulty (docs/roles.md).
+"""The gains that the rules knowingly leave to the faulty (docs/reference/trust_limits.md).
 
 A margin is granted only in the outcomes in which its cause has come about, and as a share of what was paid there.
 """
