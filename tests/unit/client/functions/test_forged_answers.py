@@ -33,6 +33,18 @@ def test_no_builder_does_harm_with_any_hostile_field():
                     check([forgery] * 8)  # what one may take, many must not take again and again
 
 
+def test_no_number_of_an_estimator_does_harm():
+    """KMeans with -1 threads would make OpenMP end the process."""
+    accepted = []
+    for node in copy.deepcopy([each for each in honest() if "n_features_in_" in str(each)]):
+        for holder, key in places(node):
+            if type(number := holder[key]) is int:
+                for holder[key] in (-1, 0, 10**8):
+                    accepted.append(check(node))
+                holder[key] = number
+    assert 0 < sum(accepted) < len(accepted)
+
+
 def array(code, shape, data=b""):
     return {"science": ["array", code, shape, "C", {"view": data}]}
 

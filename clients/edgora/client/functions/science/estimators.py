@@ -251,6 +251,8 @@ def check_estimator(value: object, texts: Collection[str], allowance: Allowance)
         is_wide = _is_count(fields[name]) and fields[name] > allowance.length
         require(not is_wide, "more outputs than the answer has bytes")
     require(fields.get("n_jobs") is None or _count(fields["n_jobs"]) <= _MAX_JOBS, f"n_jobs beyond {_MAX_JOBS}")
+    for name in fields.keys() & {"_n_threads", "n_threads"}:  # OpenMP ends the process if it cannot start them
+        require(fields[name] is None or 0 < _count(fields[name]) <= _MAX_JOBS, f"threads beyond 1 to {_MAX_JOBS}")
     if any(map(_is_callers_code, fields.values())):
         _require_callers_options(fields, texts, allowance)
     names = {base.__name__ for base in bases}
