@@ -53,6 +53,13 @@ def test_a_value_of_numpy_runs_natively_unless_the_limits_rule_that_out(edge):
     assert list(edge.map(lambda row: TABLE[row].sum(), range(2))) == [1, 5]
 
 
+def test_the_sandbox_prints_an_array_but_puts_no_other_text_than_numpys_into_a_result(edge, capsys):
+    edge.call(lambda row: print(row), np.zeros(2), runtime="sandbox")  # noqa: PLW0108 - as a user's function does
+    assert "(2,)" in capsys.readouterr().out
+    with pytest.raises(TypeError, match="text of an array"):
+        edge.limited(runtime="sandbox").call(str, np.zeros(2))
+
+
 @with_async_client
 async def test_an_audited_channel_stays_in_the_sandbox(platform, edge):
     for audit, place in ((False, "linux"), (True, "wasi")):

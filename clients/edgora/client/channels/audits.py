@@ -138,4 +138,4 @@ def wrong_answers(pack: Pack, consequence: str) -> Untrusted:
 
 def not_repeatable() -> Refused:
     detail = "a channel in an environment cannot be audited, because native code need not give the same answer twice"
-    return Refused(detail, field="audit", fix="use call(..., verify=True) for an answer that must be right")
+    return Refused(detail, field="audit", fix='open it with runtime="sandbox", or use call(..., verify=True)')

@@ -1,12 +1,15 @@
 """What a function gets for a numpy array, in a sandbox that has no numpy."""
 
+import builtins
 import struct
+import sys
 import weakref
 from collections.abc import Iterator
 from functools import partial
 from math import prod
 from typing import Any
 
+from edgora.client.functions.guest.calls import stderr, stdout
 from edgora.client.functions.guest.scalars import FORMATS, Scalar, Text, cast, missing, scalar, unknown
 
 
@@ -145,4 +148,24 @@ class Array:
         raise missing(name)
 
     def __repr__(self) -> str:
-        raise unknown("the text of an array")
+        if not _printing:
+            raise unknown("the text of an array")
+        return f"Array({self.dtype[:]!r}, {self.shape})"
+
+
+_printing: list[None] = []
+_print = builtins.print
+
+
+def _print_arrays(*values: Any, **options: Any) -> None:
+    """Print an array as its type and shape, but only for the user to read. Text that can reach a result must be numpy's."""
+    is_for_user = (options.get("file") or sys.stdout) in (stdout, stderr)
+    _printing.extend([None] * is_for_user)
+    try:
+        _print(*values, **options)
+    finally:
+        del _printing[:is_for_user]
+
+
+if "wasi" in sys.platform:
+    vars(builtins)["print"] = _print_arrays
