@@ -24,7 +24,6 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from edgora import __version__
-from edgora.cli.summaries import SUMMARIES
 
 __all__ = ["COMMAND_MODULES", "app", "main"]
 
@@ -131,6 +130,8 @@ class _LazyGroup(TyperGroup):
         super().__init__(**{**settings, "commands": _LazyCommands()})
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
+        from edgora.cli.summaries import SUMMARIES
+
         listing = copy(self)
         listing.commands = {
             name: TyperCommand(name, help=SUMMARIES[name], rich_help_panel=_group_of(name)) for name in self.commands

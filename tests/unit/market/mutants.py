@@ -61,7 +61,7 @@ MUTANTS = {
         "edgora.market.tasks.checks", "len(holder_times) > execution.f, ", "len(holder_times) > 0, "
     ),
     "memory not allocated": Edit("edgora.market.model.rules", "    if server.memory_mib:\n", "    if False:\n"),
-    "long runs take no seat": Edit("edgora.market.model.rules", "> times.LONG_MS:", "> 10**9:"),
+    "long runs take no seat": Edit("edgora.market.model.rules", "> times.LONG_MS", "> 10**9"),
     "slow on the executor's word": Edit(
         "edgora.market.audits.slow_runs",
         "min(claim, _largest(execution.confirmations_needed(task), timings.values()))",

@@ -75,7 +75,7 @@ def test_wrong_options_are_named(edge):
     assert "no runtime 'gpu'" in refusal(edge.model, path, runtime="gpu")
     assert "verifi= is not an option" in refusal(edge.model, path, verifi=True)
     assert "use `run`" in refusal(edge.model(path).map, {"x": X})
-    assert "give limits to `edge.model`" in refusal(edge.model(path).map, [{"x": X}], verify=True)
+    assert "verifi= is not an option" in refusal(edge.model(path).map, [{"x": X}], verifi=True)
 
 
 def test_a_missing_operator_is_found_inside_a_branch(edge):
