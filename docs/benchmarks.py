@@ -98,7 +98,9 @@ def models(found: Any) -> Iterator[str]:
     yield table(
         "sentences to `embed` | onnxruntime, s | Edgora, s", columns([found["bulk"]], "sentences alone_s seconds")
     )
-    head = " | ".join(["a task pays for a device so many times slower | runtime", *found["rows"][0]["pays_from"]])
+    head = " | ".join(
+        ["how many times slower a device must be to gain from a task | runtime", *found["rows"][0]["pays_from"]]
+    )
     yield table(head, ([row["model"], row["runtime"], *row["pays_from"].values()] for row in found["rows"]))
 
 
@@ -109,11 +111,11 @@ def chat(found: Any) -> Iterator[str]:
 
 def programs(found: Any) -> Iterator[str]:
     yield table(
-        "seconds | native | sandbox alone | first time | again",
+        "seconds | native | sandbox alone | first run | second run",
         columns(found["programs"], "program native_s sandbox_s first_s again_s"),
     )
     yield table(
-        "a file's bytes | `sha256sum`, s | upload, s | upload and run, s | again, s",
+        "a file's bytes | `sha256sum`, s | upload, s | upload and run, s | second run, s",
         columns([found["file"]], "bytes sha256sum_s upload_s first_s again_s"),
     )
     idle, busy = columns([found["small_idle"], found["small_busy"]], "p50_ms p99_ms")
@@ -130,7 +132,9 @@ def ledger(found: Any) -> Iterator[str]:
 
 
 def recovery(found: Any) -> Iterator[str]:
-    yield table("no commit after a kill | median ms | longest", columns(found["gaps"], "what median_ms longest_ms"))
+    yield table(
+        "pause after the leader is killed | median ms | longest", columns(found["gaps"], "what median_ms longest_ms")
+    )
 
 
 def virtual(found: Any) -> Iterator[str]:

@@ -5,8 +5,9 @@ from dataclasses import replace
 
 import pytest
 import pytest_asyncio
+from msgspec import structs
 
-from api.world import ADVERT, Platform
+from api.world import ADVERT, PARAMS, Platform
 from edgora.client import Order
 from edgora.client.network.steps import Tell
 from edgora.deploy.simulated.echo_runner import WASM
@@ -68,7 +69,8 @@ async def test_the_next_result_opens_and_is_paid(user: User) -> None:
 
 async def test_an_input_that_its_source_keeps_comes_from_the_client() -> None:
     dear = ADVERT.model_copy(update={"ask": 90})
-    async with Platform(adverts=(ADVERT, ADVERT, ADVERT, dear)) as platform:
+    params = structs.replace(PARAMS, audit_bps=0)  # an auditor's pay would be a second line
+    async with Platform(adverts=(ADVERT, ADVERT, ADVERT, dear), params=params) as platform:
         user, honest = User(platform), platform.ledger.handlers[3]
 
         async def refuses(caller: int, request: bytes) -> bytes:
