@@ -126,7 +126,7 @@ def test_a_map_probes_with_one_task_and_the_next_begins_with_what_it_learnt(plat
 
 
 def test_a_long_call_does_not_lose_the_finished_ones_of_its_pack(platform, edge):
-    got = edge.limited(runtime="native", seconds=1).map(lambda s: time.sleep(s), [0, 0, 99], return_exceptions=True)  # noqa: PLW0108
+    got = edge.limited(runtime="native", seconds=2).map(lambda s: time.sleep(s), [0, 0, 99], return_exceptions=True)  # noqa: PLW0108
     assert [type(each) for each in got] == [type(None), type(None), ProgramFailed]
     assert told(platform, events.ResultFiled)[0].code == 0
 
@@ -138,6 +138,15 @@ def test_a_blocked_call_is_paid_once_and_says_where_it_stood(platform, edge):
     with pytest.raises(ProgramFailed, match=r"(?s)blocked.*test_data_work.py\", line \d+ in stuck"):
         edge.limited(runtime="native").call(stuck)
     assert len(offers(platform)) == 1
+
+
+def test_a_blocked_item_of_a_map_is_paid_once(platform, edge):
+    def stuck_at_zero(number):
+        return number or queue.Queue().get()
+
+    first, *rest = edge.map(stuck_at_zero, range(40), runtime="native", return_exceptions=True)
+    assert ("blocked" in str(first), rest) == (True, list(range(1, 40)))
+    assert sum(filed.code != 0 for filed in told(platform, events.ResultFiled)) == 1
 
 
 def test_a_future_stands_for_its_result(platform, edge):

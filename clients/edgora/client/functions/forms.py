@@ -34,6 +34,10 @@ def malformed(why: object, fix: str = "with verify=True, several servers must ag
     return Refused(f"the server's answer is not a function's result: {str(why)[:200]}", field="result", fix=fix)
 
 
+class _MissingAttribute(TypeError, AttributeError):
+    """Lets `hasattr` answer, which scikit-learn asks of each parameter of an estimator."""
+
+
 class Missing:
     """Stands in a result for a part that could not come back. Any use of it raises TypeError, with the server's reason."""
 
@@ -52,7 +56,7 @@ class Missing:
     __hash__ = None  # type: ignore[assignment]
 
     def __getattr__(self, name: str) -> NoReturn:
-        raise AttributeError(name) if name.startswith("_") else TypeError(self._why)
+        raise AttributeError(name) if name.startswith("_") else _MissingAttribute(self._why)
 
 
 class Allowance:

@@ -19,6 +19,7 @@ from edgora.client.account.budget import Spending
 from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Timed, Unit
 from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
 from edgora.client.tasks.losses import Losses
+from edgora.wire.tasks.environments import STACK_HEADING
 
 __all__ = ["Action", "Attempt", "Ending", "Recalled", "Schedule", "Seen"]
 
@@ -457,8 +458,12 @@ class Schedule:
                 self._requeue(_Span(span.start + len(ending.outcomes), span.end))
             return self._finish(span.start, ending.outcomes, ending.needs.output_bytes if ending.needs else 0)
         above = ending.met and ending.needs and sizer.above(attempt.rung, ending.met, ending.needs)
-        if len(units) > 1 and ending.met == "fuel" and isinstance(sizer, Timed) and sizer.stops_in_time:
-            # It would have returned the units that it had finished, so only the first is known to need more.
+        # Such a task returns the units that it has finished, so its time ran out in the first.
+        stops_in_time = len(units) > 1 and isinstance(sizer, Timed) and sizer.stops_in_time
+        if stops_in_time and STACK_HEADING in str(ending.failure):  # it was blocked, so more time would not help
+            self._requeue(_Span(span.start + 1, span.end))
+            return self._finish(span.start, [ending.failure], 0)
+        if stops_in_time and ending.met == "fuel":
             self._requeue(_Span(span.start, span.start + 1, above or attempt.rung, avoid=ending.server))
             self._requeue(_Span(span.start + 1, span.end))
             return 0

@@ -203,7 +203,7 @@ class Child:
         size = size_of(self._stderr)
         self._signal(signal.SIGCONT)
         self._signal(SHOW_STACK)
-        for _ in range(100):
+        for _ in range(400):  # a busy server may take seconds to let it run
             time.sleep(0.005)
             if size_of(self._stderr) > size and states_of(self._pid).get(self._pid) == "S":
                 break
