@@ -253,10 +253,12 @@ def _order(
         keys = None if uploaded is None else [file.key for file in uploaded]
         plaintext = program.plaintext(keys, may_be_verified=may_be_verified)
     ids = [bytes(32)] * len(program.files) if uploaded is None else [file.id for file in uploaded]
+    # The ledger reads the cores off the fuel for each millisecond. In a very short run, a remainder would add one.
+    remainder = rung.fuel % (FUEL_PER_MS * program.cores) if program.cores > 1 else 0
     return Order(
         module=program.module,
         plaintext=plaintext,
-        fuel_limit=rung.fuel,
+        fuel_limit=rung.fuel - remainder or rung.fuel,
         output_octets=rung.output_bytes,
         memory_pages=rung.memory_pages,
         price=program.price,

@@ -30,6 +30,14 @@ def test_libraries_that_start_threads_work(science, verify):
     assert printed(science, text, verify=verify) == "9999 1 b'PNG' 7"
 
 
+def test_a_verified_run_gives_a_thread_the_time_of_its_timeout(science):
+    text = (
+        POOL
+        + "import asyncio; print(asyncio.run(asyncio.wait_for(asyncio.to_thread(threading.Event().wait, 0.2), 50)))"
+    )
+    assert printed(science, text, verify=True) == "False"
+
+
 def test_a_script_ends_after_its_threads(science):
     assert printed(science, POOL + "threading.Timer(0.05, print, [7]).start()") == "7"
 
@@ -90,9 +98,20 @@ def test_a_task_ends_with_its_first_thread(science):
         ("import asyncio; asyncio.run(asyncio.Event().wait())", True),
         ("threading.Event().wait(99)", False),
         ("Pool().submit(time.sleep, 99).result()", False),
+        ("done = threading.Event(); threading.Timer(99, done.set).start(); done.wait()", False),
+        ("time.sleep(0.1); Pool().submit(sum, range(10**12)).result()", False),
     ],
 )
 def test_a_run_that_more_time_would_not_help_says_where_it_stood(science, wait, is_blocked):
     result = science.run(script(f"{POOL}def stuck(): {wait}\nstuck()"), ms=1000)
     assert result.code is (ResultCode.TRAP if is_blocked else ResultCode.OUT_OF_FUEL)
     assert (b"line 3 in stuck" in result.log.stderr) == is_blocked
+
+
+def test_a_run_is_found_blocked_however_late_it_last_computed(science):
+    text = POOL + (
+        "used = lambda: time.process_time() + os.fstat(2).st_atime\n"
+        "while used() < 0.75: sum(range(10**5)); time.sleep(0.002)\n"
+        "queue.Queue().get()"
+    )
+    assert "blocked" in science.run(script(text), ms=1000).reason

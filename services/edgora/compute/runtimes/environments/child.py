@@ -6,7 +6,6 @@ by its cores, that of this thread, and the time in which it sleeps. Waiting for 
 
 import errno
 import os
-import re
 import select
 import signal
 import socket
@@ -20,7 +19,8 @@ import msgspec
 from edgora.compute.priority import LONG_RUN_MS, lower_process_priority
 from edgora.compute.runtimes.children.process import TIMEOUT_S
 from edgora.compute.runtimes.children.system import open_process, signal_process
-from edgora.compute.runtimes.environments.guest.places import ANSWERED, CONFINED, OUT_OF_MEMORY, QUESTIONS, SHOW_STACK
+from edgora.compute.runtimes.environments.blocked import stack_if_blocked
+from edgora.compute.runtimes.environments.guest.places import ANSWERED, CONFINED, OUT_OF_MEMORY, QUESTIONS
 from edgora.compute.runtimes.environments.memory import MemoryMeter
 from edgora.compute.runtimes.environments.messages import (
     Call,
@@ -36,7 +36,7 @@ from edgora.compute.runtimes.environments.messages import (
 )
 from edgora.compute.runtimes.environments.scratch import ENTRY_BYTES, Scratch, ScratchSpace
 from edgora.compute.runtimes.environments.sleep import SleepMeter, processor_ns
-from edgora.compute.runtimes.environments.threads import Gate, states_of, threads_of, waits_without_end
+from edgora.compute.runtimes.environments.threads import Gate, states_of, threads_of
 from edgora.compute.runtimes.environments.warm import Warm
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
@@ -51,11 +51,8 @@ _LEAST_MEMORY_BYTES: Final = 2**24
 """With less, a child could fail before it is confined, which would not be paid."""
 _BLOCK_BYTES: Final = 512
 _TIME_IS_UP: Final = "it used all of its time"
-_BLOCKED_US, _IDLE_US = 300_000, 10_000
-"""A run counts as idle if it has computed no longer than the second in as long as the first."""
 _AHEAD_US: Final = 40_000
 """By so much its threads may get ahead of its cores before they are stopped for a while."""
-_FRAME: Final = re.compile(rb'^  File "(?!<edgora |<string>|.*/environments/guest/).*\n', re.MULTILINE)
 
 
 class Child:
@@ -68,17 +65,16 @@ class Child:
         self._pid = self._slept_us = self._cpu_us = self._before_us = self._counted_us = self._file_bytes = 0
         self._status: int | None = None
         self._free: object = None
-        self._is_blocked = False
         self._gate: Gate | None = None
-        self._active = self._paced = 0, 0
-        """Its processor time, with the time of the run when it last computed, and with the time until which that lasts."""
+        self._paced = 0, 0
+        """Its processor time, with the time until which that lasts on its cores."""
         self._given_bytes = size_of(files.tree)
 
     def answer(self, call: Call, node: socket.socket) -> End:
         """Let the program run until it has answered this call, or has ended."""
         end = (self._resume() if self._pid else self._begin()) or self._watch(call, node)
-        if end.code is ResultCode.OUT_OF_FUEL and self._is_blocked:
-            end = self._show_stack()
+        if end.code is ResultCode.OUT_OF_FUEL and self._slept_us >= _LOOK_US:
+            end = self._end_if_blocked() or end
         if not end.awaits_call:
             self._reap()
         end.used_us, end.stderr = self._used_us(), tail_of(self._stderr)
@@ -134,8 +130,7 @@ class Child:
             events.register(source, select.POLLIN)
         if self._gate is not None:
             events.register(self._gate.listener, select.POLLIN)
-        self._sleep, self._active = SleepMeter(self._pid, self._start.cores), (self._cpu_us, 0)
-        self._is_blocked = False
+        self._sleep = SleepMeter(self._pid, self._start.cores)
         while True:
             ready = self._wait(events, min(_LOOK_US, call.time_us - self._used_us()))
             self._slept_us += self._sleep.look()
@@ -161,10 +156,6 @@ class Child:
                     self._resume()
             if (used_us := self._used_us()) >= call.time_us:
                 return End(ResultCode.OUT_OF_FUEL, _TIME_IS_UP)
-            if self._cpu_us > self._active[0] + _IDLE_US:
-                self._active, self._is_blocked = (self._cpu_us, used_us), False
-            elif used_us > self._active[1] + _BLOCKED_US and "R" not in states_of(self._pid).values():
-                self._is_blocked = waits_without_end(self._pid)
             if end := self._keep_to_cores(call) or self._excess(call):
                 return end
             for thread in threads_of(self._pid) if used_us > 1000 * LONG_RUN_MS else ():
@@ -198,19 +189,12 @@ class Child:
             self._signal(signal.SIGCONT)
         return None
 
-    def _show_stack(self) -> End:
+    def _end_if_blocked(self) -> End | None:
         """End a run that more time would not help, and put where it stands into its standard error."""
-        size = size_of(self._stderr)
-        self._signal(signal.SIGCONT)
-        self._signal(SHOW_STACK)
-        for _ in range(400):  # a busy server may take seconds to let it run
-            time.sleep(0.005)
-            if size_of(self._stderr) > size and states_of(self._pid).get(self._pid) == "S":
-                break
+        if (frames := stack_if_blocked(self._pid, self._handle, self._stderr)) is None:
+            return None
         self._reap()
-        frames = _FRAME.findall(os.pread(self._stderr.fileno(), 2**16, size))
-        self._stderr.seek(self._stderr.truncate(size))
-        self._stderr.write(b"".join((f"{STACK_HEADING}\n".encode(), *reversed(frames))))
+        self._stderr.write(f"{STACK_HEADING}\n".encode() + frames)
         return End(ResultCode.TRAP, "it was blocked, and used no processor, when its time ran out")
 
     def _tell_time(self) -> None:

@@ -1,4 +1,4 @@
-"""The threads of a task's process, as its service sees them: how many it may start, and whether they are blocked."""
+"""The threads of a task's process, as its service sees them: how many it may start, and what they wait for."""
 
 import errno
 import fcntl
@@ -7,12 +7,15 @@ import resource
 import struct
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 from edgora.compute.runtimes.children.seccomp import number_of
 from edgora.compute.runtimes.environments.guest.places import THREAD_BYTES, most_threads
 
-__all__ = ["Gate", "of_each_thread", "states_of", "threads_of", "waits_without_end"]
+__all__ = ["Activity", "Gate", "activities_of", "of_each_thread", "states_of", "threads_of"]
+
+Activity = Literal["runs", "waits", "waits with timeout", "other"]
+"""A thread waits if it needs another to wake it. To sleep for a set time is "other"."""
 
 # From linux/seccomp.h and sys/epoll.h.
 _RECEIVE, _SEND, _CONTINUE, _EPOLL_ADD = 0xC0502100, 0xC0182101, 1, 1
@@ -40,22 +43,21 @@ def states_of(pid: int) -> dict[int, str]:
     return {thread: text.rpartition(") ")[2][:1] for thread, text in of_each_thread(pid, "stat").items()}
 
 
-def waits_without_end(pid: int) -> bool:
-    """Whether the first thread waits for another without a timeout, while none runs or sleeps for a set time.
+def activities_of(pid: int) -> dict[int, Activity]:
+    """Return what each thread does. Raises OSError, also where the system lets no process look at another."""
+    return {thread: _activity(text.split()) for thread, text in of_each_thread(pid, "syscall").items()}
 
-    The others' timeouts say nothing, because the idle threads of libraries have them too.
-    """
-    try:
-        calls = {thread: text.split() for thread, text in of_each_thread(pid, "syscall").items()}
-    except OSError:  # the system lets no process look at another
-        return False
-    going_on = {"running", *(str(number_of(name)) for name in ("nanosleep", "clock_nanosleep"))}
-    if any(call[0] in going_on for call in calls.values()) or len(first := calls.get(pid, [])) < 5:
-        return False
-    number, timeout = int(first[0]), int(first[4], 16)
+
+def _activity(call: list[str]) -> Activity:
+    if len(call) < 5:  # it is in no system call
+        return "runs"
+    number, timeout = int(call[0]), int(call[4], 16)
     if number in map(number_of, ("epoll_wait", "epoll_pwait")):
-        return bool(timeout & 2**31)
-    return number == number_of("futex") and not timeout
+        return "waits" if timeout & 2**31 else "waits with timeout"
+    if number == number_of("futex"):
+        return "waits with timeout" if timeout else "waits"
+    # That is how the kernel takes up a wait with a timeout after the service has stopped the process.
+    return "waits with timeout" if number == number_of("restart_syscall") else "other"
 
 
 class Gate:

@@ -12,6 +12,7 @@ import os
 import random
 import selectors
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -124,7 +125,7 @@ def _scan(in_root: Any, original: Any, /, path: Any = None) -> Any:
 
 
 def _repeat_clocks(start_ms: int) -> None:
-    passed_ns = 0
+    passed_ns, select_as_usual = 0, selectors.DefaultSelector.select
 
     def read(first_ns: int, in_seconds: bool, _original: object) -> float:
         nonlocal passed_ns
@@ -136,9 +137,12 @@ def _repeat_clocks(start_ms: int) -> None:
         original(min(0, seconds))  # raises what it would
         passed_ns += round(1e9 * seconds)
 
-    def select(_selector: object, timeout: float | None = None) -> list[object]:
-        time.sleep(timeout or 0)
-        return []
+    def select(selector: Any, timeout: float | None = None) -> list[Any]:
+        # Another thread needs real time. To skip the wait would make every timeout on its work expire.
+        may_be_woken = timeout is None or threading.active_count() > 1
+        ready = select_as_usual(selector, timeout) if may_be_woken else []
+        time.sleep(0 if ready else timeout or 0)
+        return ready
 
     for clock in _CLOCKS:
         first_ns = 10**6 * start_ms * (clock == "time")

@@ -28,7 +28,7 @@ def run(readable: list[str], cores: int) -> int:
     """Return the exit status."""
     with open(COMMAND, "rb") as command:
         argv, variables, seed, is_resident = json.load(command)
-    faulthandler.register(SHOW_STACK, 2, all_threads=False)
+    faulthandler.register(SHOW_STACK, 2)
     pools.use_cores(cores)
     os.environ.update(variable.split("=", 1) for variable in variables)
     start_ms = int(os.environ.pop("EDGORA_TIME_MS", _YEAR_2000_MS))
