@@ -11,13 +11,16 @@ import tomllib
 from pathlib import Path
 from unittest import mock
 
+import httpx2
 import pytest
 
 from e2e.local_platform import platform
 from edgora.kernels.images import photo
 from integration.test_js_tasks import install_package
+from integration.test_manual import PORT, assert_shown, blocks
 from python_runtime import FOLDER
 from science import MARKS
+from waiting import until
 
 pytestmark = MARKS
 ROOT = Path(__file__).parents[2]
@@ -52,21 +55,47 @@ def addresses(tmp_path_factory):
     with mock.patch.dict(os.environ, EDGORA_RUNTIMES_DIR=str(FOLDER)):
         del os.environ["EDGORA_RUNTIMES"]
         with platform(folder / "run", said) as (_, urls):
+            assert_shown("docs/operating.md", said.read_text().replace(f"{folder}/", ""), varying=PORT)
             gateway = re.search(r"^gateway: (http://[\d.:]+)", said.read_text(), re.MULTILINE)[1]
             yield {"http://127.0.0.1:8100": urls[0], "http://127.0.0.1:8070": gateway}
     assert '"level"' not in said.read_text(), "the nodes' logs would scroll the addresses away"
     assert '"level"' in (folder / "run/logs/node0.api.log").read_text()
 
 
-@pytest.mark.parametrize("page", PAGES)
-def test_every_block_runs(addresses, tmp_path, page):
-    (tmp_path / "photo.png").write_bytes(photo())
-    (tmp_path / "tests").symlink_to(ROOT / "tests")
-    env = os.environ | {
+def environment(addresses, tmp_path):
+    return os.environ | {
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
         "EDGORA_HOME": str(tmp_path / "home"),
         "EDGORA_NODE": addresses["http://127.0.0.1:8100"],
     }
+
+
+@pytest.mark.parametrize(
+    ("page", "varying"),
+    [
+        ("clusters.md", None),
+        ("upgrades.md", None),
+        ("selling.md", r'(?<="cores": )\d+|(?<="memory_mib": )\d+'),
+        ("observing.md", r"(?<=^0 yes ).*"),
+    ],
+)
+def test_the_first_command_for_operators_prints_what_its_page_shows(addresses, tmp_path, page, varying):
+    node = addresses["http://127.0.0.1:8100"]
+    until(lambda: len(httpx2.get(f"{node}/v1/tolerance", timeout=60).json()["voting"]) == 4)
+    until(lambda: all(server["live"] for server in httpx2.get(f"{node}/v1/servers", timeout=60).json()["items"]))
+    command = blocks(f"docs/{page}", "sh")[0].strip().replace("http://127.0.0.1:8100", node)
+    command = re.sub(r"edgora (status|top)", r"\g<0> --timeout 60", command)  # a busy node is not a dead one
+    env = environment(addresses, tmp_path) | {"COLUMNS": "200"}
+    done = subprocess.run(["sh", "-c", command], env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert_shown(f"docs/{page}", done.stdout, varying)
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_every_block_runs(addresses, tmp_path, page):
+    (tmp_path / "photo.png").write_bytes(photo())
+    (tmp_path / "tests").symlink_to(ROOT / "tests")
+    env = environment(addresses, tmp_path)
     printed, answer = "", None
     for elsewhere, language, text in BLOCK.findall(
         (ROOT / ("README.md" if page == "index.md" else f"docs/{page}")).read_text()

@@ -20,6 +20,7 @@ import pytest
 
 from edgora.kernels.images import photo
 from first_curl import assert_curl_returns_edges
+from integration.test_manual import PORT, assert_shown
 
 pytestmark = pytest.mark.slow
 
@@ -68,6 +69,7 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
         words_said = "".join(said)
         board = re.search(r"^board: (http://\S+);", words_said, re.MULTILINE)
         assert board is not None, words_said
+        assert_shown("docs/board.md", words_said, varying=PORT)
         (gateway,) = re.findall(r"^gateway: (http://[\d.:]+)", words_said, re.MULTILINE)
         yield Served(board[1], re.findall(r"^node \d: (http://\S+)", words_said, re.MULTILINE), gateway)
         process.send_signal(signal.SIGINT)

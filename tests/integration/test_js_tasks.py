@@ -10,7 +10,7 @@ from edgora import __version__
 from edgora.client.proofs import check_document, read_document
 from edgora.kernels.images import Raster
 from embedded import Embedded
-from integration.test_manual import blocks
+from integration.test_manual import assert_shown, blocks
 
 ROOT = Path(__file__).parents[2]
 
@@ -40,7 +40,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_the_page_of_the_manual_computes_and_its_proof_holds(platform: Embedded, folder: Path) -> None:
     program = next(block for block in blocks("docs/javascript.md", "js") if "edgora/node" in block)
     (folder / "first.mjs").write_text(program.replace("http://127.0.0.1:8100", platform.urls[0]))
-    assert "paid " in node("first.mjs", folder=folder)
+    assert_shown("docs/javascript.md", node("first.mjs", folder=folder), varying=r"0x[0-9a-f]{64}|\d+(?= wei)")
     output = Raster.from_file((folder / "edges.png").read_bytes()).to_octets()
     checks = check_document(read_document((folder / "proof.json").read_bytes()), platform.genesis.id, output)
     assert {check.name for check in checks} >= {"genesis", "offer", "task", "result", "output"}

@@ -17,17 +17,36 @@ from edgora.kernels.images import photo
 from embedded import Embedded
 
 ROOT = Path(__file__).parents[2]
+FIGURE = r"(?<!\w)[-+]?\d[\d,.e+-]*( ± [\d,.e+-]+)?"
+PORT = r"(?<=127\.0\.0\.1:)\d+"
 
 
 def blocks(page: str, kind: str) -> list[str]:
     return re.findall(rf"^```{kind}\n(.*?)^```$", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
 
 
-def run(line: str, *more: str) -> None:
+def assert_shown(page: str, printed: str, varying: str | None = None) -> None:
+    """Check that the lines of the page's first `text` block were printed, in their order.
+
+    "…" stands for any text. The widths of columns do not count, nor does what matches the pattern `varying`.
+    """
+
+    def fixed(text: str) -> list[str]:
+        lines = (re.sub(r"[\s━]+", " ", line).strip() for line in text.splitlines())
+        return [re.sub(varying, "#", line) if varying else line for line in lines]
+
+    remaining = iter(fixed(printed))
+    for shown in fixed(blocks(page, "text")[0]):
+        pattern = ".*".join(map(re.escape, shown.split("…")))
+        assert any(re.fullmatch(pattern, line) for line in remaining), f"{page} shows {shown!r}, but got:\n{printed}"
+
+
+def run(line: str, *more: str) -> str:
     program, *arguments = shlex.split(line, comments=True)
     assert program == "edgora"
     done = CliRunner().invoke(app, [*arguments, *more], catch_exceptions=False)
     assert done.exit_code == 0, f"{line}: {done.output}"
+    return done.stdout
 
 
 @pytest.fixture
@@ -92,9 +111,10 @@ def test_an_instance_is_drawn_solved_and_scored(problem: str) -> None:
 
 
 @pytest.mark.usefixtures("folder")
-def test_an_experiment_is_run_and_read(capsys: pytest.CaptureFixture[str]) -> None:
-    for line in blocks("docs/experiments.md", "sh")[0].splitlines():
-        run(line)
+def test_an_experiment_is_run_and_read(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("edgora.cli.output.console.width", 200)
+    cpu_s = r"[^│]+(?=│ 10 │$)"
+    assert_shown("docs/experiments.md", run(blocks("docs/experiments.md", "sh")[0]), varying=cpu_s)
     for program in blocks("docs/experiments.md", "python"):
         exec(program, {})
     command, means, *lines = capsys.readouterr().out.splitlines()

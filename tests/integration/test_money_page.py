@@ -22,6 +22,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.setup.run_folder import NodeKeys, write_genesis, write_home
 from edgora.kernels.images import photo
 from embedded import Embedded, sealing_key
+from integration.test_manual import assert_shown
 
 PAGE = Path(__file__).parents[2] / "docs/money.md"
 OWNER = SigningKey.derived("an operator's own wallet")
@@ -83,6 +84,7 @@ def test_every_command_of_the_page_works(platform: Embedded, folder: Path) -> No
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
+    assert_shown("docs/money.md", done.stdout, varying=r"(?<=\.\d\d)\d+")  # fees change the later decimals
     shown = [float(line) for line in done.stdout.splitlines() if re.fullmatch(r"\d+\.\d+", line)]
     user, owner = shown
     assert 0.99 < user < 1, "all but what the task and the gas cost"

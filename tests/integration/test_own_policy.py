@@ -11,6 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
+from integration.test_manual import FIGURE, assert_shown
 from live_policies import unhurried
 
 PAGE = Path(__file__).parents[2] / "docs" / "policies.md"
@@ -52,9 +53,11 @@ def run(command: str) -> str:
 
 
 @pytest.mark.usefixtures("folder")
-def test_twenty_lines_miss_fewer_deadlines_than_the_best_plan_of_each_round() -> None:
+def test_twenty_lines_miss_fewer_deadlines_than_the_best_plan_of_each_round(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("edgora.cli.output.console.width", 200)
     assert len(blocks("python")[0].splitlines()) <= 20
     command = blocks("sh")[0].splitlines()[0].replace("1..30", "1..2")
+    assert_shown("docs/policies.md", run(command), varying=FIGURE)  # the page has the means of more seeds
     told = msgspec.json.decode(run(f"{command} --show missed_share --json"))
     assert told["order"]["missed_share"].endswith("mine:Edf")
 

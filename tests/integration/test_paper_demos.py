@@ -13,6 +13,7 @@ from edgora.cli.operate.summary import format_paper
 from edgora.deploy.demo.one_paper import PaperRun
 from edgora.deploy.scenario import load
 from edgora.deploy.virtual import run_virtual
+from integration.test_manual import FIGURE, assert_shown
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -46,6 +47,8 @@ def check(run: dict[str, Any], key: str, rivals: list[str], *settings: str) -> s
         assert rows[2]["difference"] == pytest.approx(rows[2]["mean"] - rows[1]["mean"])
     lines = format_paper(msgspec.convert(run, PaperRun))
     assert all(len(line) <= 80 for line in lines if not line.startswith("Plot:"))
+    if run["paper"] == "dpe":  # the page has the figures of the full scenario
+        assert_shown("docs/papers.md", "\n".join(lines), varying=FIGURE)
     return " ".join(" ".join(lines).split())
 
 

@@ -14,6 +14,7 @@ from scipy import stats
 
 from edgora.deploy.scenario import load
 from edgora.deploy.virtual import run_virtual
+from integration.test_manual import assert_shown
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 DOCS = Path(__file__).parents[2] / "docs"
@@ -110,7 +111,8 @@ def test_another_process_gets_the_same_bits_with_all_five_papers() -> None:
     assert theirs == msgspec.msgpack.encode(run_virtual(load(Path("papers"))))
 
 
-def test_the_examples_of_the_city_and_of_the_environment_run(tmp_path: Path) -> None:
+def test_the_examples_of_the_city_and_of_the_environment_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "200")
     (tmp_path / "streets.toml").write_text(blocks("city.md", "toml")[0])
     (tmp_path / "circles.py").write_text(blocks("city.md", "python")[0])
     edgora = Path(sys.executable).with_name("edgora")
@@ -119,3 +121,5 @@ def test_the_examples_of_the_city_and_of_the_environment_run(tmp_path: Path) -> 
     for command in commands:
         done = subprocess.run(command, cwd=tmp_path, check=False, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
+        if command is commands[0]:  # a seed fixes the figures on one machine only
+            assert_shown("docs/city.md", done.stdout, varying=r"[\d,]+ ± [\d,]+")

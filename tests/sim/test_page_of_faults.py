@@ -14,6 +14,7 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from edgora.simulation.market.strategies import compare_strategies
 from edgora.simulation.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
+from integration.test_manual import assert_shown, blocks
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "contributing.md").read_text()
@@ -49,7 +50,8 @@ def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
         elif "--strategies" in words:
             assert "an auditor confirms" in done.stdout
         else:
-            assert "0 forks, 0 lost commits, 0 stuck" in done.stdout
+            assert blocks("docs/contributing.md", "sh")[0].split() == ["edgora", *words]
+            assert_shown("docs/contributing.md", done.stdout)
 
 
 @pytest.mark.slow
