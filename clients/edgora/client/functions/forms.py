@@ -5,7 +5,8 @@ with a function or an address. So these checks look only at exact types, which a
 """
 
 import sys
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Sequence
 from typing import Any, NoReturn
 
 from edgora.wire.errors import Refused
@@ -26,6 +27,7 @@ __all__ = [
 Form = Callable[[Any], object]
 """Tells whether a field is what a builder expects."""
 
+_FEW_KEYS = 16
 _SPARE_STEPS, _STEPS_PER_BYTE = 20_000_000, 16
 _SPARE_BYTES, _BYTES_PER_BYTE = 32 * 2**20, 64
 
@@ -71,6 +73,14 @@ class Allowance:
         self._steps -= steps
         if self._steps < 0:
             raise malformed("building it would take far longer than its size warrants")
+
+    def spend_on_keys(self, keys: Sequence[Any]) -> None:
+        """The hashes of numbers are no secret, and keys with equal hashes take quadratic time."""
+        if len(keys) > _FEW_KEYS and len(set(hashes := list(map(hash, keys)))) < len(keys):
+            counts = Counter(hashes)
+            self.spend(
+                sum((counts[each] - 1) * (1 + sys.getsizeof(key) // 64) for each, key in zip(hashes, keys, strict=True))
+            )
 
     def allocate(self, size: int) -> None:
         self._bytes -= max(0, size)

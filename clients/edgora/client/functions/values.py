@@ -44,7 +44,7 @@ _MAX_JSON_DEPTH = 3 * MAX_DEPTH + 8
 """A level of a value takes up to three of JSON."""
 _NOT_BRACKETS = bytes(set(range(256)) - set(b"[]{}"))
 _STEPS = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
-_FEW_KEYS, _STEPS_PER_PART = 16, 16
+_STEPS_PER_PART = 16
 _INERT = frozenset((NoneType, bool, int, float, str, bytes, list))
 _MAX_COLUMN = 2**24
 _PLAIN_KEYS = frozenset((NoneType, bool, int, float, str, bytes))
@@ -131,7 +131,7 @@ def _ndarray(dtype: str, shape: list[int] | None, data: bytes) -> Any:
         raise TypeError("an array that was never sent")
     array = numpy.frombuffer(bytearray(of(bytes, data)), dtype)
     if shape is None:
-        require(array.dtype.kind in "biuf", "a scalar that is no number")
+        require(array.dtype.kind in "biufcmM", "a scalar that is no number or time")
         return array.reshape(())[()]
     return array.reshape(_all_of(shape, int))
 
@@ -315,14 +315,9 @@ class _Reader:
         self._allowance.spend(_STEPS_PER_PART * len(seen))
 
     def _hashable(self, keys: list[Any]) -> list[Any]:
-        """The hashes of numbers are no secret, and keys with equal hashes take quadratic time."""
         if self._withheld and not _PLAIN_KEYS.issuperset(map(type, keys)):
             self.require_handed(_hashed_by_own_code(keys), "a key")
-        if len(keys) > _FEW_KEYS and len(set(hashes := list(map(hash, keys)))) < len(keys):
-            counts = Counter(hashes)
-            self._allowance.spend(
-                sum((counts[each] - 1) * (1 + sys.getsizeof(key) // 64) for each, key in zip(hashes, keys, strict=True))
-            )
+        self._allowance.spend_on_keys(keys)
         return keys
 
     def _member(self, key: int, name: str | int) -> Any:

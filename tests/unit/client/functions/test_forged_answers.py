@@ -73,6 +73,11 @@ def error(name, *arguments, **fields):
     return {"exception": [[[None, "builtins", name]], list(arguments), list(fields), list(fields.values()), []]}
 
 
+def colliding(count=6000):
+    labels = [{"int": hex(number * (2**61 - 1))} for number in range(count)]
+    return {"science": ["index", None, {"science": ["objects", "O", [count], labels]}, None]}
+
+
 FUNCTION, RANGE = {"function": "2"}, {"science": ["range", None, 0, 2**24, 1]}
 REFUSED = {
     "keys as methods": lambda: {
@@ -83,6 +88,8 @@ REFUSED = {
     "a text with methods": lambda: {
         "exception": [[[None, {"types.SimpleNamespace": [mapping(partition=FUNCTION)]}, "E"]], [], [], [], []]
     },
+    "categories with one hash": lambda: {"science": ["category type", colliding(), False]},
+    "a level with one hash": lambda: {"science": ["levels", [None], colliding(), array("|i1", [1], b"\0")]},
     "records in records": lambda: gaps(4),
     "intervals between ranges": lambda: {"science": ["intervals", RANGE, RANGE, "left"]},
     "many levels that are ranges": lambda: [{"science": ["levels", [None], RANGE, array("|i1", [1], b"\0")]}] * 24,

@@ -335,12 +335,20 @@ def _index(name: Any, column: Any, frequency: str | None) -> Any:
     return type(index)(index, freq=frequency)
 
 
+def _spend_on_labels(allowance: Allowance, *indexes: Any) -> None:
+    """pandas hashes the labels that have to be unique."""
+    for index in indexes:
+        if type(index) is _pandas().Index and index.dtype == "O":
+            allowance.spend_on_keys(index.to_numpy())
+
+
 def _levels(allowance: Allowance, names: list[Any], *parts: Any) -> Any:
     levels, codes = parts[: len(names)], parts[len(names) : 2 * len(names)]
     order = next(iter(parts[2 * len(names) :]), None)
     require(order is None or _is_size(order), "no order")
     require(all(map(_is_level, levels)) and all(map(array_of("i", 1), codes)), "levels that are not of plain labels")
     allowance.allocate(sum(map(len, levels)))  # pandas marks what each lacks, and a range has no bytes
+    _spend_on_labels(allowance, *levels)
     _pandas().MultiIndex(list(levels), list(codes), order, names, verify_integrity=True)
     # That check also renumbers a missing label, after which the index no longer equals the one that was sent.
     return _pandas().MultiIndex(list(levels), list(codes), order, names, verify_integrity=False)
@@ -350,7 +358,8 @@ def _categories(codes: Any, kind: Any) -> Any:
     return _pandas().Categorical.from_codes(codes, dtype=kind)
 
 
-def _category_type(names: Any, ordered: bool | None) -> Any:
+def _category_type(allowance: Allowance, names: Any, ordered: bool | None) -> Any:
+    _spend_on_labels(allowance, names)
     return _pandas().CategoricalDtype(names, ordered)
 
 
@@ -399,9 +408,10 @@ def _is_end(value: Any) -> bool:
     return _is_number(value) or is_library_type(value, "pandas", "Timestamp", "Timedelta")
 
 
-def _unique_labels(table: Any) -> Any:
+def _unique_labels(allowance: Allowance, table: Any) -> Any:
     require(table.flags.allows_duplicate_labels, "labels that were checked before")
-    require(all(map(_is_level, table.axes)), "labels that are not plain")  # pandas hashes them
+    require(all(map(_is_level, table.axes)), "labels that are not plain")
+    _spend_on_labels(allowance, *table.axes)
     table.flags.allows_duplicate_labels = False
     return table
 
@@ -485,7 +495,7 @@ _BUILDERS: Mapping[str, _Builder] = {
     "index": _Builder(_index, (_is_label, _is_column, _OPTIONAL_TEXT)),
     "categories": _Builder(_categories, (array_of("i", 1), _of_pandas("CategoricalDtype"))),
     "category type": _Builder(
-        _category_type, (lambda names: names is None or _is_level(names), exactly(bool, NoneType))
+        _category_type, (lambda names: names is None or _is_level(names), exactly(bool, NoneType)), allocates=True
     ),
     "pandas type": _Builder(_pandas_type, (_matching(_PANDAS_TYPE),)),
     "texts": _Builder(_texts, (_among("str", "string", "string[python]", "string[pyarrow]"), list_of(_OPTIONAL_TEXT))),
@@ -496,7 +506,7 @@ _BUILDERS: Mapping[str, _Builder] = {
     "element": _Builder(_element, (_of_pandas("DatetimeArray", "TimedeltaArray", "PeriodArray", "IntervalArray"),)),
     "interval": _Builder(_interval, (_is_end, _is_end, _TEXT)),
     "offset": _Builder(_offset, (_matching(re.compile(r"[\w-]{1,32}")),)),
-    "unique labels": _Builder(_unique_labels, (_of_pandas("DataFrame", "Series"),)),
+    "unique labels": _Builder(_unique_labels, (_of_pandas("DataFrame", "Series"),), allocates=True),
     "wrapped": _Builder(_wrapped, (array_of("biufc", 1),)),
     "sparse column": _Builder(
         lambda dense, fill, kind: _pandas().arrays.SparseArray(dense, fill_value=fill, kind=kind),
