@@ -2,6 +2,7 @@
 
 import os
 import queue
+import random
 import sqlite3
 import sys
 import time
@@ -15,9 +16,10 @@ import pandas as pd
 import pytest
 from sklearn import datasets, linear_model, model_selection
 
-from api.test_environments import edge, platform, science, start, told, with_async_client  # noqa: F401 - fixtures
+from api.test_environments import edge, make_up_results, platform, science, start, told, with_async_client  # noqa: F401 - fixtures
 from edgora import ProgramFailed, Refused
 from edgora.client.functions.calls import Function
+from edgora.client.keys.trust import Untrusted
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import read_lock
 from edgora.compute.runtimes.environments.service import Service
@@ -67,6 +69,23 @@ async def test_an_audited_channel_stays_in_the_sandbox(platform, edge):
             assert await near(np.float64(4)) == (place, "2.0")
     async with edge.limited(runtime="sandbox").channel(len) as near:
         assert [await near(item) for item in ("a", np.zeros(2))] == [1, 2]
+
+
+@with_async_client
+async def test_a_channel_that_only_carries_numpy_can_still_be_audited(platform, edge):
+    async with edge.channel(root) as near:
+        assert await near(np.float64(4)) == ("linux", "2.0")
+        await near.audit()
+    assert len({filed.offer_id for filed in told(platform, events.ResultFiled)}) == 3, "the pack, and two repeats"
+    async with edge.channel(lambda _: random.random()) as near:
+        await near(np.float64(4))
+        with pytest.raises(Refused, match="same answer twice"):
+            await near.audit()
+    make_up_results(platform, 0)
+    async with edge.channel(int) as near:
+        assert await near(np.int64(4242)) != 4242
+        with pytest.raises(Untrusted, match=r"server 0 .* nobody is fined"):
+            await near.audit()
 
 
 def test_one_who_only_approves_science_keeps_to_the_lock_in_use(science, tmp_path_factory):

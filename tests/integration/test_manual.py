@@ -112,7 +112,7 @@ def test_an_instance_is_drawn_solved_and_scored(problem: str) -> None:
 
 @pytest.mark.usefixtures("folder")
 def test_an_experiment_is_run_and_read(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("edgora.cli.output.console.width", 200)
+    monkeypatch.setattr("edgora.cli.output.console._width", 200)  # restoring `width` would freeze it
     cpu_s = r"[^│]+(?=│ 10 │$)"
     assert_shown("docs/experiments.md", run(blocks("docs/experiments.md", "sh")[0]), varying=cpu_s)
     for program in blocks("docs/experiments.md", "python"):

@@ -54,7 +54,7 @@ def run(command: str) -> str:
 
 @pytest.mark.usefixtures("folder")
 def test_twenty_lines_miss_fewer_deadlines_than_the_best_plan_of_each_round(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("edgora.cli.output.console.width", 200)
+    monkeypatch.setattr("edgora.cli.output.console._width", 200)  # restoring `width` would freeze it
     assert len(blocks("python")[0].splitlines()) <= 20
     command = blocks("sh")[0].splitlines()[0].replace("1..30", "1..2")
     assert_shown("docs/policies.md", run(command), varying=FIGURE)  # the page has the means of more seeds

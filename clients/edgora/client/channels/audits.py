@@ -15,11 +15,12 @@ from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import has_ended_empty
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
-from edgora.wire.ledger.blocks import Kind
+from edgora.wire.ledger.blocks import Kind, max_faulty
 from edgora.wire.market.channels import MAX_CALLS, ChannelOutput
-from edgora.wire.market.transactions import Dispute, LongOffer, Refute
+from edgora.wire.market.transactions import Dispute, LongOffer, Refute, ResultCode
+from edgora.wire.tasks.environments import signed_ms
 
-__all__ = ["Filed", "audit", "dispute", "is_overturned", "not_repeatable", "repeat", "wrong_answers"]
+__all__ = ["Filed", "audit", "compare", "dispute", "is_overturned", "not_repeatable", "repeat", "wrong_answers"]
 
 _TRIES = 3
 _LANE = 2
@@ -42,6 +43,9 @@ async def repeat(
 ) -> Filed:
     """Send the calls whose answers were signed to another server, and return what is certified. Raises EdgoraError."""
     terms = pack.terms._replace(order=replace(pack.terms.order, verify=verify, source=None))
+    if pack.kind.is_paid_by_time:  # calls begin only in the first half of its time, and another server may be slower
+        fuel = max(terms.order.fuel_limit, 4 * pack.transcript.fuel)
+        terms = terms._replace(order=replace(terms.order, fuel_limit=fuel, run_ms=signed_ms(fuel)))
     count, tried = min(len(pack.signatures), most), [pack.server, *without]
     for _ in range(_TRIES):
         quote, _ = await packs.quote(terms.order, terms.files, tried)
@@ -78,8 +82,6 @@ async def _send_again(packs: Packs, again: Pack, pack: Pack, count: int) -> bool
 
 async def audit(packs: Packs, pack: Pack, *others: Pack) -> Filed:
     """Have f + 1 servers repeat a pack, and refute what differs in it or its repeats. Raises Untrusted if it was wrong."""
-    if not pack.kind.is_repeatable:
-        raise not_repeatable()
     right, tried = await repeat(packs, pack, verify=True), [pack.server]
     # A refutation needs a pack that ends with all its answers received. Its executor can file it as it was before.
     while right.output.rest and not right.confirms(pack) and len(tried) < _TRIES:
@@ -91,6 +93,30 @@ async def audit(packs: Packs, pack: Pack, *others: Pack) -> Filed:
     if not right.confirms(pack):
         raise wrong_answers(pack, await _refute(packs, pack, right))
     return right
+
+
+async def compare(packs: Packs, pack: Pack) -> None:
+    """Have f + 1 other servers repeat a native pack. Raises Untrusted if they agree against it, though nobody is fined."""
+    if not pack.terms.fits_sandbox:
+        raise not_repeatable()
+    own, servers, others = _outputs(pack)[: len(pack.signatures)], [pack.server], set()
+    for _ in range(max_faulty(len(packs.client.session.known()[0].validators)) + 1):
+        again = (await repeat(packs, pack, verify=False, without=servers, most=len(own))).pack
+        if again.server in servers or len(_outputs(again)) < len(own):
+            detail = f"too few other servers have repeated the native calls of server {pack.server}"
+            raise Unavailable(detail, field="audit", fix='open the channel with runtime="sandbox"')
+        servers.append(again.server)
+        others.add(_outputs(again))
+    if len(others) > 1:
+        raise not_repeatable()
+    if own not in others:
+        packs.avoid(pack.server)
+        raise wrong_answers(pack, "nobody is fined for a native result")
+
+
+def _outputs(pack: Pack) -> tuple[bytes, ...]:
+    """A call that has met a limit ends its pack, and is answered in another."""
+    return tuple(answer.output for answer in pack.transcript.answers if answer.code == ResultCode.OK)
 
 
 async def _refute(packs: Packs, pack: Pack, right: Filed) -> str:

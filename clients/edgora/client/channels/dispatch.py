@@ -127,8 +127,8 @@ class Dispatcher:
 
     async def audit(self) -> None:
         await self.flush()
-        if self.checks.latest is not None:
-            await audits.audit(self.packs, self.checks.latest)
+        if (pack := self.checks.latest) is not None:
+            await (audits.audit if pack.kind.is_repeatable else audits.compare)(self.packs, pack)
 
     async def close(self, *, is_interrupted: bool) -> None:
         """Raises what a check has found and no call has raised."""

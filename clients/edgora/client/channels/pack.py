@@ -56,6 +56,8 @@ class PackTerms(NamedTuple):
     files: Sequence[LocalFile]
     given: ChannelInput
     signer: SigningKey
+    fits_sandbox: bool = False
+    """For a native pack: whether its calls only carry values of numpy, so that their user may count on audits."""
 
 
 class Pack:

@@ -151,7 +151,9 @@ class Sizing:
         signer, keys = SigningKey(secret[:32]), tuple(file.key for file in form.uploaded)
         given = ChannelInput(signer.address, secret[32:], isinstance(form, ResidentFunction), keys)
         order = replace(self._as_pack(form.draft.order(form.uploaded), rung), plaintext=encode(given))
-        return await packs.submit(PackTerms(order, form.draft.files, given, signer), quote), form
+        wanted = form.batch.program.wanted if isinstance(form, ResidentFunction) else None
+        terms = PackTerms(order, form.draft.files, given, signer, fits_sandbox=bool(wanted and wanted.is_optional))
+        return await packs.submit(terms, quote), form
 
     def _as_pack(self, order: Order, rung: AttemptLimits) -> Order:
         for name, is_set in (("verify", order.verify), ("deadline", order.patience_ms), ("lock", order.lock)):

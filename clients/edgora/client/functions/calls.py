@@ -384,7 +384,7 @@ class Function:
         calls, is_native = len(items), wanted is not None
         names = [*_PARTS, "science"] if is_native else [*_PARTS]
         if self._has_arrays or is_resident:  # a later call of a channel may bring the first array
-            names += "arrays", "scalars"
+            names += "arrays", "scalars", "rare_scalars"
         if is_resident:
             names, items = [*names, "channel", "states"], []
         elif calls > 1:

@@ -127,7 +127,8 @@ def by_name(value: object, module: str) -> Any:
 def _reduce_array(value: Any) -> Any:
     numpy = sys.modules["numpy"]
     if isinstance(value, numpy.generic):
-        if value.dtype.kind not in "biufU" or value.dtype.char == "g":
+        is_plain_time = value.dtype.kind in "mM" and not isinstance(value.item(), int | None)
+        if not (is_plain_time or value.dtype.kind in "biufcSU") or value.dtype.char in "gG":
             raise NeedsNative(f"the sandbox has nothing that behaves as {value!r}")
         return calls.array, ((held := numpy.asarray(value)).dtype.str, None, held.tobytes())
     if type(value) not in {numpy.ndarray, numpy.memmap}:

@@ -8,7 +8,9 @@ import operator
 import numpy as np
 import pytest
 
-from edgora.client.functions.guest.scalars import FORMATS, Scalar, scalar
+from edgora.client.functions.guest import rare_scalars  # noqa: F401 - a guest loads it on demand
+from edgora.client.functions.guest.arrays import array
+from edgora.client.functions.guest.scalars import FORMATS, Scalar
 from unit.client.functions.native import call
 
 pytestmark = pytest.mark.filterwarnings("ignore")
@@ -29,13 +31,17 @@ def seen(function, *operands):
         value = function(*operands)
     except (TypeError, ValueError, OverflowError) as error:
         return "unknown" if "without numpy" in str(error) else "an error"
-    return type(value).__name__, repr(value.item() if isinstance(value, Scalar | np.generic) else value)
+    if isinstance(value, Scalar):
+        value = np.frombuffer(value.tobytes(), value.code)[0]
+    return type(value).__name__, repr(value)
 
 
 def compare(function, cases):
     unknown = 0
     for operands in cases:
-        there = seen(function, *(scalar(x.dtype.str, x.item()) if isinstance(x, np.generic) else x for x in operands))
+        there = seen(
+            function, *(array(x.dtype.str, None, x.tobytes()) if isinstance(x, np.generic) else x for x in operands)
+        )
         unknown += there == "unknown"
         assert there in {"unknown", seen(function, *operands)}, operands
     return unknown / len(cases)
@@ -64,3 +70,42 @@ def test_the_elements_of_an_array_are_numpys_there_and_back():
     assert repr(call(summary, *arguments)) == repr(summary(*arguments))
     with np.errstate(invalid="raise"), pytest.raises(TypeError, match="seterr"):
         call(summary, *arguments)
+
+
+def test_complex_numbers_and_times():
+    rare = [
+        *np.array([0, 2, 0.1 - 0.7j, -3j, 1e300 + 1j, complex("nan")]),
+        np.complex64(0.1 + 2j),
+        *(np.datetime64(day, unit) for day in ("2024-02-29T10:11:12.5", "1969-01-05") for unit in (*"YMWDhms", "us")),
+        *(np.timedelta64(count, unit) for count in (0, -3) for unit in "Ds"),
+    ]
+    others = [*rare, *PLAIN, 1j, np.float64(0.3), np.int64(2), np.float32(0.1), None]
+    pairs = [
+        *itertools.product(rare, others),
+        *itertools.product(others, rare),
+        (np.float64(0.3), 1j),
+        (1j, np.int64(2)),
+    ]
+    for name in BINARY.split():
+        compare(getattr(operator, name), pairs)
+    for function in (
+        *(abs, bool, str, repr, operator.neg, "{}".format, "{:>30}".format),
+        *(lambda x: x.item(), lambda x: x.imag, lambda x: isinstance(x, complex)),
+    ):
+        compare(function, [(value,) for value in rare])
+
+
+def test_released_programs_with_such_values_still_run_in_the_sandbox():
+    def summary(c, x, first, last, word):
+        z = 0
+        for _ in range(9):
+            z = z**2 + c
+        return z, abs(z) < 2, (x + 1j * x).imag, last - first, max(first, last), f"{first}", first.item(), word.decode()
+
+    arguments = (
+        np.complex128(0.1 + 0.5j),
+        np.float64(2),
+        *np.array(["2024-02-01", "2024-03-01"], "M8[D]"),
+        np.bytes_("a"),
+    )
+    assert repr(call(summary, *arguments)) == repr(summary(*arguments))

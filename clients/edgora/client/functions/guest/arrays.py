@@ -9,8 +9,8 @@ from functools import partial
 from math import prod
 from typing import Any
 
-from edgora.client.functions.guest.calls import stderr, stdout
-from edgora.client.functions.guest.scalars import FORMATS, Scalar, Text, cast, missing, scalar, unknown
+from edgora.client.functions.guest.calls import part, stderr, stdout
+from edgora.client.functions.guest.scalars import FORMATS, Bytes, Scalar, Text, cast, missing, scalar, unknown
 
 
 def array(code: str, shape: tuple[int, ...] | None, data: bytes, *_layout: str) -> Any:
@@ -19,13 +19,17 @@ def array(code: str, shape: tuple[int, ...] | None, data: bytes, *_layout: str) 
         return Array(code, shape, data)
     if code[1] == "U":
         return Text(data.decode("utf-32-le", "surrogatepass").rstrip("\0"))
+    if code[1] == "S":
+        return Bytes(data.rstrip(b"\0"))
+    if code not in FORMATS:
+        return part("rare_scalars").rare_scalar(code, data)
     return scalar(code, struct.unpack(FORMATS[code], data)[0])
 
 
 def _index(index: Any) -> Any:
     if isinstance(index, tuple):
         return tuple(map(_index, index))
-    return index.value if isinstance(index, Scalar) else index
+    return index.value if isinstance(index, Scalar) and index.code in FORMATS else index
 
 
 class _Code(str):
@@ -109,10 +113,10 @@ class Array:
                 data = self.data[rows.start * width : rows.stop * width]
             else:
                 data = b"".join(self.data[row * width : (row + 1) * width] for row in rows)
-            part = Array(self.dtype, (len(rows), *self.shape[1:]), data, self)
+            sliced = Array(self.dtype, (len(rows), *self.shape[1:]), data, self)
             if rows.step != 1:
-                self._copies[id(part.data)] = part.data
-            return part
+                self._copies[id(sliced.data)] = sliced.data
+            return sliced
         if self.ndim == 1:
             return scalar(self.dtype[:], self._numbers()[rows])
         return Array(self.dtype, self.shape[1:], self.data[rows * width : (rows + 1) * width], self)

@@ -141,7 +141,7 @@ def encode(value: Any, depth: int) -> Any:
         return encoded
     if kind.__module__ == GUEST + "arrays" and not isinstance(value, str):
         return {"ndarray": [value.dtype[:], list(value.shape), blob(value.data)]}
-    if kind.__module__ == GUEST + "scalars" and not isinstance(value, str):
+    if kind.__module__ in {GUEST + "scalars", GUEST + "rare_scalars"} and not isinstance(value, str | bytes):
         return {"ndarray": [value.code, None, blob(value.tobytes())]}
     if key is None and name in _FIELDS:
         return (

@@ -10,6 +10,8 @@ import operator
 import struct
 from typing import Any
 
+from edgora.client.functions.guest.calls import part
+
 FORMATS = dict(
     zip(
         ["|b1", "|i1", "|u1", "<i2", "<u2", "<i4", "<u4", "<i8", "<u8", "<f2", "<f4", "<f8"],
@@ -77,6 +79,12 @@ def _of_floats(name: str, a: float, b: float) -> Any:
 
 
 def _compute(name: str, own: "Scalar", other: Any, *, is_reflected: bool = False) -> Any:
+    if own.code not in FORMATS:  # one of `rare_scalars`
+        return own.compute(name, other, is_reflected=is_reflected)
+    if isinstance(other, Scalar) and other.code not in FORMATS:
+        return other.compute(name, own, is_reflected=not is_reflected)
+    if type(other) is complex and own.code in {"<f8", "<i8"}:
+        return part("rare_scalars").Complex(complex(own.value), "<c16").compute(name, other, is_reflected=is_reflected)
     if not isinstance(other, Scalar) and type(other) not in {bool, int, float}:
         if other is None or type(other) is str or (name == "mul" and type(other) in {list, tuple, bytes}):
             return NotImplemented
@@ -197,6 +205,15 @@ class Text(str):
 
     def __repr__(self) -> str:
         return f"np.str_({str(self)!r})"
+
+
+class Bytes(bytes):
+    """A byte string of numpy."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return f"np.bytes_({bytes(self)!r})"
 
 
 _OF_NUMPY = """T all any argmax argmin argsort astype base byteswap choose clip compress conj conjugate copy cumprod cumsum data diagonal
