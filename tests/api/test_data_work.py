@@ -118,11 +118,14 @@ def test_cores_are_reserved_and_paid(platform, edge):
     platform.told.clear()
     for client, cores, words in (
         (edge, 3, "largest server sells 2"),
+        (edge, 65, "cores cannot be"),
         (edge, 1.5, "cores cannot be"),
         (edge.limited(runtime="sandbox"), 2, "one thread"),
     ):
         with pytest.raises(Refused, match=words):
             client.call(abs, 1, cores=cores)
+    with pytest.raises(Refused, match="a channel cannot have cores=2"), edge.channel(abs, cores=2) as near:
+        near(1)
     assert not offers(platform)
 
 
@@ -142,6 +145,14 @@ def test_a_map_probes_with_one_task_and_the_next_begins_with_what_it_learnt(plat
     (first,) = offers(platform)
     list(edge.map(np.sqrt, range(1, 50)))
     assert 3 * offers(platform)[1].run_ms <= first.run_ms
+
+
+def test_uneven_items_get_the_times_that_they_took_in_the_last_map(platform, edge):
+    seconds = [0.001] * 20 + [2.5] + [0.002] * 20
+    for _ in range(2):
+        platform.told.clear()
+        assert list(edge.map(lambda each: time.sleep(each) or each, seconds, runtime="native")) == seconds
+    assert sum(offer.run_ms - 100 for offer in offers(platform)) <= 2.5 * 1000 * sum(seconds)
 
 
 def test_a_long_call_does_not_lose_the_finished_ones_of_its_pack(platform, edge):

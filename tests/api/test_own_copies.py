@@ -118,6 +118,26 @@ def test_variables_begin_anew_for_each_call_of_a_pack():
         assert [outcome.unwrap() for outcome in outcomes(function, [(SEEN,)] * 3)] == [1, 1, 1]
 
 
+def test_a_change_that_the_next_call_would_undo_is_seen_beside_a_large_table():
+    table, flags, is_on = bytearray(10**6), [0], 0
+
+    def flip(row, step):
+        row[0] ^= step
+        return row[0]
+
+    def in_table(step):
+        table[0] ^= step
+        return table[0]
+
+    def in_variable(step):
+        nonlocal is_on
+        return table[0] + (is_on := is_on ^ step)
+
+    steps = [0] * 9 + [1, 0, 1] + [0] * 9
+    for function in (in_table, in_variable, partial(flip, table), lambda step: table[0] + flip(flags, step)):
+        assert [outcome.unwrap() for outcome in outcomes(function, [(step,) for step in steps])] == steps
+
+
 def test_calls_that_change_nothing_share_one_copy():
     table = {number: Holder([number]) for number in range(2000)}
 

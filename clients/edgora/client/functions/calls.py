@@ -65,6 +65,8 @@ class Outcome(NamedTuple):
     stderr: str = ""
     further_ns: int = 0
     """For the first call of a native task: how long the task went on after it, by its server's word."""
+    cut_off_ns: int = 0
+    """The part of that which went into a call that the task had no time to finish."""
 
     def show(self) -> None:
         """Print what the call printed. A terminal gets no control characters."""
@@ -121,7 +123,7 @@ class Batch(NamedTuple):
                 outcomes = list(map(Outcome, values))
             case _:
                 raise malformed("it has too many values, or none")
-        further_ns = timing[0] if timing and type(timing[0]) is int else 0
+        further_ns, cut_off_ns = (max(0, ns) if type(ns) is int else 0 for ns in [*timing, 0, 0][:2])
         for index in errors:
             match outcomes[index].value if type(index) is int and 0 <= index < len(outcomes) else None:
                 case list([Exception() as error, str(text)]):
@@ -140,7 +142,7 @@ class Batch(NamedTuple):
                 case _:
                     raise malformed("what was printed is not text")
         if outcomes and further_ns > 0:
-            outcomes[0] = outcomes[0]._replace(further_ns=further_ns)
+            outcomes[0] = outcomes[0]._replace(further_ns=further_ns, cut_off_ns=cut_off_ns)
         return outcomes
 
 
@@ -391,7 +393,9 @@ class Function:
             names += "packs", "states"
         parts = {name: part(name, is_native=is_native) for name in names}
         stop_ns = ceil_div(stop_after_fuel or 0, _FUEL_PER_NS)
-        given = parts, [stage.stream for stage in stages], list(items), stop_ns, stop_after_bytes or 0
+        mentions = stages[-1].capture.mentions
+        written = sorted(mentions.written | mentions.edited) if len(items) > 1 else []
+        given = parts, [stage.stream for stage in stages], list(items), stop_ns, stop_after_bytes or 0, written
         packages = stages[-1].capture.packages.modules
         program = Program(
             source_of("boot"),

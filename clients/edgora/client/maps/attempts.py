@@ -479,7 +479,7 @@ class Attempts:
         elif attempt.is_wanted:
             ending = yield from in_thread(partial(self._read, attempt, ticket, delivery, ending))
         if self.work.form == "function" and ticket.offer.runtime_kind.is_paid_by_time:
-            ending = yield from remember_time(ticket, ending)
+            ending = yield from remember_time(attempt, ticket, ending)
         return Ended(attempt, (yield Now()), ending, ticket, delivery)
 
     def _read(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, ending: Ending) -> Ending:

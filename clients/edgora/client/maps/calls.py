@@ -6,12 +6,13 @@ from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import Batch, Function, Outcome
-from edgora.client.maps.schedule import Ending
+from edgora.client.maps.earlier import fuel_to_repeat
+from edgora.client.maps.schedule import Attempt, Ending
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit, needs_of_one, with_timing
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
-from edgora.client.network.steps import Flow, WriteJournal
+from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
 from edgora.client.programs.environments import Wanted
-from edgora.client.programs.history import needs_fields
+from edgora.client.programs.history import earlier_packs, needs_fields
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.plans import plan_within
 from edgora.client.programs.program import Program
@@ -40,7 +41,7 @@ def _plan_key(function: Function, arguments: bytes | None) -> tuple[Wanted, str]
     return wanted and (wanted, function.code)
 
 
-def remember_time(ticket: Ticket, ending: Ending) -> Flow[Ending]:
+def remember_time(attempt: Attempt, ticket: Ticket, ending: Ending) -> Flow[Ending]:
     """Note in the journal what one call of a native task has needed, and return the ending with its timing."""
     if not ending.outcomes or ending.needs is None:
         return ending
@@ -48,7 +49,9 @@ def remember_time(ticket: Ticket, ending: Ending) -> Flow[Ending]:
     one = needs_of_one(len(ending.outcomes), needs)
     most = ticket.offer.fuel_limit // 2  # twice this is signed next, which no server's word may raise
     one = one._replace(fuel=min(one.fuel, most), further_fuel=min(one.further_fuel, most))
-    yield WriteJournal(ticket.task, "delivered", needs_fields(one, ended=True))
+    cut_off = needs.fuel * ending.outcomes[0].cut_off_ns // (10**6 * max(1, needs.run_ms))
+    again = fuel_to_repeat(needs.fuel - cut_off, ticket.offer.fuel_limit, was_repeat=attempt.span.is_earlier)
+    yield WriteJournal(ticket.task, "delivered", {**needs_fields(one, ended=True), "again": again})
     return ending._replace(needs=needs)
 
 
@@ -89,6 +92,8 @@ class CallWork:
         needs_checks = self.is_channel and (self.is_audited or self._session.spot_checks)
         work.plan = yield from plan_within(self._session, program, 0 if needs_checks else self.budget)
         work.stops_in_time = not (program.verify or work.plan.may_be_verified)  # these have no real clock
+        if work.plan.environment and not self.is_channel:
+            work.earlier = earlier_packs((yield ReadJournal()), program.lineage)
         self._plans[_plan_key(function, items[0] if items else None)] = work, program
 
     def _planned(self, unit: Unit) -> Flow[Unit]:

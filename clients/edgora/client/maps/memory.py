@@ -18,7 +18,6 @@ from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from hashlib import sha256
 from itertools import starmap
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -27,6 +26,7 @@ import msgspec
 
 from edgora.client.keys.claims import Claims
 from edgora.client.keys.trust import salted_digest
+from edgora.client.maps.earlier import pack_name
 from edgora.client.maps.schedule import Recalled
 from edgora.client.maps.sizing import Unit
 from edgora.client.programs.ladder import AttemptLimits
@@ -40,7 +40,7 @@ __all__ = ["Interrupted", "ResultFolder", "interrupted_map", "interrupted_maps",
 
 
 def units_field(start: int, units: Sequence[Unit]) -> str:
-    return f"{start}:{len(units)}:{sha256(b''.join(unit.digest for unit in units)).hexdigest()[:32]}"
+    return pack_name(start, [unit.digest for unit in units])
 
 
 def is_dropped(fields: Mapping[str, Any]) -> bool:

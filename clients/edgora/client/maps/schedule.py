@@ -62,6 +62,8 @@ class _Span:
     least_fuel: int = 0
     is_raised: bool = False
     """Whether its one unit has met lower limits."""
+    is_earlier: bool = False
+    """Whether it is cut and timed as a pack of an earlier map was."""
     losses: Losses = field(default_factory=Losses)
     copies: int = 0
     avoid: int | None = None
@@ -210,6 +212,8 @@ class Schedule:
         ):
             return 0
         count = 1 if self._latest.group is None else self._sizer(self._latest).count(self._latest, is_plenty=True)
+        if self._waiting and isinstance(sizer := self._sizers.get(self._latest.kind), Timed):
+            count = max([count, *sizer.earlier.counts_at(self._waiting[-1].start)])
         count = min(count, PACK_BYTES // max(1, self._latest.size) + 1)
         room = _HELD_WINDOWS * self._window * count - (self._added - self._taken)
         by_size = (_HELD_BYTES - self._input_bytes) // max(1, self._latest.size) + 1
@@ -357,7 +361,7 @@ class Schedule:
         first = self._units[span.start]
         sizer = self._sizer(first)
         if span.rung is None:
-            end = self._cut(span, sizer)
+            end = self._cut_as_earlier(span, sizer) or self._cut(span, sizer)
             if end < span.end:
                 self._waiting.insert(0, _Span(end, span.end))
             span.end = end
@@ -381,6 +385,17 @@ class Schedule:
         span.attempts += attempts
         self._live += attempts
         return attempts
+
+    def _cut_as_earlier(self, span: _Span, sizer: Sizer) -> int | None:
+        """If the span begins with a pack that has run before, give it that pack's limits, and return the pack's end."""
+        if isinstance(sizer, Timed):
+            for count in sizer.earlier.counts_at(span.start):
+                units = [self._units[index] for index in range(span.start, min(span.start + count, span.end))]
+                fuel = sizer.earlier.fuel_for(span.start, [unit.digest for unit in units])
+                if fuel and all(unit.group == units[0].group for unit in units):
+                    span.rung, span.is_earlier = sizer.rung(units)._replace(fuel=fuel), True
+                    return span.start + len(units)
+        return None
 
     def _cut(self, span: _Span, sizer: Sizer) -> int:
         """Return the end of the span's first pack."""
@@ -451,6 +466,8 @@ class Schedule:
             # Output beyond the limit is the executor's word. It would make tasks small, and each pays for its start.
             proven = ending.needs._replace(output_bytes=min(ending.needs.output_bytes, attempt.rung.output_bytes))
             sizer.learn(len(ending.outcomes) or len(units), proven, is_cut_short=not ending.outcomes)
+            if span.is_earlier and isinstance(sizer, Timed):
+                sizer.earlier.note(attempt.rung.fuel if ending.met == "fuel" else proven.fuel, attempt.rung.fuel)
         if ending.outcomes:
             if attempt.accepted_ms is not None and attempt.recalled is None and ending.needs is not None:
                 self._times.append((now_ms - attempt.accepted_ms, ending.needs.fuel))

@@ -3,10 +3,11 @@
 # ruff: noqa: ARG002 - each sizer needs other arguments of their protocol
 
 from collections import deque
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Protocol
 
+from edgora.client.maps.earlier import EarlierPacks
 from edgora.client.network.steps import Flow
 from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
@@ -46,7 +47,7 @@ _START_SHARE = 4
 """Where starting is dear, as with large imports, a pack works this many times as long as it starts."""
 _SAMPLES = 8
 _NATIVE_PROBE_MS = 5_000
-_TRIAL_UNITS = 128
+_TRIAL_UNITS, _PAIR_EVERY = 128, 4
 _JITTER_MS = 25
 """By so much the start of a native task varies."""
 _FRAME_BYTES = 64
@@ -195,10 +196,17 @@ class Timed(Measured):
 
     It begins with what the user has said, or else with what the journal knows, and drops that at its first own sample.
     stops_in_time: Whether a task returns its finished units before its time runs out. Then too many cost nothing.
+    earlier: The fuel for packs that have run before, by their names.
     """
 
     def __init__(
-        self, ladder: Ladder, surcharge: int = 0, known: Known | None = None, *, stops_in_time: bool = False
+        self,
+        ladder: Ladder,
+        surcharge: int = 0,
+        known: Known | None = None,
+        *,
+        stops_in_time: bool = False,
+        earlier: Mapping[str, int] | None = None,
     ) -> None:
         super().__init__(replace(ladder, told_ms=0), surcharge)
         self.stops_in_time = stops_in_time
@@ -206,6 +214,10 @@ class Timed(Measured):
         """The fuel of a task with one unit, and of each further unit, where tasks have told them apart."""
         self._told = ladder.first() if ladder.told_ms else None
         self._known = known.needs if known is not None and self._told is None else None
+        top = ladder.top.fuel
+        self.earlier = EarlierPacks(
+            {name: fuel for name, fuel in (earlier or {}).items() if fuel <= top and not self._told}
+        )
         self.probe_ms = 0 if self._told else _NATIVE_PROBE_MS // (1 if known is None else 4)
         """How long other tasks wait for the first."""
 
@@ -224,7 +236,9 @@ class Timed(Measured):
         if self._is_trial:
             return _TRIAL_UNITS
         if self._recent or self._known is None:
-            return super().count(unit, is_plenty=is_plenty)
+            # Two units in one task tell the start from the units, but its time is signed twice over. So few tasks try.
+            tries_two = is_plenty and self._tasks % _PAIR_EVERY == 1
+            return super().count(unit, is_plenty=tries_two)
         work = min(self._fuel_of(PACK_MS), self._ladder.top.fuel // _MARGIN)
         by_output = _PACK_OUTPUT // max(1, self._known.output_bytes)
         return max(1, min(work // self._per_unit(), by_output, MAX_RUNS if self.stops_in_time else _GROWTH))

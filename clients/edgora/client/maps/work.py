@@ -82,7 +82,8 @@ class ProgramWork:
     plan: Plan
     surcharge = 0
     stops_in_time = False
-    """See `Timed`."""
+    earlier: Mapping[str, int] | None = None
+    """See `Timed` for these two."""
 
     def top_for(self, _unit: Unit, /) -> AttemptLimits:
         return self.plan.ladder.top
@@ -94,7 +95,13 @@ class ProgramWork:
         if self.plan.seconds is None:  # before version 3 of the rules, a task has the user's own limits
             return Measured(replace(self.plan.ladder, fixed=frozenset(("fuel", "memory", "output"))))
         if self.plan.environment:
-            return Timed(self.plan.ladder, self.surcharge, self.plan.known, stops_in_time=self.stops_in_time)
+            return Timed(
+                self.plan.ladder,
+                self.surcharge,
+                self.plan.known,
+                stops_in_time=self.stops_in_time,
+                earlier=self.earlier,
+            )
         return Measured(self.plan.ladder, self.surcharge)
 
     def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None) -> Order:

@@ -8,7 +8,8 @@ A run is one call of `run`, and each of its attempts is a task. An attempt's ent
     certified      the next two. Released clients that share the journal take no more than four in `needs`
     further        the last one
 
-A task of a native function's map has them too, with the `needs` of one call.
+A task of a native function's map has them too, with the `needs` of one call. In `again` it has the fuel to sign for its `units`
+in a later map.
 A task of a model's map has a `module` of its own, and `needs` only if its output was large: that of one item.
 """
 
@@ -19,10 +20,11 @@ from typing import Any, NamedTuple
 from edgora.client.programs.ladder import Needs
 from edgora.client.tasks.records import Entries, Record, newest_with
 
-__all__ = ["Entries", "Known", "known_needs", "largest_output", "needs_fields"]
+__all__ = ["Entries", "Known", "earlier_packs", "known_needs", "largest_output", "needs_fields"]
 
 _RECALLED_TASKS = 64
 """How many attempts of a job or module are looked at, so that a run does not get slower as the journal grows."""
+_RECALLED_PACKS = 256
 
 
 class Known(NamedTuple):
@@ -43,6 +45,16 @@ def known_needs(entries: Entries, module: str, job: str) -> Known | None:
             return _known(fields, job)
     attempts = islice(newest_with(entries, "module", module), _RECALLED_TASKS)
     return next((_known(fields, job) for _, fields in attempts if "needs" in fields), None)
+
+
+def earlier_packs(entries: Entries, module: str) -> Mapping[str, int]:
+    """Return the fuel to sign for each recent pack of a native function, newest first."""
+    fuels: dict[str, int] = {}
+    for _, fields in islice(newest_with(entries, "module", module), _RECALLED_PACKS):
+        again: Any = fields.get("again")
+        if again and "most" in fields and ":0:" not in fields["units"]:
+            fuels.setdefault(fields["units"], again)
+    return fuels
 
 
 def largest_output(entries: Entries, module: str) -> int:

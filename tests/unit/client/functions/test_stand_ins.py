@@ -88,6 +88,8 @@ def test_complex_numbers_and_times():
     ]
     for name in BINARY.split():
         compare(getattr(operator, name), pairs)
+    for function in (operator.add, operator.sub, operator.eq):
+        assert compare(function, list(itertools.product(rare[:4], repeat=2))) == 0
     for function in (
         *(abs, bool, str, repr, operator.neg, "{}".format, "{:>30}".format),
         *(lambda x: x.item(), lambda x: x.imag, lambda x: isinstance(x, complex)),

@@ -194,14 +194,14 @@ def load_function() -> None:
 def main() -> None:
     sys.modules[GUEST + "calls"] = sys.modules["__main__"]
     sys.dont_write_bytecode = True
-    texts, streams[:], items, stop_ns, stop_bytes = load(sys.stdin.buffer.read())
+    texts, streams[:], items, stop_ns, stop_bytes, written = load(sys.stdin.buffer.read())
     parts.update(texts)
     if "EDGORA_REPEATABLE" not in os.environ:  # the sandbox, where a call runs that only prefers an environment
         parts.pop("science", None)
     set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
     sys.stdout, sys.stderr = stdout, stderr
     if len(items) > 1:
-        part("packs").Pack(stop_ns, stop_bytes).run(items)
+        part("packs").Pack(stop_ns, stop_bytes).run(items, written)
     load_function()
     if "channel" in parts:
         part("channel").serve()
@@ -239,19 +239,19 @@ def answer(call: Any, item: bytes) -> Answer:
     return text, data, status, printed, size
 
 
-def output_of(answers: list[Answer], further_ns: int = 0) -> tuple[bytes, int]:
-    """Return the output and the exit status. `further_ns` is the time since the first call ended, if it was measured."""
+def output_of(answers: list[Answer], timing: str = "") -> tuple[bytes, int]:
+    """Return the output and the exit status. `timing` is further numbers of the document, each after a comma."""
     errors = {index: each[2] for index, each in enumerate(answers) if each[2] is not None}
     printed = to_json([(index, *each[3]) for index, each in enumerate(answers) if each[3]])
-    values, timing = ",".join([each[0] for each in answers]), f",{further_ns}" if further_ns else ""
+    values = ",".join([each[0] for each in answers])
     document = f"[[{values}],{list(errors)},{printed}{timing}]".encode()
     data = [blob for each in answers for blob in each[1]]
     sizes = sum(map(len, data)).to_bytes(4), len(document).to_bytes(4)
     return b"".join((*data, document, *sizes)), max(errors.values(), default=0)
 
 
-def finish(answers: list[Answer], further_ns: int = 0) -> None:
-    output, status = output_of(answers, further_ns)
+def finish(answers: list[Answer], timing: str = "") -> None:
+    output, status = output_of(answers, timing)
     real_stdout.flush()
     real_stdout.buffer.write(output)
     real_stdout.flush()

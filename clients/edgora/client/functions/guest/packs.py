@@ -25,14 +25,16 @@ class Pack:
         self._began_ns = 0 if self._is_timed else self._clock()
         self._read_ns = self._first_ns = self._began_ns
         self._next_reading = self._stride = 1
+        self._step_ns = 0
+        """How long the latest call took, if the clock was read before and after it."""
         self._answers: list[Answer] = []
         self._sound = 1
         """So many of the first calls are known to have begun with the function as it was sent."""
         self._ending = library("_thread").allocate_lock()
 
-    def run(self, items: list[bytes]) -> None:
+    def run(self, items: list[bytes], written: list[str]) -> None:
         load_function()
-        state, answers, size = part("states").State(loaded), self._answers, 0
+        state, answers, size = part("states").State(loaded, written, self._clock), self._answers, 0
         while True:
             answers.append(answer(loaded[0], items[len(answers)]))
             count, size = len(answers), size + answers[-1][-1]
@@ -43,24 +45,33 @@ class Pack:
             )
             if is_last and count == self._sound:
                 break
-            # Any state is compared after 1, 2, 4, ... calls. Those that may have seen a change are made again.
-            if state is None or state.is_compared_always or is_last or count.bit_count() == 1:
-                if state is None or state.has_changed():
-                    del answers[self._sound :]
-                    state, is_last = None, is_last and count < len(items)
-                    load_function()
+            # All of a state is compared after 1, 2, 4, ... calls, and after each that takes far longer than that.
+            # Calls that may have seen a change are made again.
+            is_thorough = (
+                state is None
+                or state.is_all_watched
+                or is_last
+                or count.bit_count() == 1
+                or self._step_ns > 16 * state.cost_ns
+            )
+            if state is None or ((is_thorough or state.may_change) and state.has_changed(is_thorough=is_thorough)):
+                del answers[self._sound :]
+                state, is_last = None, is_last and count < len(items)
+                load_function()
+            if is_thorough or state is None:
                 self._sound = len(answers) + 1
             if is_last:
                 break
         self._finish()
 
     def _is_late(self, count: int) -> bool:
-        """The clock is read only now and then, because that costs more than a small call."""
+        """The sandbox's clock is read only now and then, because that costs more than a small call."""
         if not self._stop_ns:
             return False
         now_ns = self._clock()
         step_ns, self._read_ns = now_ns - self._read_ns, now_ns
-        self._stride = min(2 * self._stride, 16) if step_ns < self._stop_ns >> 8 else 1
+        self._step_ns = step_ns * (self._stride == 1)
+        self._stride = min(2 * self._stride, 16) if step_ns < self._stop_ns >> 8 and not self._is_timed else 1
         self._next_reading = count + self._stride
         if count == 1 and self._is_timed:
             self._first_ns = now_ns
@@ -76,5 +87,6 @@ class Pack:
 
     def _finish(self) -> Any:
         with self._ending:
-            further_ns = self._clock() - self._first_ns if self._is_timed and self._stop_ns else 0
-            finish(self._answers[: self._sound], further_ns)
+            now_ns = self._clock() if self._is_timed and self._stop_ns else 0
+            timing = f",{now_ns - self._first_ns},{now_ns - self._read_ns}" if now_ns else ""
+            finish(self._answers[: self._sound], timing)

@@ -7,6 +7,7 @@ as they leave it as it is.
 import gc
 import pickle
 import zlib
+from functools import partial
 from operator import is_
 from types import BuiltinFunctionType, CellType, FunctionType, MappingProxyType, MethodType, ModuleType
 from typing import Any
@@ -17,20 +18,23 @@ _CONSTANTS = frozenset((type(None), bool, int, float, complex, str, bytes))
 _CODE = (type, FunctionType, ModuleType)
 _STATELESS = frozenset(("_lru_cache_wrapper", "lock", "RLock", "Struct", "SystemRandom", "TypeVar", "TextIOWrapper"))
 """Names of types that pickle refuses, and through which no call changes the result of another."""
-_SMALL_BYTES = 8192
+_SMALL_BYTES, _MOST_PARTS = 8192, 32
 
 
 class _Checksum(pickle.Pickler):
     """Sums up the pickle of some data, without keeping it."""
 
-    def __init__(self, data: list[Any]) -> None:
+    def __init__(self, data: list[Any], most_bytes: int) -> None:
         super().__init__(self, 5)
         self.size = self.crc = 0
+        self._most_bytes = most_bytes
         self.dump(data)
         self.clear_memo()
 
     def write(self, data: Any) -> None:
         view = pickle.PickleBuffer(data).raw()
+        if self.size + len(view) > self._most_bytes:
+            raise OverflowError
         self.size, self.crc = self.size + len(view), zlib.crc32(view, self.crc)
 
     def reducer_override(self, value: Any) -> Any:
@@ -41,12 +45,12 @@ class _Checksum(pickle.Pickler):
         return (slice, (value.__self__,)) if type(value) is BuiltinFunctionType else NotImplemented
 
 
-def checksum(data: list[Any]) -> tuple[int, object]:
-    """Return the size and a checksum of the data. If it cannot be read, the checksum equals no other."""
+def checksum(data: list[Any], most_bytes: int = 2**62) -> tuple[int, object]:
+    """Return the size and a checksum of the data. If it is too large or cannot be read, return 0 and one that equals no other."""
     if not data:
         return 0, 0
     try:
-        found = _Checksum(data)
+        found = _Checksum(data, most_bytes)
     except Exception:
         return 0, object()
     return found.size, found.crc
@@ -57,9 +61,13 @@ def changeable(values: list[Any]) -> list[Any]:
 
 
 class State:
-    """The function's object, and the variables of the caller's modules, closures and classes, as they were loaded."""
+    """The function's object, and the variables of the caller's modules, closures and classes, as they were loaded.
 
-    def __init__(self, loaded: list[Any]) -> None:
+    Its small values are watched: compared after each call. So are the large ones that the code is seen to change, under
+    one of the names in `written`.
+    """
+
+    def __init__(self, loaded: list[Any], written: list[str], clock: Any) -> None:
         self._holders: list[Any] = []
         values = [*loaded, *kept_data]
         for each in made.values():
@@ -74,17 +82,60 @@ class State:
                 values += (held for name, held in vars(each).items() if name not in {"__builtins__", "__path__"})
             if type(each) is FunctionType:
                 values += (*(each.__defaults__ or ()), *(each.__kwdefaults__ or {}).values())
-        self._data = changeable(values)
-        self._sum = checksum(self._data)
+        self._watched = self._data = changeable(values)
+        began_ns = clock()
+        self._watched_sum = self._sum = checksum(self._data)
+        self.cost_ns = clock() - began_ns
+        """What it takes to compare all of it."""
+        if self._sum[0] > _SMALL_BYTES:
+            self._watched = _small_or_written(self._data, written)
+            self._watched_sum = checksum(self._watched)
         self._held = gc.get_referents(*self._holders)
         rebinds = any(word in source[0] for source in compiled for word in ("global", "nonlocal"))
-        may_change = rebinds or self._data or any(isinstance(each, type) for each in made.values())
-        self.is_compared_always = bool(may_change or "science" in parts) and self._sum[0] <= _SMALL_BYTES
-        """Whether to compare it after each call. That costs too much if it is large, or in the sandbox if it is constant."""
+        has_classes = any(isinstance(each, type) for each in made.values())
+        self.may_change = bool(rebinds or self._watched or has_classes or "science" in parts)
+        """If not, even to look at its variables would cost more than a small call in the sandbox."""
+        self.is_all_watched = self.may_change and self._watched is self._data
 
-    def has_changed(self) -> bool:
+    def has_changed(self, *, is_thorough: bool) -> bool:
         held = gc.get_referents(*self._holders)
-        return len(held) != len(self._held) or not all(map(is_, held, self._held)) or checksum(self._data) != self._sum
+        data, before = (self._data, self._sum) if is_thorough else (self._watched, self._watched_sum)
+        return len(held) != len(self._held) or not all(map(is_, held, self._held)) or checksum(data) != before
+
+
+def _small_or_written(data: list[Any], written: list[str]) -> list[Any]:
+    """Return those of the values, and of their nearest parts, that are cheap to compare or likely to change."""
+    named = [("", value) for value in data]
+    for each in made.values():
+        if type(each) is FunctionType:
+            cells = zip(each.__code__.co_freevars, each.__closure__ or (), strict=True)
+            named += ((name, held) for name, cell in cells if name in written for held in gc.get_referents(cell))
+        elif isinstance(each, _CODE):
+            named += (pair for pair in vars(each).items() if pair[0] in written)
+    watched, room = [], _SMALL_BYTES
+    for name, value in named:  # which grows meanwhile
+        if not changeable([value]):
+            continue
+        if name and name in written:
+            watched.append(value)
+        elif size := checksum([value], room)[0]:
+            watched.append(value)
+            room -= size
+        elif len(named) < _MOST_PARTS:
+            named += _parts_of(value)
+    return watched
+
+
+def _parts_of(value: Any) -> list[tuple[str, Any]]:
+    if type(value) is partial:
+        names = getattr(getattr(value.func, "__code__", None), "co_varnames", ())
+        return [("", value.func), *zip(names, value.args, strict=False), *value.keywords.items()]
+    if type(value) is MethodType:
+        return [("", value.__self__)]
+    fields = getattr(value, "__dict__", None) if type(value) in made.values() else value
+    if type(fields) is not dict or len(fields) >= _MOST_PARTS:
+        return []
+    return [pair for pair in fields.items() if type(pair[0]) is str]
 
 
 def _is_class_variable(name: str, value: object) -> bool:

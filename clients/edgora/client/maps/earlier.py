@@ -1,0 +1,56 @@
+"""Packs that earlier maps of a native function have run, so that the same items get the time that they needed.
+
+A native task pays for all the time that it signs, and an average says little about items whose times differ widely.
+"""
+
+from collections.abc import Mapping, Sequence
+from hashlib import sha256
+from typing import Final
+
+from edgora.wire.tasks.environments import FUEL_PER_MS
+
+__all__ = ["EarlierPacks", "fuel_to_repeat", "pack_name"]
+
+_SPARE_FUEL: Final = 100 * FUEL_PER_MS
+_UNEVEN: Final = 2
+"""Items are uneven if those of one pack take so many times as long as those of another."""
+_MOST_SURPRISES: Final = 2
+
+
+def pack_name(start: int, digests: Sequence[bytes]) -> str:
+    """Return "START:COUNT:DIGEST", by which the journal knows these units of a map."""
+    return f"{start}:{len(digests)}:{sha256(b''.join(digests)).hexdigest()[:32]}"
+
+
+def fuel_to_repeat(used: int, signed: int, *, was_repeat: bool) -> int:
+    """Return what to sign for the same calls next time. `used` is a server's word, so it may raise that only once."""
+    fuel = max(0, used) * 7 // 4 + _SPARE_FUEL
+    return min(signed, fuel) if was_repeat else fuel
+
+
+class EarlierPacks:
+    """The fuel to sign for each pack, by its name. Where items are alike it knows none, since an average packs them better."""
+
+    def __init__(self, fuels: Mapping[str, int]) -> None:
+        self._fuels, self._surprises = fuels, 0
+        self._counts: dict[int, list[int]] = {}
+        packs = [(*map(int, name.split(":")[:2]), fuel) for name, fuel in fuels.items()]
+        least = min((fuel // count for _, count, fuel in packs), default=0)
+        may_hide_it = len(packs) == 1 and packs[0][1] > 1  # one pack does not show whether its items are alike
+        if may_hide_it or any(fuel > _UNEVEN * (count * least + _SPARE_FUEL) for _, count, fuel in packs):
+            for start, count, _ in packs:
+                if count not in self._counts.setdefault(start, []):
+                    self._counts[start].append(count)
+
+    def counts_at(self, start: int) -> Sequence[int]:
+        """Return the sizes of the packs that began at this place of their map."""
+        return self._counts.get(start, ())
+
+    def fuel_for(self, start: int, digests: Sequence[bytes]) -> int | None:
+        return self._fuels.get(pack_name(start, digests))
+
+    def note(self, used: int, signed: int) -> None:
+        """Forget all packs once their times no longer hold, as when the function's data has changed."""
+        self._surprises += not signed - 2 * _SPARE_FUEL <= 4 * used < 4 * signed
+        if self._surprises >= _MOST_SURPRISES:
+            self._counts.clear()
