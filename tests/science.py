@@ -44,9 +44,9 @@ class Served:
 
 
 @contextmanager
-def science_served() -> Iterator[Served]:
+def science_served(source=SCIENCE, runtimes=FOLDER) -> Iterator[Served]:
     """Nodes that start meanwhile offer it."""
-    folder, lock = EnvironmentFolder(FOLDER), read_lock(SCIENCE)
+    folder, lock = EnvironmentFolder(runtimes), read_lock(source)
     folder.install(lock)
     with (
         tempfile.TemporaryDirectory() as place,

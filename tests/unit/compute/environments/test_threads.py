@@ -1,7 +1,10 @@
 """A native task may have threads and several cores, and its limits cover them all."""
 
+import shutil
+
 import pytest
 
+from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.inputs import ProgramOutput
@@ -28,6 +31,20 @@ def test_libraries_that_start_threads_work(science, verify):
         " asyncio.run(asyncio.to_thread(abs, -7)))"
     )
     assert printed(science, text, verify=verify) == "9999 1 b'PNG' 7"
+
+
+def test_added_libraries_with_their_own_pools_work_on_their_defaults(tmp_path):
+    text = (
+        "import duckdb, polars; polars.DataFrame({'key': [1, 1, 2], 'value': [1, 2, 4]}).write_parquet('t.parquet')\n"
+        "print(polars.scan_parquet('t.parquet').group_by('key').sum().sort('key').collect().rows())\n"
+        "print(duckdb.sql('select key, sum(value) from t.parquet group by key order by key').fetchall())"
+    )
+    lock = EnvironmentFolder(tmp_path).extended(["polars==2.2.0", "duckdb==2.0.1"])
+    with science_served(lock, tmp_path) as extended:
+        for cores in (1, 2):
+            result = extended.run(script(text), cores=cores)
+            assert ProgramOutput.unpack(result.output).stdout == 2 * b"[(1, 3), (2, 4)]\n", result.log.stderr
+    shutil.rmtree(tmp_path)
 
 
 def test_a_verified_run_gives_a_thread_the_time_of_its_timeout(science):
@@ -78,6 +95,14 @@ def test_the_time_of_all_threads_counts(science):
         result = science.run(script(text), cores=cores)
         assert cores * (result.cpu_ms + 1) >= int(ProgramOutput.unpack(result.output).stdout) >= 400
     assert science.run(script(text), ms=300).code is ResultCode.OUT_OF_FUEL
+
+
+def test_threads_get_no_more_cores_than_were_bought(science):
+    text = POOL + (
+        "def work(_):\n  while time.process_time() < 3: hashlib.sha256(bytes(2**20))\n"
+        "began = time.monotonic(); list(Pool(8).map(work, range(8))); print(time.monotonic() - began)"
+    )
+    assert float(printed(science, text)) > 2.25, "two cores would take 1.5 s, and a busy machine only takes longer"
 
 
 def test_the_memory_of_all_threads_counts(science):

@@ -4,10 +4,12 @@ Each function is called once before it is measured, so its imports are made and 
 """
 
 import asyncio
+import os
 import runpy
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
@@ -50,10 +52,19 @@ def echo(array):
 def algebra(rounds):
     matrix = numpy.random.default_rng(1).random((300, 300))
     return sum(float(numpy.sort(numpy.sin(matrix @ matrix + step))[:, 0].sum()) for step in range(rounds))
+
+
+def product(size, threads):
+    import threadpoolctl
+
+    matrix = numpy.full((size, size), 0.5)
+    with threadpoolctl.threadpool_limits(threads):
+        return float((matrix @ matrix).trace())
 """
 _WORKERS, _REPEATS, _CALIBRATION_ROUNDS = 2, 3, 100
 _CALL_GOAL, _MAP_GOAL, _ARRAY_GOAL_S, _IMPORT_GOAL_S = 1.15, 1.2, 3, 0.1
-_Map = Callable[[Callable[..., Any], Sequence[Any]], Iterable[Any]]
+_TWO_CORES_GOAL, _MATRIX_SIDE_PER_MB = 0.65, 45
+_Map = Callable[[Any, Sequence[Any]], Iterable[Any]]
 
 
 class PackageRow(msgspec.Struct):
@@ -70,6 +81,7 @@ class _Case(NamedTuple):
     items: Sequence[Any]
     value: Any
     repeats: int
+    cores: int = 1
 
 
 def bench_packages(
@@ -99,11 +111,15 @@ def bench_packages(
         if find_spec("sympy") is None:
             progress.print("sympy is not installed, so its row is left out")
             del works["sympy"]
+        products = _products(defined["product"], _MATRIX_SIDE_PER_MB * megabytes)
         with science_offered(progress):
-            ours = asyncio.run(_on_platform(works, Path(folder), progress))
+            ours = asyncio.run(_on_platform(works, {}, progress))
+            if (os.cpu_count() or 1) > 1:
+                ours |= asyncio.run(_on_platform(products, {"EDGORA_ADVERT__CORES": "2"}, progress))
+                works |= products
         progress.print("with packages, on joblib and Dask")
         with joblib.Parallel(_WORKERS) as parallel:
-            jobs = _measure(works, lambda function, given: parallel(map(joblib.delayed(function), given)))
+            jobs = _measure(works, lambda case, given: parallel(map(joblib.delayed(case.function), given)))
         settings = {
             "n_workers": _WORKERS,
             "threads_per_worker": 1,
@@ -111,19 +127,26 @@ def bench_packages(
             "local_directory": folder,
         }
         with distributed.Client(**settings) as cluster:  # type: ignore[no-untyped-call]  # Dask has few types
-            dask = _measure(works, lambda function, given: cluster.gather(cluster.map(function, given, pure=False)))
+            dask = _measure(works, lambda case, given: cluster.gather(cluster.map(case.function, given, pure=False)))
     goals = {
         "sympy": round(ours["trivial"] + _IMPORT_GOAL_S, 3),
         "call": round(_CALL_GOAL * home_s + ours["trivial"], 3),
         "map": round(_MAP_GOAL * jobs["map"], 3),
         "array": _ARRAY_GOAL_S,
+        "two cores": round(_TWO_CORES_GOAL * ours.get("one core", 0), 3),
     }
     return [PackageRow(work.what, ours[name], jobs[name], dask[name], goals.get(name)) for name, work in works.items()]
 
 
-def _timed(run: _Map, function: Callable[..., Any], items: Sequence[Any]) -> tuple[float, list[Any]]:
+def _products(product: Callable[..., float], side: int) -> dict[str, _Case]:
+    what = f"a product of two matrices with {side:,} rows, on one core"
+    one = _Case(what, partial(product, side), [1], side * side / 4, _REPEATS)
+    return {"one core": one, "two cores": one._replace(what="the same on two cores", items=[2], cores=2)}
+
+
+def _timed(run: _Map, work: object, items: Sequence[Any]) -> tuple[float, list[Any]]:
     began = time.perf_counter()
-    values = list(run(function, items))
+    values = list(run(work, items))
     return time.perf_counter() - began, values
 
 
@@ -133,7 +156,7 @@ def _measure(works: Mapping[str, _Case], run: _Map) -> dict[str, float]:
         if isinstance(expected, np.ndarray):  # servers know an array by its content, and joblib by its identity
             expected[0] += 1
             items = [expected.copy()]
-        seconds, values = _timed(run, work.function, items)
+        seconds, values = _timed(run, work, items)
         if len(values) != len(items) or not all(np.allclose(value, expected, 1e-9) for value in values):
             raise Broken(f"{work.what} gives another result than at home")
         return seconds
@@ -145,14 +168,20 @@ def _measure(works: Mapping[str, _Case], run: _Map) -> dict[str, float]:
     return medians
 
 
-async def _on_platform(works: Mapping[str, _Case], folder: Path, progress: Console) -> dict[str, float]:
+async def _on_platform(works: Mapping[str, _Case], settings: Mapping[str, str], progress: Console) -> dict[str, float]:
+    def run(edge: Client, case: _Case, items: Sequence[Any]) -> Iterable[Any]:
+        if len(items) > 1:
+            return edge.map(case.function, items, progress=False)
+        return [edge.call(case.function, items[0], cores=case.cores)]
+
     def as_a_user(urls: list[str]) -> dict[str, float]:
-        with Client(urls, new_wallets(1)[0], journal=Journal(folder / "journal")) as edge:
+        with (
+            tempfile.TemporaryDirectory(prefix="edgora-bench-") as folder,
+            Client(urls, new_wallets(1)[0], journal=Journal(Path(folder, "journal"))) as edge,
+        ):
             edge.fund(10**18)
-            return _measure(
-                works, lambda f, items: edge.map(f, items, progress=False) if items[1:] else [edge.call(f, items[0])]
-            )
+            return _measure(works, partial(run, edge))
 
     progress.print("with packages, on a platform")
-    async with node_processes(load(None, []), progress) as nodes:
+    async with node_processes(load(None, []), progress, settings) as nodes:
         return await asyncio.to_thread(as_a_user, list(nodes.urls.values()))
