@@ -99,6 +99,20 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
             return sanitise(probe.problem or "no status")
         return sanitise(probe.status.sentence)
 
+    @property
+    def chain_warnings(self) -> list[str]:
+        """What is wrong with the nodes' access to the chain.
+
+        Validators report the chain's head only while the market has work. `chain_seen` is therefore false on a healthy
+        platform that is idle, and only each node's own status shows a fault there.
+        """
+        warnings = []
+        if self.under_way and not self.info.chain_seen:
+            warnings.append("no quorum of validators sees the chain: tasks that vouchers pay are not admitted")
+        statuses = [probe.status for probe in self.nodes if probe.status is not None]
+        problems = {status.server: status.chain_trouble or status.chain_unseen for status in statuses}
+        return warnings + [f"node {server}: {sanitise(problem)}" for server, problem in problems.items() if problem]
+
 
 # ---- formatting ------------------------------------------------------------------------------------------------------
 

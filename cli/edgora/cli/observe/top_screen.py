@@ -255,8 +255,8 @@ def _ledger_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
         prefix = f"height {status.committed_height:,}, view {status.view}, primary {status.primary}, "
         prefix += f"{status.votes} of {status.quorum} votes for {status.next_height:,}: "
     yield _title(Panel.LEDGER, prefix + picture.sentence)
-    if not picture.info.chain_seen:
-        yield Text("no quorum of validators sees the chain: tasks that vouchers pay are not admitted", style="yellow")
+    for warning in picture.chain_warnings:
+        yield Text(warning, style="yellow")
     for batch in picture.batches[:1]:
         yield Text(f"batch {batch.id} of {batch.lines} receipts is {batch.state}: {sanitise(batch.reason.sentence)}")
     cells = [

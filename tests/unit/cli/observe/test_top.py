@@ -15,6 +15,7 @@ from edgora.cli import app
 from edgora.cli.observe.top_model import (
     Panel,
     Picture,
+    StatusProbe,
     format_duration,
     json_document,
     round_rows,
@@ -219,6 +220,21 @@ def test_an_empty_platform_and_an_absent_consensus_half_are_drawn() -> None:
     away = world.without_consensus(world.picture())
     assert "the consensus process is away" in "\n".join(drawn(away, 100))
     assert json_document(away)["ledger"]["view"] is None
+
+
+@pytest.mark.parametrize(("busy", "seen", "warns"), [(False, False, False), (True, False, True), (True, True, False)])
+def test_missing_reports_of_the_chain_matter_only_while_there_is_work(busy: bool, seen: bool, warns: bool) -> None:
+    picture = world.picture(info=world.info(0, chain_seen=seen), under_way=[world.task(65)] if busy else [])
+    assert any("no quorum of validators sees the chain" in line for line in drawn(picture, 120)) == warns
+
+
+@pytest.mark.parametrize("field", ["chain_unseen", "chain_trouble"])
+def test_an_idle_node_that_has_lost_its_chain_is_named(field: str) -> None:
+    status = world.status(2, **{field: "the chain is gone\x1b[2J"})
+    probe = StatusProbe(url="http://node2.test", server=2, status=status, problem=None)
+    screen = "\n".join(drawn(world.picture(under_way=[], nodes=[probe]), 120))
+    assert "node 2: the chain is gone" in screen
+    assert "\x1b" not in screen
 
 
 # ---- nodes -------------------------------------------------------------------------------------------------------------
