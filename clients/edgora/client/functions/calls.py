@@ -393,9 +393,7 @@ class Function:
             names += "packs", "states"
         parts = {name: part(name, is_native=is_native) for name in names}
         stop_ns = ceil_div(stop_after_fuel or 0, _FUEL_PER_NS)
-        mentions = stages[-1].capture.mentions
-        written = sorted(mentions.written | mentions.edited) if len(items) > 1 else []
-        given = parts, [stage.stream for stage in stages], list(items), stop_ns, stop_after_bytes or 0, written
+        given = parts, [stage.stream for stage in stages], list(items), stop_ns, stop_after_bytes or 0
         packages = stages[-1].capture.packages.modules
         program = Program(
             source_of("boot"),

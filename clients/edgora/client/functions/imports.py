@@ -100,8 +100,6 @@ class Mentions:
     """The names of keyword arguments."""
     written: set[str] = field(default_factory=set)
     """The variables and attributes whose content is changed in place."""
-    edited: set[str] = field(default_factory=set)
-    """Those with a call of a method that would change a list, a set or a dict."""
     saved: set[str] = field(default_factory=set)
     """The paths of files that are written, and named nowhere else."""
 
@@ -229,8 +227,6 @@ def _note_call(call: ast.Call, mentions: Mentions) -> None:
             mentions.saved.add(path)
         case (ast.Attribute(_, "copyto"), [target, *_]) | (ast.Attribute(target, "fill" | "flush"), _):
             mentions.written.add(_last_word(target))
-        case ast.Attribute(target, "append" | "add" | "insert" | "pop" | "remove" | "reverse" | "sort" | "update"), _:
-            mentions.edited.add(_last_word(target))
         case ((ast.Name("eval") | ast.Attribute(ast.Call(ast.Name("globals")), "get")), [first, *_]):
             mentions.evaluated.update(_texts_in(first))
         case ast.Name("getattr" | "hasattr"), [owner, name, *_]:

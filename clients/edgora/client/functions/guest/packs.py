@@ -32,9 +32,9 @@ class Pack:
         """So many of the first calls are known to have begun with the function as it was sent."""
         self._ending = library("_thread").allocate_lock()
 
-    def run(self, items: list[bytes], written: list[str]) -> None:
+    def run(self, items: list[bytes]) -> None:
         load_function()
-        state, answers, size = part("states").State(loaded, written, self._clock), self._answers, 0
+        state, answers, size = part("states").State(loaded, self._clock), self._answers, 0
         while True:
             answers.append(answer(loaded[0], items[len(answers)]))
             count, size = len(answers), size + answers[-1][-1]

@@ -18,7 +18,7 @@ _CONSTANTS = frozenset((type(None), bool, int, float, complex, str, bytes))
 _CODE = (type, FunctionType, ModuleType)
 _STATELESS = frozenset(("_lru_cache_wrapper", "lock", "RLock", "Struct", "SystemRandom", "TypeVar", "TextIOWrapper"))
 """Names of types that pickle refuses, and through which no call changes the result of another."""
-_SMALL_BYTES, _MOST_PARTS = 8192, 32
+_SMALL_BYTES, _WATCHED_BYTES, _MOST_PARTS = 8192, 1024, 32
 
 
 class _Checksum(pickle.Pickler):
@@ -63,11 +63,10 @@ def changeable(values: list[Any]) -> list[Any]:
 class State:
     """The function's object, and the variables of the caller's modules, closures and classes, as they were loaded.
 
-    Its small values are watched: compared after each call. So are the large ones that the code is seen to change, under
-    one of the names in `written`.
+    Its small values are watched: compared after each call.
     """
 
-    def __init__(self, loaded: list[Any], written: list[str], clock: Any) -> None:
+    def __init__(self, loaded: list[Any], clock: Any) -> None:
         self._holders: list[Any] = []
         values = [*loaded, *kept_data]
         for each in made.values():
@@ -88,7 +87,7 @@ class State:
         self.cost_ns = clock() - began_ns
         """What it takes to compare all of it."""
         if self._sum[0] > _SMALL_BYTES:
-            self._watched = _small_or_written(self._data, written)
+            self._watched = _small_parts(self._data)
             self._watched_sum = checksum(self._watched)
         self._held = gc.get_referents(*self._holders)
         rebinds = any(word in source[0] for source in compiled for word in ("global", "nonlocal"))
@@ -103,39 +102,25 @@ class State:
         return len(held) != len(self._held) or not all(map(is_, held, self._held)) or checksum(data) != before
 
 
-def _small_or_written(data: list[Any], written: list[str]) -> list[Any]:
-    """Return those of the values, and of their nearest parts, that are cheap to compare or likely to change."""
-    named = [("", value) for value in data]
-    for each in made.values():
-        if type(each) is FunctionType:
-            cells = zip(each.__code__.co_freevars, each.__closure__ or (), strict=True)
-            named += ((name, held) for name, cell in cells if name in written for held in gc.get_referents(cell))
-        elif isinstance(each, _CODE):
-            named += (pair for pair in vars(each).items() if pair[0] in written)
-    watched, room = [], _SMALL_BYTES
-    for name, value in named:  # which grows meanwhile
-        if not changeable([value]):
-            continue
-        if name and name in written:
-            watched.append(value)
-        elif size := checksum([value], room)[0]:
-            watched.append(value)
+def _small_parts(data: list[Any]) -> list[Any]:
+    """Return those of the values, and of their nearest parts, that are cheap to compare."""
+    values, small, room = data.copy(), [], _WATCHED_BYTES
+    for value in values:  # which grows meanwhile
+        if size := checksum([value], room)[0]:
+            small.append(value)
             room -= size
-        elif len(named) < _MOST_PARTS:
-            named += _parts_of(value)
-    return watched
+        elif len(values) + len(inner := _parts_of(value)) <= _MOST_PARTS:
+            values += changeable(list(inner))
+    return small
 
 
-def _parts_of(value: Any) -> list[tuple[str, Any]]:
+def _parts_of(value: Any) -> Any:
     if type(value) is partial:
-        names = getattr(getattr(value.func, "__code__", None), "co_varnames", ())
-        return [("", value.func), *zip(names, value.args, strict=False), *value.keywords.items()]
+        return value.func, *value.args, *value.keywords.values()
     if type(value) is MethodType:
-        return [("", value.__self__)]
+        return (value.__self__,)
     fields = getattr(value, "__dict__", None) if type(value) in made.values() else value
-    if type(fields) is not dict or len(fields) >= _MOST_PARTS:
-        return []
-    return [pair for pair in fields.items() if type(pair[0]) is str]
+    return fields.values() if type(fields) is dict else ()
 
 
 def _is_class_variable(name: str, value: object) -> bool:
