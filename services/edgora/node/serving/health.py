@@ -37,7 +37,8 @@ class Health:
         status = await self._consensus.status()
         market, follower = self._member.market, self._member.follower
         chain_seen = follower.chain_seen(self._member.clock.now_ms())
-        unseen_text = reason_sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (market.chain_seen_ms(),)))
+        seen_ms = market.chain_seen_ms()
+        unseen_text = reason_sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (seen_ms,) if seen_ms else ()))
         seen_text = "a quorum of validators sees the chain" if chain_seen else unseen_text
         round_ = market.round_state()
         trouble = self._chain_trouble()

@@ -134,14 +134,14 @@ def bench_calls(sizes: Sizes, progress: Console) -> CallsResult:
         ),
         (
             "long call",
-            f"pure Python of {native_s:.1f} s, in times CPython",
+            f"pure Python of {native_s:.1f} s, as a multiple of CPython's time",
             slowdown,
             f"{_SLOWDOWN_GOAL}",
             slowdown[0] <= _SLOWDOWN_GOAL,
         ),
         (
             "long map",
-            f"a map of {sizes.long_items} items of {sizes.item_seconds:g} s, in times its runtime alone on {cores} cores",
+            f"a map of {sizes.long_items} items of {sizes.item_seconds:g} s, as a multiple of the bare work on {cores} cores",
             overhead,
             f"{_OVERHEAD_GOAL}",
             overhead[0] <= _OVERHEAD_GOAL,
