@@ -5,10 +5,12 @@ import random
 import re
 import runpy
 from concurrent.futures import BrokenExecutor, as_completed
+from functools import partial
 from pathlib import Path
 
 import dask
 import dask.bag
+import dask.dataframe
 import pytest
 from typer.testing import CliRunner
 
@@ -106,6 +108,30 @@ def test_an_executor_without_money_fails_its_futures(edge) -> None:
         assert pool.submit(abs, 1).exception().field == "max_cost"
         with pytest.raises(BrokenExecutor):
             pool.submit(abs, 2)
+
+
+def test_the_records_of_a_bag_share_tasks(edge) -> None:
+    numbers = dask.bag.from_sequence(range(600), npartitions=2)
+    pairs = numbers.map(lambda one, other: (one, other + 1), other=numbers)
+    bag = pairs.starmap(divide).filter(lambda share: share > 0.5).remove(lambda share: share > 0.998)
+    with edge.executor() as pool:
+        assert bag.compute(scheduler=pool) == bag.compute(scheduler="sync")
+    assert pool.progress.tasks < pool.progress.done / 8
+
+
+def test_the_first_records_of_a_bag_cost_little_and_ignore_later_failures(edge) -> None:
+    bag = dask.bag.from_sequence(range(-2, 999), npartitions=1).map(partial(divide, 2)).map(lambda share: -share)
+    with edge.executor() as pool, dask.config.set(scheduler=pool):
+        assert bag.take(2) == (1, 2)
+        with pytest.raises(ZeroDivisionError):
+            bag.take(3)
+    assert pool.progress.done < 20
+
+
+def test_dask_shuffles_through_this_machines_disk(edge) -> None:
+    letters = dask.dataframe.from_dict({"letter": list("xyxz")}, npartitions=2).letter
+    with edge.executor() as pool:
+        assert letters.value_counts().compute(scheduler=pool).to_dict() == {"x": 2, "y": 1, "z": 1}
 
 
 def test_dask_has_the_servers_call_the_users_functions(edge) -> None:

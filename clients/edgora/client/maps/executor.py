@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import BrokenExecutor, Future, ThreadPoolExecutor
 from copy import deepcopy
+from functools import partial
 from queue import SimpleQueue
 from typing import Any, ParamSpec, TypeVar, cast
 
@@ -106,7 +107,7 @@ class Executor(concurrent.futures.Executor):
         if self._is_shut:
             raise RuntimeError("cannot schedule new futures after shutdown")
         if is_dask_batch(fn):
-            return self._dask_threads.submit(run_dask_batch, fn, args[0], self._call)
+            return self._dask_threads.submit(run_dask_batch, fn, args[0], self._submitter)
         return self._enqueue(fn, args, kwargs)
 
     def map(
@@ -156,7 +157,9 @@ class Executor(concurrent.futures.Executor):
                 del self._functions[next(iter(self._functions))]
         return function
 
-    def _enqueue(self, fn: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Future[Any]:
+    def _enqueue(
+        self, fn: Callable[..., Any] | Function, args: Sequence[Any], kwargs: Mapping[str, Any]
+    ) -> Future[Any]:
         future = Future[Any]()
         try:
             function = self._captured(fn)
@@ -206,8 +209,8 @@ class Executor(concurrent.futures.Executor):
         when_done(awaited, unblock)
         return future
 
-    def _call(self, fn: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
-        return self._enqueue(fn, args, kwargs).result()
+    def _submitter(self, fn: Callable[..., Any]) -> Callable[..., Future[Any]]:
+        return partial(self._enqueue, self._captured(fn))
 
     def _pull(self, most: int) -> Pulled:
         while self._unblocked:
