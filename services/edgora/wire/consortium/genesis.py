@@ -54,8 +54,8 @@ class ConsensusParams(msgspec.Struct, frozen=True, array_like=True, forbid_unkno
     first_tx_delay_ms: int = 0
     """Minimum time that the primary waits for more transactions before it proposes a block that is not full."""
     seal_delay_ms: int = 50
-    """How long the primary waits before it proposes an empty block. Results are certified by a later block, so an idle
-    ledger needs one (ledger.md 3). If the last block held a single transaction, it waits only `first_tx_delay_ms`.
+    """How long the primary waits before it proposes an empty block. A later block certifies the results that have no
+    attestation, so an idle ledger needs one (ledger.md 3).
     """
     timeout_ms: int = 1_000
     """Time without progress after which a replica suspects the primary, T (ledger.md 10)."""
