@@ -6,11 +6,11 @@ from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import Batch, Function, Outcome
-from edgora.client.maps.earlier import fuel_to_repeat
 from edgora.client.maps.schedule import Attempt, Ending
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit, needs_of_one, with_timing
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
 from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
+from edgora.client.programs.earlier_packs import fuel_to_repeat
 from edgora.client.programs.environments import Wanted
 from edgora.client.programs.history import earlier_packs, needs_fields
 from edgora.client.programs.ladder import AttemptLimits

@@ -26,9 +26,9 @@ import msgspec
 
 from edgora.client.keys.claims import Claims
 from edgora.client.keys.trust import salted_digest
-from edgora.client.maps.earlier import pack_name
 from edgora.client.maps.schedule import Recalled
 from edgora.client.maps.sizing import Unit
+from edgora.client.programs.earlier_packs import pack_name
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.records import Entries, Indexed, Record, all_with, open_maps

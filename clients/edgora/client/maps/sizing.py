@@ -7,8 +7,8 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Protocol
 
-from edgora.client.maps.earlier import EarlierPacks
 from edgora.client.network.steps import Flow
+from edgora.client.programs.earlier_packs import EarlierPacks
 from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
 from edgora.wire.tasks.environments import FUEL_PER_MS

@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from edgora.client.maps.earlier import fuel_to_repeat
 from edgora.client.maps.memory import units_field
 from edgora.client.maps.schedule import Ending, Schedule
 from edgora.client.maps.sizing import Place, Timed, Unit, needs_of_one, with_timing
+from edgora.client.programs.earlier_packs import fuel_to_repeat
 from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import AttemptLimits, Needs, TimedLadder
 from edgora.wire.tasks.environments import FUEL_PER_MS
