@@ -147,14 +147,6 @@ def test_a_map_probes_with_one_task_and_the_next_begins_with_what_it_learnt(plat
     assert 3 * offers(platform)[1].run_ms <= first.run_ms
 
 
-def test_uneven_items_get_the_times_that_they_took_in_the_last_map(platform, edge):
-    seconds = [0.001] * 20 + [2.5] + [0.002] * 20
-    for _ in range(2):
-        platform.told.clear()
-        assert list(edge.map(lambda each: time.sleep(each) or each, seconds, runtime="native")) == seconds
-    assert sum(offer.run_ms - 100 for offer in offers(platform)) <= 2.5 * 1000 * sum(seconds)
-
-
 def test_a_long_call_does_not_lose_the_finished_ones_of_its_pack(platform, edge):
     got = edge.limited(runtime="native", seconds=2).map(lambda s: time.sleep(s), [0, 0, 99], return_exceptions=True)  # noqa: PLW0108
     assert [type(each) for each in got] == [type(None), type(None), ProgramFailed]
@@ -215,6 +207,12 @@ def test_joblib_runs_an_unchanged_search_and_sends_its_data_once(platform, edge)
     (file,) = {file for offer in offers(platform) for file in offer.files}
     assert len(offers(platform)) > 1
     assert file.size + sum(offer.input_octets for offer in offers(platform)) < 2 * rows.nbytes
+
+
+def test_joblib_hands_out_enough_calls_to_pack_them(platform, edge):
+    with joblib.parallel_config(backend="edgora"):
+        assert joblib.Parallel(2)(joblib.delayed(abs)(-number) for number in range(60)) == list(range(60))
+    assert len(offers(platform)) < 15, "joblib alone would let four calls run at a time"
 
 
 def test_joblib_gives_each_call_its_own_data_and_passes_failures_on(edge):

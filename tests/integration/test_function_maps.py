@@ -113,9 +113,13 @@ def test_an_executor_without_money_fails_its_futures(edge) -> None:
 def test_the_records_of_a_bag_share_tasks(edge) -> None:
     numbers = dask.bag.from_sequence(range(600), npartitions=2)
     pairs = numbers.map(lambda one, other: (one, other + 1), other=numbers)
-    bag = pairs.starmap(divide).filter(lambda share: share > 0.5).remove(lambda share: share > 0.998)
+    bag = (
+        pairs.starmap(lambda one, other: 1.0 * one / other)
+        .filter(lambda share: share > 0.5)
+        .remove(lambda share: share > 0.998)
+    )
     with edge.executor() as pool:
-        assert bag.compute(scheduler=pool) == bag.compute(scheduler="sync")
+        assert bag.compute(scheduler=pool) == [number / (number + 1) for number in range(2, 500)]
     assert pool.progress.tasks < pool.progress.done / 8
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple, Protocol
 
 from edgora.client.network.steps import Flow
-from edgora.client.programs.earlier_packs import EarlierPacks
+from edgora.client.programs.earlier_packs import EarlierPack, EarlierPacks
 from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
 from edgora.wire.tasks.environments import FUEL_PER_MS
@@ -196,7 +196,7 @@ class Timed(Measured):
 
     It begins with what the user has said, or else with what the journal knows, and drops that at its first own sample.
     stops_in_time: Whether a task returns its finished units before its time runs out. Then too many cost nothing.
-    earlier: The fuel for packs that have run before, by their names.
+    earlier: The packs that have run before, by their names.
     """
 
     def __init__(
@@ -206,7 +206,7 @@ class Timed(Measured):
         known: Known | None = None,
         *,
         stops_in_time: bool = False,
-        earlier: Mapping[str, int] | None = None,
+        earlier: Mapping[str, EarlierPack] | None = None,
     ) -> None:
         super().__init__(replace(ladder, told_ms=0), surcharge)
         self.stops_in_time = stops_in_time
@@ -216,7 +216,7 @@ class Timed(Measured):
         self._known = known.needs if known is not None and self._told is None else None
         top = ladder.top.fuel
         self.earlier = EarlierPacks(
-            {name: fuel for name, fuel in (earlier or {}).items() if fuel <= top and not self._told}
+            {name: pack for name, pack in (earlier or {}).items() if pack.fuel <= top and not self._told}
         )
         self.probe_ms = 0 if self._told else _NATIVE_PROBE_MS // (1 if known is None else 4)
         """How long other tasks wait for the first."""

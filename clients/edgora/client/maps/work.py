@@ -9,6 +9,7 @@ from edgora.client.account.session import Session
 from edgora.client.files import LocalFile, Uploaded
 from edgora.client.maps.sizing import Measured, Sizer, Timed, Unit
 from edgora.client.network.steps import Flow
+from edgora.client.programs.earlier_packs import EarlierPack
 from edgora.client.programs.fixes import at_limit
 from edgora.client.programs.ladder import AttemptLimits, Limit
 from edgora.client.programs.plans import Plan, plan
@@ -82,7 +83,7 @@ class ProgramWork:
     plan: Plan
     surcharge = 0
     stops_in_time = False
-    earlier: Mapping[str, int] | None = None
+    earlier: Mapping[str, EarlierPack] | None = None
     """See `Timed` for these two."""
 
     def top_for(self, _unit: Unit, /) -> AttemptLimits:

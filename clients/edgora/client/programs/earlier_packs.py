@@ -5,11 +5,11 @@ A native task pays for all the time that it signs, and an average says little ab
 
 from collections.abc import Mapping, Sequence
 from hashlib import sha256
-from typing import Final
+from typing import Final, NamedTuple
 
 from edgora.wire.tasks.environments import FUEL_PER_MS
 
-__all__ = ["EarlierPacks", "fuel_to_repeat", "pack_name"]
+__all__ = ["EarlierPack", "EarlierPacks", "fuel_to_repeat", "pack_name"]
 
 _SPARE_FUEL: Final = 100 * FUEL_PER_MS
 _UNEVEN: Final = 2
@@ -28,17 +28,31 @@ def fuel_to_repeat(used: int, signed: int, *, was_repeat: bool) -> int:
     return min(signed, fuel) if was_repeat else fuel
 
 
+class EarlierPack(NamedTuple):
+    fuel: int
+    """What to sign for it."""
+    first_fuel: int
+    """What it used until its first call had ended. No task's start takes longer."""
+
+
+def _may_be_uneven(packs: Sequence[tuple[int, EarlierPack]]) -> bool:
+    """Each pack comes with its number of units."""
+    if len(packs) <= 1:  # one pack does not show whether its items are alike
+        return any(count > 1 for count, _ in packs)
+    first = fuel_to_repeat(min(pack.first_fuel for _, pack in packs), 0, was_repeat=False)
+    further = min(pack.fuel // count for count, pack in packs)
+    return any(pack.fuel > _UNEVEN * (first + (count - 1) * further) for count, pack in packs)
+
+
 class EarlierPacks:
     """The fuel to sign for each pack, by its name. Where items are alike it knows none, since an average packs them better."""
 
-    def __init__(self, fuels: Mapping[str, int]) -> None:
-        self._fuels, self._surprises = fuels, 0
+    def __init__(self, packs: Mapping[str, EarlierPack]) -> None:
+        self._packs, self._surprises = packs, 0
         self._counts: dict[int, list[int]] = {}
-        packs = [(*map(int, name.split(":")[:2]), fuel) for name, fuel in fuels.items()]
-        least = min((fuel // count for _, count, fuel in packs), default=0)
-        may_hide_it = len(packs) == 1 and packs[0][1] > 1  # one pack does not show whether its items are alike
-        if may_hide_it or any(fuel > _UNEVEN * (count * least + _SPARE_FUEL) for _, count, fuel in packs):
-            for start, count, _ in packs:
+        places = {name: tuple(map(int, name.split(":")[:2])) for name in packs}
+        if _may_be_uneven([(count, packs[name]) for name, (_, count) in places.items()]):
+            for start, count in places.values():
                 if count not in self._counts.setdefault(start, []):
                     self._counts[start].append(count)
 
@@ -47,7 +61,8 @@ class EarlierPacks:
         return self._counts.get(start, ())
 
     def fuel_for(self, start: int, digests: Sequence[bytes]) -> int | None:
-        return self._fuels.get(pack_name(start, digests))
+        pack = self._packs.get(pack_name(start, digests))
+        return None if pack is None else pack.fuel
 
     def note(self, used: int, signed: int) -> None:
         """Forget all packs once their times no longer hold, as when the function's data has changed."""

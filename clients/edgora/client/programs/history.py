@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Any, NamedTuple
 
+from edgora.client.programs.earlier_packs import EarlierPack
 from edgora.client.programs.ladder import Needs
 from edgora.client.tasks.records import Entries, Record, newest_with
 
@@ -47,14 +48,14 @@ def known_needs(entries: Entries, module: str, job: str) -> Known | None:
     return next((_known(fields, job) for _, fields in attempts if "needs" in fields), None)
 
 
-def earlier_packs(entries: Entries, module: str) -> Mapping[str, int]:
-    """Return the fuel to sign for each recent pack of a native function, newest first."""
-    fuels: dict[str, int] = {}
+def earlier_packs(entries: Entries, module: str) -> Mapping[str, EarlierPack]:
+    """Return the recent packs of a native function by their names, newest first."""
+    packs: dict[str, EarlierPack] = {}
     for _, fields in islice(newest_with(entries, "module", module), _RECALLED_PACKS):
         again: Any = fields.get("again")
         if again and "most" in fields and ":0:" not in fields["units"]:
-            fuels.setdefault(fields["units"], again)
-    return fuels
+            packs.setdefault(fields["units"], EarlierPack(again, fields["needs"][0]))
+    return packs
 
 
 def largest_output(entries: Entries, module: str) -> int:

@@ -74,7 +74,7 @@ class Ports(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     api: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8100
     api_step: Positive = 10  # from one node's REST port to the next node's
     links: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 0  # the connections between nodes
-    chain: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 0
+    chain: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 0  # with 0, `edgora up` tries 8545 first
     board: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8080  # the platform's web page
     gateway: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8070  # plain REST, with play money
 

@@ -8,7 +8,7 @@ import pytest
 from edgora.client.maps.memory import units_field
 from edgora.client.maps.schedule import Ending, Schedule
 from edgora.client.maps.sizing import Place, Timed, Unit, needs_of_one, with_timing
-from edgora.client.programs.earlier_packs import fuel_to_repeat
+from edgora.client.programs.earlier_packs import EarlierPack, fuel_to_repeat
 from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import AttemptLimits, Needs, TimedLadder
 from edgora.wire.tasks.environments import FUEL_PER_MS
@@ -65,7 +65,11 @@ class Function:
         needs = with_timing(needs, done, round(1e6 * (used_ms - first_ms)))
         self.known = Known(needs_of_one(done, needs), ended=True, same_input=False)
         again = fuel_to_repeat(round(useful_ms * FUEL_PER_MS), attempt.rung.fuel, was_repeat=attempt.span.is_earlier)
-        self.earlier = (newest := {units_field(attempt.start, attempt.units[:done]): again}) | self.earlier | newest
+        self.earlier = (
+            (newest := {units_field(attempt.start, attempt.units[:done]): EarlierPack(again, self.known.needs.fuel)})
+            | self.earlier
+            | newest
+        )
         return Ending([None] * done, needs=needs), round(useful_ms)
 
 
@@ -99,6 +103,11 @@ def test_uneven_items_that_have_run_before_get_their_own_times(kind, mean_ms):
         (function := Function(20)).map(items := drawn(kind, count, mean_ms, seed=count))
         for slowness in (1.2, 0.85, 1):
             assert times_the_work(function.map(items, slowness)) <= 2.5, (count, slowness)
+
+
+def test_a_dear_start_does_not_keep_equal_items_in_the_small_packs_of_a_first_map():
+    function, items = Function(3000), [10] * 95
+    assert len(function.map(items)) > 4 * len(function.map(items))
 
 
 def test_a_server_cannot_raise_the_time_of_a_pack_again_and_again():
