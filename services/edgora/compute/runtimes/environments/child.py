@@ -35,7 +35,7 @@ from edgora.compute.runtimes.environments.messages import (
     tail_of,
 )
 from edgora.compute.runtimes.environments.scratch import ENTRY_BYTES, Scratch, ScratchSpace
-from edgora.compute.runtimes.environments.sleep import SleepMeter, processor_ns
+from edgora.compute.runtimes.environments.sleep import SleepMeter, WatchMeter, processor_ns
 from edgora.compute.runtimes.environments.threads import Gate, states_of, threads_of
 from edgora.compute.runtimes.environments.warm import Warm
 from edgora.wire.errors import Unavailable
@@ -64,6 +64,7 @@ class Child:
         self._stderr = stack.enter_context(memory_file())
         self._pid = self._slept_us = self._cpu_us = self._before_us = self._counted_us = self._file_bytes = 0
         self._status: int | None = None
+        self._watching = WatchMeter()
         self._free: object = None
         self._gate: Gate | None = None
         self._paced = 0, 0
@@ -131,10 +132,12 @@ class Child:
         if self._gate is not None:
             events.register(self._gate.listener, select.POLLIN)
         self._sleep = SleepMeter(self._pid, self._start.cores)
+        self._watching.begin(*self._times_us())
         while True:
             ready = self._wait(events, min(_LOOK_US, call.time_us - self._used_us()))
             self._slept_us += self._sleep.look()
             woke_ns = time.monotonic_ns()
+            self._watching.look(*self._times_us())
             self._tell_time()
             if self._handle in ready:
                 return self._exited(call)
@@ -199,7 +202,9 @@ class Child:
 
     def _tell_time(self) -> None:
         """Let the task read what it has used beside its processor time, as the time of access of its standard error."""
-        os.utime(self._stderr.fileno(), ns=(1000 * self._slept_us + time.thread_time_ns(), 0))
+        os.utime(
+            self._stderr.fileno(), ns=(1000 * (self._slept_us - self._watching.excused_us) + time.thread_time_ns(), 0)
+        )
 
     def _word(self) -> bytes:
         try:
@@ -208,9 +213,15 @@ class Child:
             return b""
 
     def _used_us(self) -> int:
+        _, task_us, watching_us = self._times_us()
+        return task_us + watching_us - self._watching.excused_us - self._before_us
+
+    def _times_us(self) -> tuple[int, int, int]:
+        """Return the clock, how long the task has run or slept, and this thread's processor time."""
         if self._pid and self._status is None:
             self._cpu_us = processor_ns(self._pid) // 1000
-        return self._cpu_us // self._start.cores + self._slept_us + time.thread_time_ns() // 1000 - self._before_us
+        task_us = self._cpu_us // self._start.cores + self._slept_us
+        return time.monotonic_ns() // 1000, task_us, time.thread_time_ns() // 1000
 
     def _signal(self, number: int) -> None:
         signal_process(self._handle, number)
@@ -249,14 +260,15 @@ class Child:
 
     def _stop(self, call: Call) -> End | None:
         """Stop the process, or return why it must end instead. It stops only after the system call that it is in."""
-        end_s = time.monotonic() + TIMEOUT_S
+        end_s, pause_s = time.monotonic() + TIMEOUT_S, 0.0002
         while self._status is None and not all(state in "TZX" for state in states_of(self._pid).values()):
             if self._used_us() >= call.time_us:
                 return End(ResultCode.OUT_OF_FUEL, _TIME_IS_UP)
             if time.monotonic() > end_s:
                 return End(ResultCode.TRAP, f"it did not stop within {TIMEOUT_S} s")
             self._signal(signal.SIGSTOP)
-            time.sleep(0.0002)
+            time.sleep(pause_s)
+            pause_s = min(1.5 * pause_s, 0.005)  # it must get a processor in order to stop
         return None
 
     def _count(self, *, with_copies: bool) -> End | None:

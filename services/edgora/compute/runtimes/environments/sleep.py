@@ -6,9 +6,11 @@ from contextlib import contextmanager
 
 from edgora.compute.runtimes.environments.threads import of_each_thread, states_of
 
-__all__ = ["SleepMeter", "processor_ns"]
+__all__ = ["SleepMeter", "WatchMeter", "processor_ns"]
 
 _CREDIT_NS = 20_000_000
+_EXCUSED_SHARE = 10
+"""Watching is free for at most one part in so many of the time, whatever work a task makes for the service."""
 
 
 def processor_ns(pid: int) -> int:
@@ -63,3 +65,25 @@ class SleepMeter:
         self._waited_ns += max([0, *(ns - self._waits_ns.get(thread, 0) for thread, ns in waits_ns.items())])
         self._waits_ns = waits_ns
         return processor_ns(self._pid) // self._cores + self._waited_ns
+
+
+class WatchMeter:
+    """The processor time that watching a task has taken, without the part in which the task waited for a processor.
+
+    On a crowded host, a task would otherwise pay more for being watched than for its own work. Times are microseconds.
+    """
+
+    def __init__(self) -> None:
+        self.excused_us = 0
+        self._last = 0, 0, 0
+
+    def begin(self, now_us: int, task_us: int, watching_us: int) -> None:
+        self._last = now_us, task_us, watching_us
+
+    def look(self, now_us: int, task_us: int, watching_us: int) -> None:
+        """`task_us` is how long the task has run or slept in all, and `watching_us` the service's processor time."""
+        now = now_us, task_us, watching_us
+        passed, active, watching = (new - old for new, old in zip(now, self._last, strict=True))
+        waited = max(0, passed - active - watching)
+        self.excused_us += min(watching * waited // max(1, waited + active), waited // _EXCUSED_SHARE)
+        self._last = now
