@@ -9,6 +9,7 @@ import time
 from concurrent.futures import CancelledError, Future
 from contextlib import closing
 from operator import add, truediv
+from unittest import mock
 
 import joblib
 import numpy as np
@@ -20,6 +21,7 @@ from api.test_environments import edge, make_up_results, platform, science, star
 from edgora import ProgramFailed, Refused
 from edgora.client.functions.calls import Function
 from edgora.client.keys.trust import Untrusted
+from edgora.client.maps.schedule import Schedule
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import read_lock
 from edgora.compute.runtimes.environments.service import Service
@@ -207,6 +209,16 @@ def test_joblib_runs_an_unchanged_search_and_sends_its_data_once(platform, edge)
     (file,) = {file for offer in offers(platform) for file in offer.files}
     assert len(offers(platform)) > 1
     assert file.size + sum(offer.input_octets for offer in offers(platform)) < 2 * rows.nbytes
+
+
+def test_a_repeated_search_is_recognised_unless_its_data_has_changed(edge):
+    search = model_selection.GridSearchCV(linear_model.RidgeClassifier(), {"alpha": [1]}, cv=2)
+    with mock.patch.object(Schedule, "add", autospec=True, side_effect=Schedule.add) as added:
+        for seed in (0, 0, 1):
+            with joblib.parallel_config(backend="edgora"):
+                search.fit(*datasets.make_classification(random_state=seed, shuffle=False, flip_y=0))
+    first, again, changed = (call.args[1].likeness for call in added.call_args_list[::2])
+    assert first == again != changed
 
 
 def test_joblib_hands_out_enough_calls_to_pack_them(platform, edge):

@@ -128,12 +128,21 @@ def test_a_change_that_the_next_call_would_undo_is_seen_beside_a_large_table():
     def in_argument(large, small, step):
         return large[0] + flip(small, step)
 
+    def in_table(step):
+        table[0] ^= step
+        return table[0]
+
     def in_variable(step):
         nonlocal is_on
         return table[0] + (is_on := is_on ^ step)
 
     steps = [0] * 9 + [1, 0, 1] + [0] * 9
-    for function in (in_variable, partial(in_argument, table, flags), lambda step: table[0] + flip(flags, step)):
+    for function in (
+        in_table,
+        in_variable,
+        partial(in_argument, table, flags),
+        lambda step: table[0] + flip(flags, step),
+    ):
         assert [outcome.unwrap() for outcome in outcomes(function, [(step,) for step in steps])] == steps
 
 

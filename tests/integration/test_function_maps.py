@@ -132,6 +132,13 @@ def test_the_first_records_of_a_bag_cost_little_and_ignore_later_failures(edge) 
     assert pool.progress.done < 20
 
 
+def test_a_function_takes_a_lazy_partition_or_a_partial(edge) -> None:
+    bag = dask.bag.from_sequence(range(-3, 0), npartitions=1)
+    with edge.executor() as pool, dask.config.set(scheduler=pool):
+        for lazy in (bag.map(abs), bag.map(lambda number, by: by(number), by=partial(divide, b=-1))):
+            assert lazy.map_partitions(lambda part: [sum(part)]).compute() == [6]
+
+
 def test_dask_shuffles_through_this_machines_disk(edge) -> None:
     letters = dask.dataframe.from_dict({"letter": list("xyxz")}, npartitions=2).letter
     with edge.executor() as pool:

@@ -25,6 +25,8 @@ _JOBS = 32
 _CALLS_PER_JOB = 16
 """joblib hands out two calls for each worker, and the executor needs many more at once to pack them by their time."""
 _MANY_ELEMENTS = 256
+_FOR_CALLBACKS = ("caller", "callback_ctx")
+"""In these keywords, a search of scikit-learn passes itself, a random id and the time of day."""
 _WARNING_LIBRARIES = frozenset(("builtins", "numpy", "scipy", "sklearn"))
 
 
@@ -108,8 +110,8 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
             inner = function.function if _is_sklearns_wrapper(function) else function
             if self._latest is None or self._latest[0] is not inner:
                 self._latest = inner, self._executor._captured(_portable(function), self._data or ())  # noqa: SLF001 - not for users
-            captured: Any = self._latest[1]
-            return self._executor.submit(captured, *args, **kwargs)
+            unsteady = () if inner is function else _FOR_CALLBACKS
+            return self._executor._enqueue(self._latest[1], args, kwargs, unsteady)  # noqa: SLF001
         except Exception as error:  # this may be the executor's thread, where joblib would never hear of it
             failed = Future[Any]()
             failed.set_exception(error)

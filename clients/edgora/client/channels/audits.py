@@ -111,7 +111,9 @@ async def compare(packs: Packs, pack: Pack) -> None:
         raise not_repeatable()
     if own not in others:
         packs.avoid(pack.server)
-        raise wrong_answers(pack, "nobody is fined for a native result")
+        raise wrong_answers(
+            pack, "nobody is fined for a native result, and a function that reads the clock can differ honestly"
+        )
 
 
 def _outputs(pack: Pack) -> tuple[bytes, ...]:

@@ -309,6 +309,16 @@ class Function:
             check_paths(captured.mentions, texts | captured.texts, self._files, self.name)
 
     @functools.cached_property
+    def _writes_to_variables(self) -> bool:
+        """Whether the code is seen to change the content of a global variable, or of one in a closure."""
+        for function in self._stages[0].capture.functions.values():
+            code = function.__code__
+            outer = {*code.co_freevars, *function.__globals__.keys() & code.co_names} - {*code.co_varnames}
+            if outer & definition_of(function).uses.mentions.written:
+                return True
+        return False
+
+    @functools.cached_property
     def fingerprint(self) -> str:
         """A name that changes with the function's code, constants, packages and files."""
         return self.batch([]).program.fingerprint()
@@ -393,7 +403,14 @@ class Function:
             names += "packs", "states"
         parts = {name: part(name, is_native=is_native) for name in names}
         stop_ns = ceil_div(stop_after_fuel or 0, _FUEL_PER_NS)
-        given = parts, [stage.stream for stage in stages], list(items), stop_ns, stop_after_bytes or 0
+        given = (
+            parts,
+            [stage.stream for stage in stages],
+            list(items),
+            stop_ns,
+            stop_after_bytes or 0,
+            calls > 1 and self._writes_to_variables,
+        )
         packages = stages[-1].capture.packages.modules
         program = Program(
             source_of("boot"),

@@ -10,7 +10,7 @@ from edgora.client.maps.schedule import Attempt, Ending
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit, needs_of_one, with_timing
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
 from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
-from edgora.client.programs.earlier_packs import fuel_to_repeat
+from edgora.client.programs.earlier_packs import fuel_to_repeat, pack_name
 from edgora.client.programs.environments import Wanted
 from edgora.client.programs.history import earlier_packs, needs_fields
 from edgora.client.programs.ladder import AttemptLimits
@@ -33,6 +33,8 @@ class Call(NamedTuple):
     function: Function
     arguments: bytes
     """As that function has encoded them."""
+    steady_arguments: bytes | None = None
+    """The same without what differs from run to run and has no bearing on the call's time."""
 
 
 def _plan_key(function: Function, arguments: bytes | None) -> tuple[Wanted, str] | None:
@@ -51,7 +53,8 @@ def remember_time(attempt: Attempt, ticket: Ticket, ending: Ending) -> Flow[Endi
     one = one._replace(fuel=min(one.fuel, most), further_fuel=min(one.further_fuel, most))
     cut_off = needs.fuel * ending.outcomes[0].cut_off_ns // (10**6 * max(1, needs.run_ms))
     again = fuel_to_repeat(needs.fuel - cut_off, ticket.offer.fuel_limit, was_repeat=attempt.span.is_earlier)
-    yield WriteJournal(ticket.task, "delivered", {**needs_fields(one, ended=True), "again": again})
+    name = pack_name(attempt.start, [unit.likeness for unit in attempt.units[: len(ending.outcomes)]])
+    yield WriteJournal(ticket.task, "delivered", {**needs_fields(one, ended=True), "repeat": [name, again]})
     return ending._replace(needs=needs)
 
 
@@ -82,7 +85,7 @@ class CallWork:
         return Declared(speed=1)
 
     def planned_for(self, unit: Unit) -> ProgramWork:
-        return self._plans[_plan_key(*unit.payload)][0]
+        return self._plans[_plan_key(*unit.payload[:2])][0]
 
     def top_for(self, unit: Unit, /) -> AttemptLimits:
         return self.planned_for(unit).top_for(unit)
@@ -97,7 +100,7 @@ class CallWork:
         self._plans[_plan_key(function, items[0] if items else None)] = work, program
 
     def _planned(self, unit: Unit) -> Flow[Unit]:
-        function, arguments = unit.payload
+        function, arguments, _ = unit.payload
         try:
             if _plan_key(function, arguments) not in self._plans:
                 yield from self._plan_for(function, [arguments] if function.wanted(arguments) else [])
@@ -106,11 +109,14 @@ class CallWork:
         return self._unit(unit.place.item, unit.payload)
 
     def _unit(self, index: int, call: Call) -> Unit:
-        function, arguments = call
+        function, arguments, steady = call
         wanted, digest = _plan_key(function, arguments), sha256(arguments).digest()
         kind = function.name if wanted is None else f"{function.name} {hash(wanted)}"
         new_sizer = self._plans[wanted][0].new_sizer if wanted in self._plans else None
         unit = Unit(Place(index), call, len(arguments), digest, (function, wanted), kind, None, new_sizer)
+        if wanted is not None and not self.is_channel:
+            setting = f"{function.fingerprint} {self._limits.get('cores') or 1}".encode()
+            unit = unit._replace(likeness=sha256(setting + (steady or digest)).digest())
         return unit if new_sizer else unit._replace(planning=self._planned(unit))
 
     def units(self, index: int, item: Any) -> Iterator[Unit]:
@@ -136,7 +142,7 @@ class CallWork:
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Outcome]:
         function: Function = units[0].payload.function
-        work, program = self._plans[_plan_key(*units[0].payload)]
+        work, program = self._plans[_plan_key(*units[0].payload[:2])]
         work.checked(program, ticket, delivery)
         batch = function.batch([unit.payload.arguments for unit in units])
         try:

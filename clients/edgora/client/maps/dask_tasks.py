@@ -111,7 +111,11 @@ class _Loop:
 
 
 def _plain(value: Any) -> Any:
-    """A function that is only an argument of another goes along as it is."""
+    """A function that is only an argument of another goes along as it is, and a lazy partition as a list."""
+    if isinstance(value, Iterator) and not isinstance(value, io.IOBase):
+        return list(value)
+    if type(value) is partial:
+        return partial(_plain(value.func), *_plain(value.args), **_plain(value.keywords))
     if type(value) in {list, tuple}:
         return type(value)(map(_plain, value))
     if type(value) is dict:

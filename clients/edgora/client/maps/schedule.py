@@ -361,7 +361,7 @@ class Schedule:
         first = self._units[span.start]
         sizer = self._sizer(first)
         if span.rung is None:
-            end = self._cut_as_earlier(span, sizer) or self._cut(span, sizer)
+            end = self._cut_as_earlier(span, sizer) if isinstance(sizer, Timed) else self._cut(span, sizer)
             if end < span.end:
                 self._waiting.insert(0, _Span(end, span.end))
             span.end = end
@@ -386,16 +386,20 @@ class Schedule:
         self._live += attempts
         return attempts
 
-    def _cut_as_earlier(self, span: _Span, sizer: Sizer) -> int | None:
-        """If the span begins with a pack that has run before, give it that pack's limits, and return the pack's end."""
-        if isinstance(sizer, Timed):
-            for count in sizer.earlier.counts_at(span.start):
-                units = [self._units[index] for index in range(span.start, min(span.start + count, span.end))]
-                fuel = sizer.earlier.fuel_for(span.start, [unit.digest for unit in units])
-                if fuel and all(unit.group == units[0].group for unit in units):
-                    span.rung, span.is_earlier = sizer.rung(units)._replace(fuel=fuel), True
-                    return span.start + len(units)
-        return None
+    def _cut_as_earlier(self, span: _Span, sizer: Timed) -> int:
+        """Return the end of the span's first pack. A pack that has run before stays whole, and gets its own limits."""
+        end = self._cut(span, sizer)
+        for start in range(span.start, end):
+            for count in sizer.earlier.counts_at(start):
+                units = [self._units[index] for index in range(start, min(start + count, span.end))]
+                fuel = sizer.earlier.fuel_for(start, [unit.likeness for unit in units])
+                if not fuel or any(unit.group != units[0].group for unit in units):
+                    continue
+                if start > span.start:
+                    return start
+                span.rung, span.is_earlier = sizer.rung(units)._replace(fuel=fuel), True
+                return start + len(units)
+        return end
 
     def _cut(self, span: _Span, sizer: Sizer) -> int:
         """Return the end of the span's first pack."""

@@ -81,6 +81,8 @@ class Unit(NamedTuple):
     """For its kind, if that is not its work's own."""
     planning: "Flow[Unit] | None" = None
     """Gives the unit to take in its place, if the servers must first be asked about its kind."""
+    likeness: bytes = b""
+    """For a native call: equal for the same function, data, arguments and cores, which should take the same time."""
 
 
 class Sizer(Protocol):

@@ -14,7 +14,7 @@ __all__ = ["EarlierPack", "EarlierPacks", "fuel_to_repeat", "pack_name"]
 _SPARE_FUEL: Final = 100 * FUEL_PER_MS
 _UNEVEN: Final = 2
 """Items are uneven if those of one pack take so many times as long as those of another."""
-_MOST_SURPRISES: Final = 2
+_MOST_OVERRUNS: Final = 2
 
 
 def pack_name(start: int, digests: Sequence[bytes]) -> str:
@@ -48,7 +48,7 @@ class EarlierPacks:
     """The fuel to sign for each pack, by its name. Where items are alike it knows none, since an average packs them better."""
 
     def __init__(self, packs: Mapping[str, EarlierPack]) -> None:
-        self._packs, self._surprises = packs, 0
+        self._packs, self._overruns = packs, 0
         self._counts: dict[int, list[int]] = {}
         places = {name: tuple(map(int, name.split(":")[:2])) for name in packs}
         if _may_be_uneven([(count, packs[name]) for name, (_, count) in places.items()]):
@@ -65,7 +65,7 @@ class EarlierPacks:
         return None if pack is None else pack.fuel
 
     def note(self, used: int, signed: int) -> None:
-        """Forget all packs once their times no longer hold, as when the function's data has changed."""
-        self._surprises += not signed - 2 * _SPARE_FUEL <= 4 * used < 4 * signed
-        if self._surprises >= _MOST_SURPRISES:
+        """Forget all packs once their times no longer hold, as when the function draws its work at random."""
+        self._overruns += used >= signed
+        if self._overruns >= _MOST_OVERRUNS or 4 * used < signed - 2 * _SPARE_FUEL:
             self._counts.clear()

@@ -8,8 +8,8 @@ A run is one call of `run`, and each of its attempts is a task. An attempt's ent
     certified      the next two. Released clients that share the journal take no more than four in `needs`
     further        the last one
 
-A task of a native function's map has them too, with the `needs` of one call. In `again` it has the fuel to sign for its `units`
-in a later map.
+A task of a native function's map has them too, with the `needs` of one call. In `repeat` it has a name for its
+finished calls, and the fuel to sign for them in a later map.
 A task of a model's map has a `module` of its own, and `needs` only if its output was large: that of one item.
 """
 
@@ -52,9 +52,9 @@ def earlier_packs(entries: Entries, module: str) -> Mapping[str, EarlierPack]:
     """Return the recent packs of a native function by their names, newest first."""
     packs: dict[str, EarlierPack] = {}
     for _, fields in islice(newest_with(entries, "module", module), _RECALLED_PACKS):
-        again: Any = fields.get("again")
-        if again and "most" in fields and ":0:" not in fields["units"]:
-            packs.setdefault(fields["units"], EarlierPack(again, fields["needs"][0]))
+        match fields.get("repeat"):
+            case [str(name), int(fuel)]:
+                packs.setdefault(name, EarlierPack(fuel, fields["needs"][0]))
     return packs
 
 

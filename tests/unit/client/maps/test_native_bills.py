@@ -5,10 +5,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from edgora.client.maps.memory import units_field
 from edgora.client.maps.schedule import Ending, Schedule
 from edgora.client.maps.sizing import Place, Timed, Unit, needs_of_one, with_timing
-from edgora.client.programs.earlier_packs import EarlierPack, fuel_to_repeat
+from edgora.client.programs.earlier_packs import EarlierPack, fuel_to_repeat, pack_name
 from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import AttemptLimits, Needs, TimedLadder
 from edgora.wire.tasks.environments import FUEL_PER_MS
@@ -39,7 +38,7 @@ class Function:
         schedule, tasks, added = Schedule(lambda: sizer, window=8), [], 0
         while not schedule.is_done:
             if schedule.wants() and added < len(items):
-                schedule.add(Unit(Place(added), slowness * items[added], 1, str(items[added]).encode()))
+                schedule.add(Unit(Place(added), slowness * items[added], 1, b"", likeness=str(items[added]).encode()))
                 added += 1
             elif schedule.wants():
                 schedule.end()
@@ -65,11 +64,8 @@ class Function:
         needs = with_timing(needs, done, round(1e6 * (used_ms - first_ms)))
         self.known = Known(needs_of_one(done, needs), ended=True, same_input=False)
         again = fuel_to_repeat(round(useful_ms * FUEL_PER_MS), attempt.rung.fuel, was_repeat=attempt.span.is_earlier)
-        self.earlier = (
-            (newest := {units_field(attempt.start, attempt.units[:done]): EarlierPack(again, self.known.needs.fuel)})
-            | self.earlier
-            | newest
-        )
+        name = pack_name(attempt.start, [unit.likeness for unit in attempt.units[:done]])
+        self.earlier = (newest := {name: EarlierPack(again, self.known.needs.fuel)}) | self.earlier | newest
         return Ending([None] * done, needs=needs), round(useful_ms)
 
 

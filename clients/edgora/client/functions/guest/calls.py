@@ -194,14 +194,14 @@ def load_function() -> None:
 def main() -> None:
     sys.modules[GUEST + "calls"] = sys.modules["__main__"]
     sys.dont_write_bytecode = True
-    texts, streams[:], items, stop_ns, stop_bytes = load(sys.stdin.buffer.read())
+    texts, streams[:], items, stop_ns, stop_bytes, writes = load(sys.stdin.buffer.read())
     parts.update(texts)
     if "EDGORA_REPEATABLE" not in os.environ:  # the sandbox, where a call runs that only prefers an environment
         parts.pop("science", None)
     set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
     sys.stdout, sys.stderr = stdout, stderr
     if len(items) > 1:
-        part("packs").Pack(stop_ns, stop_bytes).run(items)
+        part("packs").Pack(stop_ns, stop_bytes).run(items, writes=writes)
     load_function()
     if "channel" in parts:
         part("channel").serve()

@@ -32,7 +32,8 @@ class Pack:
         """So many of the first calls are known to have begun with the function as it was sent."""
         self._ending = library("_thread").allocate_lock()
 
-    def run(self, items: list[bytes]) -> None:
+    def run(self, items: list[bytes], *, writes: bool) -> None:
+        """`writes` says that the code assigns into its variables, so that all of them are compared after each call."""
         load_function()
         state, answers, size = part("states").State(loaded, self._clock), self._answers, 0
         while True:
@@ -49,6 +50,7 @@ class Pack:
             # Calls that may have seen a change are made again.
             is_thorough = (
                 state is None
+                or writes
                 or state.is_all_watched
                 or is_last
                 or count.bit_count() == 1
