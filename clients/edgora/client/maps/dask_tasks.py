@@ -5,11 +5,11 @@ no Dask. Each function of the user's that it would call is replaced by one that 
 """
 
 import io
+import itertools
 import pickle
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from functools import cached_property, partial
-from itertools import islice
 from typing import Any
 
 __all__ = ["is_dask_batch", "run_dask_batch"]
@@ -22,6 +22,7 @@ _GLUE = frozenset(("dask", "tlz", "toolz", "cytoolz", "builtins", "operator", "_
 _CONTAINERS = (list, tuple, dict, set, frozenset, partial)
 _STORAGE = frozenset(("partd", "fsspec"))
 """With these, Dask reads and writes this machine's files."""
+_ENDLESS = (itertools.count, itertools.cycle, itertools.repeat)
 _GROWTH, _MOST_AHEAD = 4, 1024
 
 
@@ -69,7 +70,7 @@ def _read_ahead(items: Iterator[Any]) -> Iterator[Any]:
     while True:
         read: list[Any] = []
         try:
-            read.extend(islice(items, count))
+            read.extend(itertools.islice(items, count))
         except Exception:  # it concerns only a reader who gets that far
             yield from read
             raise
@@ -112,7 +113,7 @@ class _Loop:
 
 def _plain(value: Any) -> Any:
     """A function that is only an argument of another goes along as it is, and a lazy partition as a list."""
-    if isinstance(value, Iterator) and not isinstance(value, io.IOBase):
+    if isinstance(value, Iterator) and _package_of(type(value)) in _GLUE and type(value) not in _ENDLESS:
         return list(value)
     if type(value) is partial:
         return partial(_plain(value.func), *_plain(value.args), **_plain(value.keywords))

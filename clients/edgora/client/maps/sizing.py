@@ -216,10 +216,8 @@ class Timed(Measured):
         """The fuel of a task with one unit, and of each further unit, where tasks have told them apart."""
         self._told = ladder.first() if ladder.told_ms else None
         self._known = known.needs if known is not None and self._told is None else None
-        top = ladder.top.fuel
-        self.earlier = EarlierPacks(
-            {name: pack for name, pack in (earlier or {}).items() if pack.fuel <= top and not self._told}
-        )
+        packs = {} if self._told or "fuel" in ladder.fixed else earlier or {}
+        self.earlier = EarlierPacks({name: pack for name, pack in packs.items() if pack.fuel <= ladder.top.fuel})
         self.probe_ms = 0 if self._told else _NATIVE_PROBE_MS // (1 if known is None else 4)
         """How long other tasks wait for the first."""
 

@@ -1,7 +1,7 @@
 """What a native map signs, against servers whose times are known."""
 
 import random
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import pytest
 
@@ -32,9 +32,9 @@ class Function:
     known: Known | None = None
     earlier: dict = field(default_factory=dict)
 
-    def map(self, items, slowness=1):
+    def map(self, items, slowness=1, ladder=LADDER):
         """Return the milliseconds that each task has signed, and those that went into its results."""
-        sizer = Timed(LADDER, known=self.known, stops_in_time=True, earlier=self.earlier)
+        sizer = Timed(ladder, known=self.known, stops_in_time=True, earlier=self.earlier)
         schedule, tasks, added = Schedule(lambda: sizer, window=8), [], 0
         while not schedule.is_done:
             if schedule.wants() and added < len(items):
@@ -104,6 +104,11 @@ def test_uneven_items_that_have_run_before_get_their_own_times(kind, mean_ms):
 def test_a_dear_start_does_not_keep_equal_items_in_the_small_packs_of_a_first_map():
     function, items = Function(3000), [10] * 95
     assert len(function.map(items)) > 4 * len(function.map(items))
+
+
+def test_the_users_own_fuel_limit_holds_for_packs_that_have_run_before():
+    (function := Function(20)).map(items := drawn("a grid", 15, 2000, seed=1))
+    assert {signed for signed, _ in function.map(items, ladder=replace(LADDER, fixed={"fuel"}))} == {600_000}
 
 
 def test_a_server_cannot_raise_the_time_of_a_pack_again_and_again():
