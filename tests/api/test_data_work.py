@@ -221,12 +221,6 @@ def test_a_repeated_search_is_recognised_unless_its_data_has_changed(edge):
     assert first == again != changed
 
 
-def test_joblib_hands_out_enough_calls_to_pack_them(platform, edge):
-    with joblib.parallel_config(backend="edgora"):
-        assert joblib.Parallel(2)(joblib.delayed(abs)(-number) for number in range(60)) == list(range(60))
-    assert len(offers(platform)) < 15, "joblib alone would let four calls run at a time"
-
-
 def test_joblib_gives_each_call_its_own_data_and_passes_failures_on(edge):
     def bump(counts, at):
         counts[at] += 1

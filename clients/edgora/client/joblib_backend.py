@@ -21,9 +21,8 @@ _Call = tuple[Any, tuple[Any, ...], dict[str, Any]]
 _Futures = Sequence[Future[Any]]
 
 _JOBS = 32
-"""What `n_jobs=-1` stands for."""
-_CALLS_PER_JOB = 16
-"""joblib hands out two calls for each worker, and the executor needs many more at once to pack them by their time."""
+"""What `n_jobs=-1` stands for. joblib begins with twice as many calls."""
+_BATCH_CALLS = 16
 _MANY_ELEMENTS = 256
 _FOR_CALLBACKS = ("caller", "callback_ctx")
 """In these keywords, a search of scikit-learn passes itself, a random id and the time of day."""
@@ -57,8 +56,11 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
     def configure(self, n_jobs: int | None = 1, parallel: Any = None, **_: object) -> int:
         # All `Parallel`s of one configuration share its backend, and one may end while another runs.
         vars(parallel)["_backend"] = Backend(self._client, self.nesting_level, **self._options)
-        jobs = self.effective_n_jobs(n_jobs)
-        return jobs if jobs == 1 else jobs * _CALLS_PER_JOB
+        return self.effective_n_jobs(n_jobs)
+
+    def compute_batch_size(self) -> int:
+        """A batch only makes joblib hand out more calls at once. The executor packs them by their time."""
+        return _BATCH_CALLS
 
     def start_call(self) -> None:
         self._held: list[tuple[Sequence[_Call], Callable[[_Futures], None]]] = []
