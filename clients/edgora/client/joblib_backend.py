@@ -113,7 +113,7 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
             if self._latest is None or self._latest[0] is not inner:
                 self._latest = inner, self._executor._captured(_portable(function), self._data or ())  # noqa: SLF001 - not for users
             unsteady = () if inner is function else _FOR_CALLBACKS
-            return self._executor._enqueue(self._latest[1], args, kwargs, unsteady)  # noqa: SLF001
+            return self._executor._enqueue(self._latest[1], args, kwargs, unsteady)  # noqa: SLF001 - not for users
         except Exception as error:  # this may be the executor's thread, where joblib would never hear of it
             failed = Future[Any]()
             failed.set_exception(error)
