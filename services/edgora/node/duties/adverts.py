@@ -58,6 +58,7 @@ class Adverts:
         supply: Supply | None = None,
         model_files: Callable[[Iterable[bytes]], tuple[bytes, ...]] = tuple,
         measure_core: Callable[[], int] = ordinary_speed,
+        withheld: Callable[[], str | None] = lambda: None,
     ) -> None:
         """`measure_speed` returns the fuel/s that this server reaches for any module, which caps a short advert.
 
@@ -72,6 +73,12 @@ class Adverts:
         """What each way of measuring has found."""
         self._troubled_polls = 0
         self._withdrawn = False
+        self.withheld = withheld
+        """While this returns a reason, as "cause; fix", the advert is withdrawn. It is asked about once a second."""
+        self.refusal = ""
+        """Why the ledger refused the last advert. Empty if it took it."""
+        self.sent_ms: int | None = None
+        """When the advert was sent that still waits for its receipt."""
         self.says = "not started"
         """This duty's line in /v1/status."""
         self._backoff_s = FIRST_BACKOFF_S
@@ -85,6 +92,11 @@ class Adverts:
             filed = await self._file_if_due()
             if not filed:
                 await wait_at_most(POLL_S, self._alarm.wait())
+
+    @property
+    def is_meant_to_sell(self) -> bool:
+        """False if the operator has set a capacity of 0, or is stopping the node."""
+        return not self._withdrawn and self._settings.capacity != 0
 
     def withdraw(self) -> None:
         """Sell nothing more until the node's next start."""
@@ -146,26 +158,33 @@ class Adverts:
         wanted = await self._wanted(server.credit)
         now = member.ledger_ms()
         new_tip = self._tip(server)
-        capacity = 0 if self._withdrawn else wanted.capacity
+        withheld = self.withheld()
+        capacity = 0 if self._withdrawn or withheld else wanted.capacity
         advert = replace(wanted, capacity=capacity, until_ms=now + settings.valid_ms, tip=new_tip)
         changed = server.advert is not None and (_terms(server.advert) != _terms(advert) or self._has_new_terms(advert))
         due = advert_due(member.market, member.index, now, lead_ms=settings.valid_ms // 2)
         if not (due or changed or new_tip):
             self.says = f"live until {server.advert.until_ms if server.advert else 0}"
             if not advert.capacity:
-                self.says = "this server takes no tasks"
+                self.says = "this server takes no tasks" + (f": {withheld}" if withheld else "")
+            self.refusal = ""
             self._log_trouble()
             return False
         level = logging.INFO if changed or new_tip or not server.fit else logging.DEBUG  # an idle node logs nothing
-        receipt = await member.submit_tx(Kind.ADVERT, advert)
+        self.sent_ms = now
+        try:
+            receipt = await member.submit_tx(Kind.ADVERT, advert)
+        finally:
+            self.sent_ms = None
         if receipt.code:
             numbers = refusal_numbers(receipt.output[2:])  # the output starts with the 2-byte kind
-            self.says = f"refused: {refusal_sentence(receipt.code, numbers)}"
+            self.refusal = refusal_sentence(receipt.code, numbers)
+            self.says = f"refused: {self.refusal}"
             _log.warning("advert refused", extra={"rule": code_name(receipt.code)})
             await asyncio.sleep(self._backoff_s)
             self._backoff_s = min(2 * self._backoff_s, MAX_BACKOFF_S)
         else:
-            self._backoff_s = FIRST_BACKOFF_S
+            self._backoff_s, self.refusal = FIRST_BACKOFF_S, ""
             _log.log(level, "advert filed", extra={"until_ms": advert.until_ms, "new_tip": new_tip is not None})
         return True
 
