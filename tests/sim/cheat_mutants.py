@@ -61,6 +61,9 @@ MUTANTS = {
         "honest/",
         "audit",
     ),
+    "a restored market forgets what waits to be paid": Mutant(
+        Edit("edgora.market.model.state", "self.queue = list(self.entries.ordered())", "pass"), "honest/", "restart"
+    ),
 }
 
 

@@ -74,6 +74,8 @@ class Market(MarketView):
         self._placement_cache = rounds.PlacementCache()
         self._query_cache = rounds.PlacementCache()
         """Apart from the one for blocks, whose results no query may change."""
+        self._executed_last_block = False
+        """False if the state comes from a snapshot, or from another market's writes."""
         self._speeds_changed = False
         """Whether an advert in this block changed a speed or an uplink, and with it the expiry of OPEN tasks."""
         self._handlers: dict[int, Callable[[OrderedTx, bool], bytes]] = {
@@ -107,6 +109,9 @@ class Market(MarketView):
 
     def apply(self, block: BlockContext, txs: Sequence[OrderedTx]) -> Applied:
         execution = self.execution
+        execution.version = block.version  # a snapshot does not name it
+        rounds.prepare_search(execution, self._placement_cache, executed_last_block=self._executed_last_block)
+        self._executed_last_block = True
         self._begin_block(block)
         if block.validators:  # empty in the first epoch, whose validators the genesis document names
             execution.set_validators(block.validators)
@@ -134,6 +139,7 @@ class Market(MarketView):
         self._begin_block(block)
         previous_round = execution.state.round
         execution.state.apply_writes(writes)
+        self._executed_last_block = False
         execution.recount_validators()
         if execution.state.round is not previous_round:
             self._rebuild_round_cache()
@@ -171,6 +177,7 @@ class Market(MarketView):
         """Load a snapshot. Until the next block, time and height are those of the snapshot's last change."""
         execution = self.execution
         execution.state.restore(state)
+        self._executed_last_block = False
         execution.recount_validators()
         execution.now_ms, execution.height = execution.state.meta.time_ms, execution.state.meta.height
         execution.events = []

@@ -109,6 +109,11 @@ class RuleSet:
     several_cores: bool = False
     """A native task may buy several cores of one server, and then takes a seat for each."""
 
+    # ---- version 6
+
+    searches_every_block: bool = False
+    """Whether a round opens follows from the state alone, and not from what the search of an earlier block found."""
+
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
 
@@ -206,7 +211,12 @@ _FIFTH = replace(
     several_cores=True,
     shared_tasks=True,
 )
-_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH}
+_SIXTH = replace(
+    _FIFTH,
+    changes="Every block looks for tasks that can be placed, also for those that cannot wait for the next round of proposals.",
+    searches_every_block=True,
+)
+_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH, 6: _SIXTH}
 
 VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RULES.items()}
 """What each version changed."""

@@ -14,6 +14,7 @@ from edgora.market.duties import audits_owed, draw_due, runs_owed
 from edgora.market.reasons import explain_task, reason_sentence
 from edgora.simulation.market.invariants import Watch
 from edgora.simulation.market.load import MarketLoad
+from edgora.simulation.market.restarts import ComparedMarket
 from edgora.wire.encoding.codec import encode, to_u96
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import BlockContext, Kind
@@ -41,7 +42,7 @@ def step(world, load, rng, *, most_ms=400):
     return txs
 
 
-def variant(seed, version=None):
+def variant(seed, version=None, market=None):
     """Parameters and sizes that a seed stands for."""
     rng = random.Random(seed)
     servers = rng.choice((4, 4, 5, 7))
@@ -55,7 +56,7 @@ def variant(seed, version=None):
         lambda_bps=rng.choice((1_000, 3_333, 3_333, 10_000)),
     )
     first_version = rng.choice((1, 2))
-    world = World(ready=False, params=params, servers=servers, version=version or first_version)
+    world = World(ready=False, params=params, servers=servers, version=version or first_version, market=market)
     return rng, world, rng.choice((3.0, 10.0, 40.0))
 
 
@@ -116,7 +117,7 @@ def test_every_admitted_task_ends_settled_or_refunded_and_says_why():
 
 def twin_run(seed, blocks):
     """A replica that is restored from its own snapshot again and again, and follows some blocks, beside one that does not."""
-    rng, world, rate = variant(seed)
+    rng, world, rate = variant(seed, market=lambda group: ComparedMarket(group.genesis, group.ledger_domain))
     world.watch = None
     load = MarketLoad(world.consortium, seed, tasks_per_s=rate)
     twin, state = world.consortium.market(), dict(world.market.snapshot())
@@ -124,6 +125,7 @@ def twin_run(seed, blocks):
         if number == blocks // 3:
             world.version = NEWEST_VERSION
         txs = step(world, load, rng)
+        assert world.market.differences == []
         if rng.random() < 0.2:
             snapshot = dict(twin.snapshot())
             twin = world.consortium.market()

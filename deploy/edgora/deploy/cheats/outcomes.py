@@ -78,6 +78,8 @@ class Outcome:
     was_cancelled: bool = False
     was_drawn_again: bool = False
     story: Sequence[str] = ()
+    restart_differences: Sequence[str] = ()
+    """The blocks that a market executed differently if it was restored from a snapshot just before."""
 
     @property
     def executor(self) -> int | None:

@@ -7,6 +7,7 @@ turn    Users that hold room and pay little keep no other user waiting for more 
 pay     Unless an accident happens, an honest server is paid for the packs that it has served, and is never late.
 audit   A sampled audit earns more than it costs.
 end     Every task ends, and all that is owed is paid.
+restart A market that is restored from its snapshot executes each block like one that never stopped.
 """
 
 from collections.abc import Callable, Iterator
@@ -72,6 +73,8 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
     """Yield the name of each property but `gain` that an outcome breaks, with how it does."""
     if not outcome.is_resolved:
         yield "end", "a task or a payment is still open after an hour"
+    if outcome.restart_differences:
+        yield "restart", outcome.restart_differences[0]
     for server, wei in sorted(outcome.fined.items()):
         if server not in outcome.deviants and wei:
             who = (

@@ -29,6 +29,8 @@ from edgora.deploy.simulated.platform import ADVERT, EARLIER_AUDITORS, Hooks
 from edgora.market.model.records import UNFINISHED
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.view.member import wait_at_most
+from edgora.simulation.market.restarts import ComparedMarket
+from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.versions import rules_of
@@ -64,6 +66,7 @@ class Trials:
             params=params,
             adverts=[_advert_of(scene, index) for index in range(SERVERS)],
             runner=self._new_runner,
+            market=self._new_market,
         )
         for index in range(SERVERS) if scene.is_native else ():
             self.platform.engines[index] = {**self.platform.engines[index], **NATIVE_ENGINES}
@@ -74,6 +77,10 @@ class Trials:
             self.platform.hooks[index] = Hooks(task_runner=partial(WatchedTaskRunner, self._script, index))
         self.salt = 0
         """It changes the task's id, and with that its witness."""
+
+    def _new_market(self, genesis: Genesis) -> ComparedMarket:
+        self._market = ComparedMarket(genesis)
+        return self._market
 
     def _new_runner(self, settings: NodeSettings) -> ProgramRunner:
         runner = ProgramRunner(settings.index, settings.advert.cores or 1, self._script.has_cores)
@@ -131,6 +138,7 @@ class Trials:
         if using.done():
             using.result()
         observer.count_money()
+        outcome.restart_differences = self._market.differences
         outcome.got = next((got for got in ("false", "stopped", "right") if got in outcome.results), "nothing")
         for server_id, runner in self._runners:
             outcome.runs_s.setdefault(server_id, []).extend(runner.runs_s)

@@ -93,11 +93,18 @@ class MemoryStore:
 class InstantLedger:
     """One executor for all nodes; a block for whatever is there, at once."""
 
-    def __init__(self, genesis: Genesis, keys: Sequence[SigningKey], clock: LoopClock, delays: Delays) -> None:
+    def __init__(
+        self,
+        genesis: Genesis,
+        keys: Sequence[SigningKey],
+        clock: LoopClock,
+        delays: Delays,
+        market: Callable[[Genesis], Market] = Market,
+    ) -> None:
         self.genesis, self.keys, self.clock, self.delays = genesis, keys, clock, delays
         self.quorum = quorum(len(genesis.validators))
         self.domain = genesis.ledger_domain()
-        self.market = Market.from_genesis(genesis)
+        self.market = market(genesis)
         params = params_of(genesis.consensus)
         self.executor = Executor(self.market, genesis.addresses, params, genesis.version)
         self.store = MemoryStore()

@@ -33,6 +33,7 @@ from edgora.deploy.simulated.idle_time import LoopClock
 from edgora.deploy.simulated.instant_ledger import FakeConsensus, InstantLedger
 from edgora.deploy.simulated.network import Application, Message, Network, Receive, Send
 from edgora.deploy.simulated.seeds import Delays, Entropy, known_sealing_key
+from edgora.market.machine import Market
 from edgora.node.api_node import ApiNode, Ports, TaskRunnerFactory, create_runner, engine_generation
 from edgora.node.data.records import NodeKeys
 from edgora.node.duties.audit_chain import AuditChains
@@ -46,7 +47,7 @@ from edgora.ports.consensus import PeerHandler
 from edgora.ports.journal import Journal
 from edgora.ports.runner import Runner
 from edgora.simulation.market import actors
-from edgora.wire.consortium.genesis import GenesisServer, GenesisValidator, with_work_rounds
+from edgora.wire.consortium.genesis import Genesis, GenesisServer, GenesisValidator, with_work_rounds
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.ledger.blocks import Kind, Receipt, SignedTx
 from edgora.wire.market.transactions import MarketParams
@@ -116,6 +117,7 @@ class SimulatedPlatform:
     core_speed: The fuel/s that every node measures.
     delay_ms: The most that a block, a call or a request takes.
     live: Whether entering waits until all servers sell.
+    market: Makes the market that executes the blocks.
     """
 
     def __init__(
@@ -134,6 +136,7 @@ class SimulatedPlatform:
         delay_ms: int = 20,
         start_ms: int = _START_MS,
         live: bool = True,
+        market: Callable[[Genesis], Market] = Market,
     ) -> None:
         self.seed, self.live, self.settings = seed, live, dict(settings or {})
         self._make_runner, self._core_speed = runner, core_speed
@@ -175,7 +178,7 @@ class SimulatedPlatform:
         genesis = replace(genesis, version=version, market=params or genesis.market, engine=engine)
         self.genesis = genesis if work is None else with_work_rounds(genesis, work)
         delays = Delays(seed, delay_ms)
-        self.ledger = InstantLedger(self.genesis, founders, self.clock, delays)
+        self.ledger = InstantLedger(self.genesis, founders, self.clock, delays, market)
         self.network = Network(self.ledger.requests, delays)
         consortium = actors.Consortium(params=self.genesis.market, keys=founders)
         consortium.genesis, consortium.market_domain = self.genesis, self.genesis.market_domain()

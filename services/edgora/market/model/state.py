@@ -160,7 +160,10 @@ class State:
         self.first_expiry: tuple[tuple[int, ...], int | None] = ((), None)
         """The earliest expiry among the payments of the next batch, after the revisions for which that was found."""
         self.placement_dirty = True
-        """False while it is known that no OPEN task can be placed. Any change that could allow a placement sets it."""
+        """False after a search has found no task to place. Any change that could allow a placement sets it.
+
+        It is in no snapshot. `rounds.prepare_search` gives it the same value on all replicas before each block.
+        """
 
     # ---- single records: each is the only row of its table, under the empty key
 

@@ -39,6 +39,7 @@ __all__ = [
     "next_opening_ms",
     "open_round",
     "placeable",
+    "prepare_search",
     "propose",
     "try_proposal",
 ]
@@ -127,8 +128,23 @@ def open_round(execution: Execution, placements: PlacementCache) -> RoundCache |
     return None
 
 
+def prepare_search(execution: Execution, placements: PlacementCache, *, executed_last_block: bool) -> None:
+    """Decide whether the next block searches for tasks to place, even if it changes nothing. Call it before that block.
+
+    Before version 6 it does so only if the last block asked to be woken for a round. That can miss a task, but stored
+    blocks and replicas of earlier releases miss it too. So a replica that did not execute the last block works out
+    what that block had asked for.
+    """
+    state = execution.state
+    if execution.rules.searches_every_block:
+        state.placement_dirty = True
+    elif not executed_last_block and _is_search_due(execution):
+        opening_ms = next_opening_ms(execution, placements)
+        state.placement_dirty = opening_ms is not None and 0 < state.meta.wake_ms <= opening_ms
+
+
 def _is_search_due(execution: Execution) -> bool:
-    """Whether a round could open. A replica that has just started always searches, so no other may skip a find.
+    """Whether a round could open.
 
     A pack also waits behind tasks, which stop counting when they end or their deadlines near. Nothing marks that.
     """
