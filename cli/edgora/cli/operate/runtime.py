@@ -105,7 +105,7 @@ def runtime_serve(
 
     Strangers' code then reaches the kernel. Run it as a user who can read no key, and whose group the node is in.
     """
-    from edgora.compute.runtimes.children.system import forbid_core_dumps
+    from edgora.compute.runtimes.children.system import allow_many_files, forbid_core_dumps
     from edgora.compute.runtimes.environments.folder import EnvironmentFolder
     from edgora.compute.runtimes.environments.warm import require_confinement
 
@@ -113,6 +113,7 @@ def runtime_serve(
     from edgora.compute.runtimes.environments.service import Service  # only Linux can import it
 
     forbid_core_dumps()
+    allow_many_files()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     folder = EnvironmentFolder()
     lock = folder.find(name)

@@ -14,7 +14,7 @@ from pathlib import Path
 from rich.console import Console
 
 from edgora.client import AsyncClient
-from edgora.compute.runtimes.children.system import forbid_core_dumps
+from edgora.compute.runtimes.children.system import allow_many_files, forbid_core_dumps
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import Lock, read_lock
 from edgora.compute.runtimes.environments.warm import require_confinement
@@ -122,6 +122,7 @@ def _serve_until_input_ends(folder: Path, sources: Sequence[str]) -> None:
     for number in (signal.SIGINT, signal.SIGHUP):  # they reach the whole group, and the nodes finish their tasks first
         signal.signal(number, lambda *_: None)
     forbid_core_dumps()
+    allow_many_files()
     try:
         with ExitStack() as services:
             for lock in map(read_lock, sources):

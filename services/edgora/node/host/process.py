@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from edgora import user_files
-from edgora.compute.runtimes.children.system import forbid_core_dumps
+from edgora.compute.runtimes.children.system import allow_many_files, forbid_core_dumps
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
@@ -104,6 +104,7 @@ def run_main(work: Callable[[], Coroutine[object, object, None]]) -> int:
     The status is 0 after a normal stop, 2 if the node refused to start, and 1 if an error stopped the node.
     """
     forbid_core_dumps()
+    allow_many_files()
     try:
         with short_gc_pauses(), asyncio.Runner(loop_factory=_new_loop) as runner:
             runner.run(work())

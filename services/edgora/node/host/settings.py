@@ -42,7 +42,8 @@ __all__ = [
 DEV_CHAINS = frozenset((31337, 131277322940537))
 """The chain ids of anvil and eth-tester. These chains have one block producer, which mines at once."""
 
-MAX_SLOTS = 64
+MAX_SLOTS = 16_384
+"""Four for each of the most cores that a server can sell."""
 
 
 class AdvertSettings(BaseModel):
@@ -57,7 +58,7 @@ class AdvertSettings(BaseModel):
     """
     capacity: Annotated[int, Field(ge=0, lt=2**48)] | None = None
     """Most fuel of all tasks that the server holds at a time. With 0 it accepts no work. If unset, an hour of
-    each core; paced, 2,000,000,000.
+    each core, as far as 48 bits allow; paced, 2,000,000,000.
     """
     slots: Annotated[int, Field(ge=1, le=MAX_SLOTS)] | None = None
     """Number of tasks that the server runs in parallel. If unset, 4 for each core and at least 16; paced, 2."""

@@ -42,6 +42,8 @@ DEFAULT_CREDIT = 2 * RUNTIMES[WASI].fuel
 """`credit0` for servers that sell their processors: the largest task fits, and leaves as much room to others."""
 _CAPACITY_RUNS = 6
 """Ordinary programs use fuel up to four times as fast as the code with which servers measure; a third stays free."""
+_MAX_CAPACITY = 2**48 - 1
+"""What the field of an advert holds. No server's credit is higher, so more would not be used."""
 
 
 def memory_mib(offer: Offer) -> int:
@@ -50,8 +52,8 @@ def memory_mib(offer: Offer) -> int:
 
 
 def default_capacity(speed: int, cores: int) -> int:
-    """Return the capacity with which a server can give each of its cores the longest run."""
-    return max(1, ceil_div(cores, WHOLE_CORE)) * _CAPACITY_RUNS * speed * MAX_RUN_MS // 1000
+    """Return the capacity with which a server can give each of its cores the longest run, or the most there is."""
+    return min(max(1, ceil_div(cores, WHOLE_CORE)) * _CAPACITY_RUNS * speed * MAX_RUN_MS // 1000, _MAX_CAPACITY)
 
 
 class TaskLimits(WireStruct, frozen=True):

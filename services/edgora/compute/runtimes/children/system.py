@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import cache
 
 __all__ = [
+    "allow_many_files",
     "be_killed_first",
     "call",
     "forbid_core_dumps",
@@ -56,6 +57,16 @@ def signal_process(descriptor: int, number: int) -> None:
     """Signal the process of `open_process`, unless it is gone. Raises OSError."""
     with suppress(ProcessLookupError):
         call("syscall", _PIDFD_SEND_SIGNAL, descriptor, number, 0, 0)
+
+
+def allow_many_files() -> None:
+    """Raise the limit on open files. The usual 1,024 are too few for a run on each core of a large host."""
+    if sys.platform != "linux":
+        return
+    import resource
+
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 65_536)), hard))
 
 
 def forbid_core_dumps() -> None:
