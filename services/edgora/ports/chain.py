@@ -16,7 +16,7 @@ whether the call is still needed, and send it. If the earlier transaction is min
 the later one fails with `Unavailable`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from edgora.crypto.sign import SigningKey
@@ -33,12 +33,15 @@ __all__ = [
     "Chain",
     "ChainBlock",
     "EarnedView",
+    "FeeAboveCap",
     "FoundFact",
     "HeadView",
     "HistoryExpired",
     "LockView",
+    "LogsMissing",
     "Mined",
     "ServerView",
+    "TotalsView",
 ]
 
 DEVELOPMENT_CHAIN_ID = 31337
@@ -47,6 +50,14 @@ DEVELOPMENT_CHAIN_ID = 31337
 
 class HistoryExpired(Unavailable):
     """The Ethereum node has dropped this old block, or its logs (EIP-4444). Asking it again does not help."""
+
+
+class LogsMissing(Unavailable):
+    """The provider does not give logs that exist, or cannot show that there are none. Ask again later."""
+
+
+class FeeAboveCap(Unavailable):
+    """The chain answers, but its gas costs more than the sender has agreed to pay. Nothing was sent."""
 
 
 class ChainBlock(NamedTuple):
@@ -117,6 +128,15 @@ class ServerView(NamedTuple):
     signer: bytes
     unbond_at_s: int
     meta_hash: bytes
+
+
+class TotalsView(NamedTuple):
+    """All that the contract tells without being given a user's address."""
+
+    users_wei: int
+    """Its ether less stakes, earnings and burnt fines: the deposits, the locks, and what was forced on it."""
+    head: HeadView
+    servers: Mapping[int, ServerView]
 
 
 class FoundFact(NamedTuple):
@@ -196,7 +216,18 @@ class Chain(Protocol):
         ...
 
     async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
-        """The contract's facts in this inclusive block range, in chain order. Blocks (`Head` facts) are left out."""
+        """The contract's facts in this inclusive block range, in chain order. Blocks (`Head` facts) are left out.
+
+        A provider may cut this list short without an error.
+        """
+        ...
+
+    async def block_events(self, number: int) -> Sequence[FoundFact] | None:
+        """The facts of one block, checked against its header; None if there is no such block. Raises LogsMissing."""
+        ...
+
+    async def storage_root(self, block: ChainBlock) -> bytes | None:
+        """The hash of the contract's whole storage after a block; None if the provider does not tell it."""
         ...
 
     # ---- transactions
@@ -255,9 +286,13 @@ class Chain(Protocol):
 
     # ---- views
 
-    async def account(self, ue: bytes) -> AccountView: ...
+    async def totals(self, block: int) -> TotalsView:
+        """The state after `block`. Here and below it must be a recent one, because providers prune old states."""
+        ...
 
-    async def lock_of(self, key: bytes) -> LockView:
+    async def account(self, ue: bytes, block: int | None = None) -> AccountView: ...
+
+    async def lock_of(self, key: bytes, block: int | None = None) -> LockView:
         """The lock under `key`, which is a `wire.chain.settlement.lock_key`, not a signing key."""
         ...
 

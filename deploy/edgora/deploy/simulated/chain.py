@@ -110,6 +110,10 @@ class FakeChain:
         self._up()
         return [item for item in self.found if from_block <= item.block_number <= to_block]
 
+    async def block_events(self, number: int) -> Sequence[FoundFact]:
+        self._up()
+        return [item for item in self.found if item.block_number == number]
+
     async def server_of(self, signer: bytes) -> int | None:
         self._up()
         return self.registered.get(signer)

@@ -13,7 +13,17 @@ import msgspec
 
 from edgora.adapters.chain.contract_abi import Log, facts_from_logs, interface
 from edgora.crypto.sign import SigningKey
-from edgora.ports.chain import AccountView, ChainBlock, EarnedView, FoundFact, HeadView, LockView, Mined, ServerView
+from edgora.ports.chain import (
+    AccountView,
+    ChainBlock,
+    EarnedView,
+    FoundFact,
+    HeadView,
+    LockView,
+    Mined,
+    ServerView,
+    TotalsView,
+)
 from edgora.wire.chain.region import ContractParameters, shared_contract_of
 from edgora.wire.chain.settlement import TX_GAS_CAP, certificate_arguments, epoch_arguments, exact_quorum
 from edgora.wire.encoding.hashing import keccak
@@ -50,8 +60,8 @@ class ContractChain(ABC):
     # ---- primitives
 
     @abstractmethod
-    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0) -> bytes:
-        """Run a read-only call against the latest block and return its output. Raises RuleRefused on a revert."""
+    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0, block: int | None = None) -> bytes:
+        """Run a read-only call after `block`, by default the latest. Raises RuleRefused on a revert."""
 
     @abstractmethod
     async def _submit(
@@ -73,6 +83,9 @@ class ContractChain(ABC):
     @abstractmethod
     async def latest(self) -> ChainBlock: ...
 
+    @abstractmethod
+    async def balance(self, address: bytes, block: int | None = None) -> int: ...
+
     @property
     def block_ms(self) -> int:
         """The shortest recent block interval, so that one stall does not count. 0 until two intervals are known."""
@@ -92,6 +105,13 @@ class ContractChain(ABC):
         return (await self.latest()).time_s
 
     async def finalised_block(self) -> int | None:
+        return None
+
+    async def block_events(self, number: int) -> Sequence[FoundFact] | None:
+        return await self.events(number, number)
+
+    async def storage_root(self, block: ChainBlock) -> bytes | None:
+        del block
         return None
 
     async def has_transient_storage(self) -> bool:
@@ -141,8 +161,8 @@ class ContractChain(ABC):
                 raise
         return await self._send(key, self.market, data, most_gas=PAYOUT_GAS_LIMIT + creation_gas)
 
-    async def _call_view(self, name: str, *arguments: object) -> tuple[Any, ...]:
-        return interface().result(name, await self._call(interface().call(name, *arguments)))
+    async def _call_view(self, name: str, *arguments: object, block: int | None = None) -> tuple[Any, ...]:
+        return interface().result(name, await self._call(interface().call(name, *arguments), block=block))
 
     async def code_hash(self, address: bytes) -> bytes | None:
         code = await self._code(address)
@@ -235,11 +255,20 @@ class ContractChain(ABC):
 
     # ---- views
 
-    async def account(self, ue: bytes) -> AccountView:
-        return AccountView(*await self._call_view("account", ue))
+    async def totals(self, block: int) -> TotalsView:
+        server_count, burnt_wei = await self._call_view("counters", block=block)
+        users_wei, servers = await self.balance(self.market, block) - burnt_wei, {}
+        for number in range(server_count):
+            if (server := await self.server(number, block)) is not None:  # a founder's id is kept for it
+                servers[number] = server
+                users_wei -= server.stake + EarnedView(*await self._call_view("earned", number, block=block)).balance
+        return TotalsView(users_wei, HeadView(*await self._call_view("head", block=block)), servers)
 
-    async def lock_of(self, key: bytes) -> LockView:
-        return LockView(*await self._call_view("lockOf", key))
+    async def account(self, ue: bytes, block: int | None = None) -> AccountView:
+        return AccountView(*await self._call_view("account", ue, block=block))
+
+    async def lock_of(self, key: bytes, block: int | None = None) -> LockView:
+        return LockView(*await self._call_view("lockOf", key, block=block))
 
     async def earned(self, server: int) -> EarnedView:
         return EarnedView(*await self._call_view("earned", server))
@@ -257,9 +286,9 @@ class ContractChain(ABC):
             self._cached_validators = tuple(code[offset : offset + 20] for offset in range(1, len(code), 20))
         return self._cached_validators
 
-    async def server(self, server: int) -> ServerView | None:
+    async def server(self, server: int, block: int | None = None) -> ServerView | None:
         try:
-            return ServerView(*await self._call_view("server", server))
+            return ServerView(*await self._call_view("server", server, block=block))
         except RuleRefused as error:
             if error.rule == "ConsortiumUnknownServer":
                 return None

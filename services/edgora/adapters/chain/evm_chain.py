@@ -99,8 +99,8 @@ class EvmChain(ContractChain):
     async def block(self, number: int) -> ChainBlock | None:
         return await self._in_evm_thread(self._block_at, number)
 
-    async def balance(self, address: bytes) -> int:
-        return int(await self._in_evm_thread(self._backend.get_balance, address))
+    async def balance(self, address: bytes, block: int | None = None) -> int:
+        return int(await self._in_evm_thread(self._backend.get_balance, address, "latest" if block is None else block))
 
     async def _code(self, address: bytes) -> bytes:
         return bytes(await self._in_evm_thread(self._backend.get_code, address))
@@ -119,8 +119,8 @@ class EvmChain(ContractChain):
 
     # ---- primitives of ContractChain
 
-    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0) -> bytes:
-        return await self._in_evm_thread(self._dry_run, data, sender, wei)
+    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0, block: int | None = None) -> bytes:
+        return await self._in_evm_thread(self._dry_run, data, sender, wei, block)
 
     async def _logs(self, from_block: int, to_block: int) -> Sequence[Log]:
         return await self._in_evm_thread(self._read_logs, from_block, to_block)
@@ -232,12 +232,13 @@ class EvmChain(ContractChain):
         header = self._backend.chain.get_canonical_block_header_by_number(number)
         return ChainBlock(header.block_number, header.hash, header.timestamp)
 
-    def _dry_run(self, data: bytes, sender: bytes, wei: int) -> bytes:
+    def _dry_run(self, data: bytes, sender: bytes, wei: int, block: int | None) -> bytes:
         chain = self._backend.chain
         unsigned = chain.create_unsigned_transaction(
             nonce=0, gas_price=0, gas=_TX_GAS, to=self.market, value=wei, data=data
         )
-        with chain.get_vm(chain.get_canonical_head()).in_costless_state() as state:
+        header = chain.get_canonical_head() if block is None else chain.get_canonical_block_header_by_number(block)
+        with chain.get_vm(header).in_costless_state() as state:
             computation = state.costless_execute_transaction(SpoofTransaction(unsigned, from_=sender))
         if computation.is_error:
             raise _refusal(computation)

@@ -14,13 +14,14 @@ from typing import Any
 
 from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.chain import fees, history
-from edgora.adapters.chain.contract_abi import Log, interface
+from edgora.adapters.chain.block_logs import logs_in_block, matching_logs
+from edgora.adapters.chain.contract_abi import Log, facts_from_logs, interface
 from edgora.adapters.chain.contract_chain import ContractChain
 from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Unclassified
 from edgora.adapters.chain.transactions import TxFields
 from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
-from edgora.ports.chain import DEVELOPMENT_CHAIN_ID, ChainBlock, HistoryExpired, Mined
+from edgora.ports.chain import DEVELOPMENT_CHAIN_ID, ChainBlock, FoundFact, HistoryExpired, Mined
 from edgora.wire.chain.settlement import TX_GAS_CAP
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
@@ -39,6 +40,8 @@ _MAX_LOST_NONCES = 16
 """How often a transaction is signed anew because another program with the same key was faster."""
 _MAX_LOG_WINDOW = 10_000
 """The largest number of blocks in one eth_getLogs request."""
+_EMPTY_ROOT = keccak(b"\x80")
+"""The root of a storage without entries, which our contract never has."""
 _MEMORY_PROBE = "0x600160005260206000f3"
 """EVM code that returns 1 and uses only memory."""
 _TRANSIENT_PROBE = "0x600160005d60005c60005260206000f3"
@@ -153,8 +156,23 @@ class RpcChain(ContractChain):
 
         return await self._ask(read, tries=tries)
 
-    async def balance(self, address: bytes) -> int:
-        return await self._number(lambda: self._eth.get_balance(address, "latest"))
+    async def block_events(self, number: int) -> Sequence[FoundFact] | None:
+        logs = await logs_in_block(self.provider, self.market, number)
+        return None if logs is None else facts_from_logs(logs)
+
+    async def storage_root(self, block: ChainBlock) -> bytes | None:
+        async def read() -> bytes:
+            proof = await self.rpc("eth_getProof", _hex(self.market), [], {"blockHash": _hex(block.hash)}, tries=1)
+            return bytes.fromhex(proof["storageHash"][2:])
+
+        try:
+            root = await self._ask(read, tries=1)
+        except EdgoraError:  # no such method, a pruned state or a backend that lags: each says it in its own words
+            return None
+        return root if any(root) and root != _EMPTY_ROOT else None  # chains without such a trie give a constant
+
+    async def balance(self, address: bytes, block: int | None = None) -> int:
+        return await self._number(lambda: self._eth.get_balance(address, "latest" if block is None else block))
 
     async def has_transient_storage(self) -> bool:
         async def can_run(code: str) -> bool:
@@ -193,9 +211,9 @@ class RpcChain(ContractChain):
     async def _code(self, address: bytes) -> bytes:
         return await self._data(lambda: self._eth.get_code(address, "latest"))
 
-    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0) -> bytes:
+    async def _call(self, data: bytes, sender: bytes = ZERO_ADDRESS, wei: int = 0, block: int | None = None) -> bytes:
         call = {"from": sender, "to": self.market, "data": data, "value": wei}
-        return await self._data(lambda: self._eth.call(call, "latest"))
+        return await self._data(lambda: self._eth.call(call, "latest" if block is None else block))
 
     async def _logs(self, from_block: int, to_block: int) -> Sequence[Log]:
         return await self._logs_of(self.market, from_block, to_block)
@@ -206,26 +224,12 @@ class RpcChain(ContractChain):
         Providers differ in their limit on the window and in their error message for it. Any error of theirs therefore
         halves the window, and each success widens it again.
         """
-
-        async def read() -> list[Log]:
-            window = {"address": [address], "fromBlock": from_block, "toBlock": window_end}
-            return [
-                Log(
-                    log["blockNumber"],
-                    bytes(log["blockHash"]),
-                    log["transactionIndex"],
-                    log["logIndex"],
-                    tuple(map(bytes, log["topics"])),
-                    bytes(log["data"]),
-                )
-                for log in await self._eth.get_logs(window)
-            ]
-
         logs: list[Log] = []
         while from_block <= to_block:
             window_end = min(from_block + self._log_window - 1, to_block)
             try:
-                logs += await self._ask(read)
+                window = {"fromBlock": hex(from_block), "toBlock": hex(window_end)}
+                logs += await matching_logs(self.provider, address, window)
             except (Refused, Unclassified):
                 if window_end == from_block:
                     raise
@@ -233,7 +237,7 @@ class RpcChain(ContractChain):
                 continue
             from_block = window_end + 1
             self._log_window = min(self._log_window + self._log_window // 8 + 1, _MAX_LOG_WINDOW)
-        return sorted(logs, key=lambda log: (log.block_number, log.log_index))
+        return logs
 
     # ---- transactions
 

@@ -13,6 +13,8 @@ Rule 3: a Head is a heartbeat that says that we see the chain. We file one at on
         Head is much newer than ours.
 Rule 4: nothing is attested if the chain is not the one that the ledger knows (`node.chain.memory`).
 Rule 5: facts that a chain rollback has undone are retracted once the replacing blocks are deep enough.
+Rule 6: a list of logs is checked against the contract's state: that of new blocks before the cursor passes them
+        (`node.chain.reader`), and that of old ones afterwards (`node.chain.review`).
 """
 
 import asyncio
@@ -21,18 +23,19 @@ from collections.abc import Sequence
 
 from edgora.market.duties import head_due
 from edgora.node.chain.memory import ChainMemory
+from edgora.node.chain.reader import FactReader
 from edgora.node.chain.rollback import cancelling_fact, describe_fatal_loss
 from edgora.node.host.settings import DEV_CHAINS
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member, wait_at_most
-from edgora.ports.chain import Chain, ChainBlock, FoundFact, HistoryExpired
+from edgora.ports.chain import Chain, ChainBlock, FoundFact, HistoryExpired, LogsMissing
 from edgora.ports.journal import Journal
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt
 from edgora.wire.market.transactions import ChainFact, Code, Deposited, Head, code_name
 
-__all__ = ["ChainFacts"]
+__all__ = ["BLOCKS_PER_QUERY", "BLOCK_S", "LOGS_DISAGREE", "LOGS_FIX", "ChainFacts"]
 
 _log = logging.getLogger("edgora.duty.chain")
 CONFIRM_AGE_MS = 2_000
@@ -59,6 +62,8 @@ BLOCKS_PER_QUERY = 1_000
 """The maximum number of blocks in one query for events."""
 MAX_IN_FLIGHT = 32
 """The maximum number of attestations in flight. It is smaller than the gap that the ledger allows in a lane."""
+LOGS_DISAGREE = "the chain's logs disagree with the contract"
+LOGS_FIX = "the node reads them again. If this lasts, give it the --rpc of another provider"
 
 
 class _LedgerFailed(EdgoraError):
@@ -93,6 +98,12 @@ class ChainFacts:
         """Whether a block is attested by its age, as on a development chain, instead of by its depth."""
         self.memory = ChainMemory(journal, first_block, tolerates_rollback=self._confirms_by_age)
         self._confirmations = confirmations
+        self._is_development = member.genesis.chain_id in DEV_CHAINS
+        self._reader = FactReader(chain, forgets_blocks=self._is_development)
+        self.review_wanted = asyncio.Event()
+        """Set when blocks behind the cursor may have facts that the ledger lacks."""
+        self.is_catching_up = False
+        """Whether more than one query's blocks are deep enough and unread."""
         self.lag_s = CONFIRM_AGE_MS // 1000
         """How long a fact is on the chain before it is attested."""
 
@@ -142,10 +153,12 @@ class ChainFacts:
             return False
         except EdgoraError as error:
             self._failures += 1
-            self.says = f"the chain is unreachable: {error.detail}"
+            cause, fix = "the chain is unreachable", "check the Ethereum node, and the --rpc that this node was given"
+            if isinstance(error, LogsMissing):
+                cause, fix = LOGS_DISAGREE, LOGS_FIX
+            self.says = f"{cause}: {error.detail}"
             if self._failures > PASSING_FAILURES or self.latest is None:
-                fix = error.fix or "check the Ethereum node, and the --rpc that this node was given"
-                self.unseen = f"{self.says.replace('; ', ', ')}; {fix}"
+                self.unseen = f"{self.says.replace('; ', ', ')}; {error.fix or fix}"
             return False
         self._failures, self.unseen = 0, ""
         return True
@@ -154,6 +167,8 @@ class ChainFacts:
         """Poll the chain once and attest new facts. Raises Unavailable if the chain is unreachable."""
         expects_deposit, self._expects_deposit = self._expects_deposit, False
         latest = await self._chain.latest()
+        if not self._is_development:  # there each poll has a block or two to read, so roots would save nothing
+            await self._reader.watch(latest, self.memory.last_read_block)
         await self.memory.check_chain(self._chain, latest)
         if self.memory.lost_fact_block:
             await self._retract(latest)
@@ -224,10 +239,9 @@ class ChainFacts:
             )
             return
         retractions = [fact for fact in map(cancelling_fact, lost) if fact is not None]
-        await self._attest_all(
-            [fact for fact in retractions if not self._member.market.has_fact(fact, self._member.index)]
-        )
+        await self.attest(retractions)
         memory.rewind(rollback)
+        self.review_wanted.set()  # one that is under way may hold lost facts
         _log.warning(
             "the chain was rolled back", extra={"lost": len(lost), "missing": memory.fact_log.lost_deposits_message}
         )
@@ -239,10 +253,13 @@ class ChainFacts:
             self.lag_s = max(0, latest.number - confirmed) * self._chain.block_ms // 1000
         while self.memory.last_read_block < confirmed:
             last = min(self.memory.last_read_block + BLOCKS_PER_QUERY, confirmed)
-            facts = await self._chain.events(self.memory.last_read_block + 1, last)
+            self.is_catching_up = last < confirmed
             await self._require_history(self.memory.last_read_block + 1, latest)
-            await self._attest_unknown(facts)
-            await self.memory.mark_read(self._chain, last, facts)
+            reading = await self._reader.read(self.memory.last_read_block + 1, last, confirmed)
+            await self._attest_unknown(reading.facts)
+            await self.memory.mark_read(self._chain, reading.last, reading.facts)
+            if not reading.is_checked:
+                self.review_wanted.set()
         if expects_deposit and self.memory.last_read_block < latest.number:
             await self._attest_deposits(latest)
 
@@ -267,18 +284,23 @@ class ChainFacts:
             await self.memory.mark_read(self._chain, deposits[-1].block_number, deposits)
 
     async def _attest_unknown(self, found: Sequence[FoundFact]) -> None:
-        market, index = self._member.market, self._member.index
-        await self._attest_all([item.fact for item in found if not market.has_fact(item.fact, index)])
+        if Code.FACT_UNFIT in await self.attest([item.fact for item in found]):
+            self.review_wanted.set()  # the ledger may lack an earlier fact
 
-    async def _attest_all(self, facts: Sequence[ChainFact]) -> None:
+    async def attest(self, facts: Sequence[ChainFact]) -> list[int]:
+        """Attest, in this order, those facts that the ledger does not have from us. Return the receipts' codes."""
+        facts = [fact for fact in facts if not self._member.market.has_fact(fact, self._member.index)]
+        codes: list[int] = []
         for first in range(0, len(facts), MAX_IN_FLIGHT):
-            await asyncio.gather(*(self._attest(fact) for fact in facts[first : first + MAX_IN_FLIGHT]))
+            codes += await asyncio.gather(*(self._attest(fact) for fact in facts[first : first + MAX_IN_FLIGHT]))
+        return codes
 
-    async def _attest(self, fact: ChainFact) -> None:
+    async def _attest(self, fact: ChainFact) -> int:
         receipt = await self._file(fact)
         if receipt.code not in {LedgerCode.OK, Code.FACT_GIVEN}:  # FACT_GIVEN: we have attested it before
             extra = {"fact": type(fact.fact).__name__, "rule": code_name(receipt.code), "block": fact.block_hash}
             _log.warning("fact refused", extra=extra)
+        return receipt.code
 
     async def _deep_enough(self, latest: ChainBlock) -> int:
         """Return the number of the highest block whose facts may be attested now."""

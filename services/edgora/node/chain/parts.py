@@ -7,6 +7,7 @@ from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.gas_money import GasMoney
 from edgora.node.chain.registration import Registration
+from edgora.node.chain.review import ChainReview
 from edgora.node.chain.reward_pool import RewardPool
 from edgora.node.chain.settling import Settle
 from edgora.node.data.records import NodeKeys
@@ -47,6 +48,7 @@ class ChainParts:
         self.duties: list[Duty] = [
             self.registration,
             self.facts,
+            ChainReview(member, chain, journal, self.facts, settings.contract_block),
             self.settle,
             GasMeter(member, chain, Proofs(member.follower), self.facts, self.settle),
             EvidenceDuty(member, consensus, chain),
