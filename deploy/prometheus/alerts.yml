@@ -49,8 +49,24 @@ groups:
         annotations:
           summary: a round of allocation has been open for {{ $value | humanizeDuration }}, it should close within a second
           runbook: docs/observing.md#edgorastuckround
-      - alert: EdgoraSettlementBehind
-        expr: (min(edgora_unsettled_age_seconds) or min(last_over_time(edgora_unsettled_age_seconds[1d]))) > 300
+      - alert: EdgoraNotSelling # it is normal while a node starts
+        expr: edgora_sales_trouble == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not sell; `edgora doctor --node URL` names the cause"
+          runbook: docs/observing.md#edgoranotselling
+      - alert: EdgoraNotPaid
+        expr: edgora_pay_trouble == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} is not paid; `edgora doctor --node URL` names the cause"
+          runbook: docs/observing.md#edgoranotpaid
+      - alert: EdgoraSettlementBehind # on a slow chain five minutes are normal, and the nodes know that
+        expr: >-
+          (min(edgora_unsettled_age_seconds) or min(last_over_time(edgora_unsettled_age_seconds[1d]))) > 300
+          unless max(edgora_pay_trouble) == 0
         for: 1m
         labels: { severity: warning }
         annotations:

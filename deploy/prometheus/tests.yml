@@ -235,6 +235,31 @@ tests:
               summary: node0 is running out of ether for gas
               runbook: docs/observing.md#edgorashortofgas
 
+  - name: a node starts, waits for a slow chain, and later neither sells nor is paid
+    interval: 1m
+    input_series:
+      - { series: 'edgora_sales_trouble{instance="node0"}', values: "1 0+0x8 1+0x5" }
+      - { series: 'edgora_pay_trouble{instance="node0"}', values: "0+0x9 1+0x5" }
+      - { series: 'edgora_unsettled_age_seconds{instance="node0"}', values: "0+60x15" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: EdgoraSettlementBehind, exp_alerts: [] }
+      - { eval_time: 30s, alertname: EdgoraNotSelling, exp_alerts: [] }
+      - eval_time: 13m
+        alertname: EdgoraNotSelling
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: node0 }
+            exp_annotations:
+              summary: node0 does not sell; `edgora doctor --node URL` names the cause
+              runbook: docs/observing.md#edgoranotselling
+      - { eval_time: 9m, alertname: EdgoraNotPaid, exp_alerts: [] }
+      - eval_time: 13m
+        alertname: EdgoraNotPaid
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: node0 }
+            exp_annotations:
+              summary: node0 is not paid; `edgora doctor --node URL` names the cause
+              runbook: docs/observing.md#edgoranotpaid
+
   - name: what is recorded
     interval: 30s
     input_series:

@@ -25,6 +25,8 @@ ALERTS = {
     "EdgoraNodeDown",
     "EdgoraSettlementBehind",
     "EdgoraShortOfGas",
+    "EdgoraNotSelling",
+    "EdgoraNotPaid",
     "EdgoraStalled",
     "EdgoraStuckRound",
 }

@@ -37,6 +37,7 @@ from edgora.node.data.records import NodeKeys
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.duty import Duty, supervise
 from edgora.node.duties.parts import MarketParts
+from edgora.node.host.machine import Machine, this_machine
 from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import Supply
 from edgora.node.limits.load_shedding import LoadShedder
@@ -44,6 +45,7 @@ from edgora.node.runs.drain import Drain, Owed
 from edgora.node.runs.pacing import Pace
 from edgora.node.runs.parts import RunParts
 from edgora.node.runs.task_run import TaskRunner
+from edgora.node.serving.earnings import Earnings
 from edgora.node.serving.parts import Services
 from edgora.node.view.follower import AppliedBlock, Follower
 from edgora.node.view.member import Member
@@ -162,6 +164,8 @@ class Ports:
     disk: Callable[[NodeSettings], Disk] = open_disk
     generation: int = FIRST
     """The generation of the runner's engines. The ids in `engines` and `builds` are those of the first."""
+    machine: Machine = field(default_factory=this_machine)
+    """What the runner really has, whatever the settings state."""
 
 
 class ApiNode:
@@ -242,8 +246,9 @@ class ApiNode:
         self.duties: tuple[Duty, ...] = (*chain.duties, *market.duties, *computing.duties, *extra_duties(member))
 
         rates = RateLimits(settings.limits, member.clock_s)
+        earnings = Earnings(member, market.adverts, chain, data.directory, ports.machine)
         services = Services(
-            member, settings.limits, consensus, data, chain, self._runs, self.duties, self._shedder, rates.txs
+            member, settings.limits, consensus, data, chain, self._runs, self.duties, self._shedder, rates.txs, earnings
         )
         self._health, self._streams, self._roll_call = services.health, services.streams, services.roll_call
         self._create_app = partial(

@@ -96,6 +96,8 @@ class NodeMetrics:
                 ("chain_unseen", "1 while this node cannot read the chain: /v1/status says why"),
                 ("engine_trouble", "1 while an engine of this node is not the consortium's: /v1/status says which"),
                 ("gas_trouble", "1 while this validator is short of ether for gas: /v1/status says how much"),
+                ("sales_trouble", "1 while this server should sell and does not: /v1/status says why"),
+                ("pay_trouble", "1 while finished work is not paid in time: /v1/status says why"),
                 ("disk_octets", "Size of the file system that this node writes to"),
                 ("disk_free_octets", "Free space on that file system"),
             )

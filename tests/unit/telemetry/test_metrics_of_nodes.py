@@ -99,6 +99,8 @@ def test_ages_run_by_the_nodes_clock_from_the_oldest() -> None:
         "chain_unseen": 0.0,
         "gas_trouble": 0.0,
         "engine_trouble": 0.0,
+        "sales_trouble": 0.0,
+        "pay_trouble": 0.0,
     }
 
 

@@ -40,6 +40,7 @@ def doctor(
     """Check whether this machine is ready to run a node.
 
     Checks ports, disk, clocks, chain and WASM engine, and measures the speed that a node here can advertise.
+    A running node fails the check if it does not sell or is not paid.
     """
     from edgora.deploy.operate.doctor import examine
     from edgora.deploy.setup.founding import read_founders

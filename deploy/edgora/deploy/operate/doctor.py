@@ -1,4 +1,4 @@
-"""Checks whether this machine can run a node: ports, clock, chain, disk, WASM engine and speed. Changes nothing."""
+"""Checks whether this machine can run a node, and whether running nodes sell and are paid. Changes nothing."""
 
 import asyncio
 import shutil
@@ -129,7 +129,7 @@ def _check_engines(url: str, info: rest.Info, status: rest.Status) -> Finding:
 
 def _check_chain_of(url: str, status: rest.Status) -> Finding:
     """Ask a running node whether it reads and trusts the chain, and whether that can pay the batch."""
-    name, says = f"chain of {url}", status.duties["chain_facts"]
+    name, says = f"chain of {url}", status.duties.get("chain_facts", "it does not say what it reads")
     trouble, _, remedy = (status.chain_trouble or status.chain_unseen or status.batch_trouble).partition("; ")
     if trouble:
         return Finding(name, "bad", trouble, remedy or None)
@@ -139,6 +139,31 @@ def _check_chain_of(url: str, status: rest.Status) -> Finding:
     if not says.startswith("attested"):  # its last poll failed. Nodes of earlier releases say no more than that
         return Finding(name, "warn", says, "if this lasts, check the Ethereum node and the node's --rpc")
     return Finding(name, "warn" if "made no block" in says else "ok", says)
+
+
+def _check_sales(url: str, status: rest.Status) -> Finding:
+    name, says = f"sales of {url}", status.duties.get("adverts", "it does not say what it sells")
+    trouble, _, remedy = status.sales_trouble.partition("; ")
+    if trouble:
+        return Finding(name, "bad", trouble, remedy or None)
+    if status.alarm is not None or status.waiting == "NO_QUORUM":  # its advert outlives that by minutes
+        return Finding(name, "bad", f"no task reaches it: {status.sentence}", "`edgora status` shows each validator")
+    is_earlier_release = status.selling is None  # such a node has only the line of its duty
+    if status.selling or (is_earlier_release and says.startswith("live until")):
+        return Finding(name, "ok", "it takes tasks")
+    if is_earlier_release and not says.startswith(("this server takes no tasks", "this server is leaving")):
+        return Finding(name, "bad", f"it has no live advert: {says}", "look into its log, or upgrade it")
+    return Finding(name, "ok", f"it is set to sell nothing: {says}")
+
+
+def _check_pay(url: str, status: rest.Status) -> Finding:
+    name = f"pay of {url}"
+    trouble, _, remedy = status.pay_trouble.partition("; ")
+    if trouble:
+        return Finding(name, "bad", trouble, remedy or None)
+    if status.selling is None:
+        return Finding(name, "warn", "its release does not say whether it is paid", "upgrade it")
+    return Finding(name, "ok", "no payment is overdue")
 
 
 def _check_anvil() -> Finding:
@@ -223,6 +248,8 @@ async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, re
         Finding(f"clock {url}", verdict, f"its clock is {skew_ms:+.0f} ms from ours", fix, {"skew_ms": round(skew_ms)}),
         _check_consensus(url, status),
         _check_engines(url, info, status),
+        _check_sales(url, status),
+        _check_pay(url, status),
     ]
 
 

@@ -37,6 +37,7 @@ from edgora.market.machine import Market
 from edgora.node.api_node import ApiNode, Ports, TaskRunnerFactory, create_runner, engine_generation
 from edgora.node.data.records import NodeKeys
 from edgora.node.duties.audit_chain import AuditChains
+from edgora.node.host.machine import Machine
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.runs.task_run import TaskRunner
 from edgora.node.view.archive import decode_event
@@ -62,6 +63,8 @@ EARLIER_AUDITORS = 2
 T = TypeVar("T")
 ADVERT = AdvertSettings.model_validate({"cores": 2, "memory": "4GiB"})
 """The default settings on a machine of a fixed size, so that a seed gives the same run on every host."""
+_MACHINE = Machine(millicores=512_000, memory_bytes=2**42)
+"""The host of a simulated node. It has what a real server can state."""
 _START_MS = 1_800_000_000_000
 _DRAWS = 256
 """The length of a server's audit chain. It is renewed as usual, and the usual length would be most of a node's start."""
@@ -275,6 +278,7 @@ class SimulatedPlatform:
             measure_core=lambda: self._core_speed,
             audit_chains=open_audit_chains,
             disk=self.disks.open,
+            machine=_MACHINE,
         )
         node = ApiNode(
             self.genesis, keys, settings, ports, make_task_runner=hooks.task_runner, wrap_member=hooks.member

@@ -50,7 +50,11 @@ class Directory:
 
     def own_document(self) -> ServerMetadata:
         """Return this server's certified document, or its newest document if none is certified."""
-        return self.get(self._own_id) or self._documents[self._own_id][0]
+        return self.get(self._own_id) or self.newest_own_document()
+
+    def newest_own_document(self) -> ServerMetadata:
+        """Return the document that this server announces. The ledger certifies it some time later."""
+        return self._documents[self._own_id][0]
 
     def position_mm(self, server: int) -> tuple[int, int] | None:
         return self._positions.get(server)

@@ -11,6 +11,7 @@ from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.gas_money import GasMoney
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.duties.duty import Duty
+from edgora.node.serving.earnings import Earnings
 from edgora.node.view import resources
 from edgora.node.view.engines import engine_trouble
 from edgora.node.view.member import Member
@@ -27,10 +28,16 @@ class Health:
     """Combines the status of consensus, of the ledger state and of the duties, the node's background jobs."""
 
     def __init__(
-        self, member: Member, consensus: Consensus, duties: Sequence[Duty], running: Callable[[], int]
+        self,
+        member: Member,
+        consensus: Consensus,
+        duties: Sequence[Duty],
+        running: Callable[[], int],
+        earnings: Earnings | None = None,
     ) -> None:
         """`running` returns the number of tasks that this node is working on."""
         self._member, self._consensus, self._duties, self._count_running = member, consensus, duties, running
+        self._earnings = earnings
 
     async def status(self) -> rest.Status:
         """Return the body of /v1/status. Raises Unavailable if the consensus process cannot be reached."""
@@ -43,6 +50,7 @@ class Health:
         round_ = market.round_state()
         trouble = self._chain_trouble()
         missing_deposits = self._missing_deposits()
+        sales_trouble, pay_trouble = self._earning_troubles()
         return resources.build(
             rest.Status,
             status,
@@ -63,7 +71,13 @@ class Health:
             voters=[resources.build(rest.Voter, voter) for voter in status.voters],
             runtimes=dict(self._member.engines),
             engine_trouble=engine_trouble(self._member),
+            selling=self._earnings and self._earnings.is_meant_to_sell and not sales_trouble,
+            sales_trouble=sales_trouble,
+            pay_trouble=pay_trouble,
         )
+
+    def _earning_troubles(self) -> tuple[str, str]:
+        return (self._earnings.sales_trouble(), self._earnings.pay_trouble()) if self._earnings else ("", "")
 
     def chain_lag_s(self) -> int:
         """Return how long an event of the contract is on the chain before this node attests it."""
@@ -92,6 +106,7 @@ class Health:
         market, now = self._member.market, self._member.ledger_ms()
         unpaid_since = [task.ended_ms for task in market.tasks(TaskState.FINAL, TaskState.CERTIFIED)]
         round_ = market.round_state()
+        sales_trouble, pay_trouble = self._earning_troubles()
         return {
             "open_tasks": len(market.execution.state.open),
             "round_age_seconds": 0.0 if round_ is None else max(0, now - round_.opened_ms) / 1000,
@@ -102,6 +117,8 @@ class Health:
             "chain_unseen": float(bool(self._chain_unseen())),
             "gas_trouble": float(bool(self._gas_trouble())),
             "engine_trouble": float(bool(engine_trouble(self._member))),
+            "sales_trouble": float(bool(sales_trouble)),
+            "pay_trouble": float(bool(pay_trouble)),
         }
 
     async def ready(self) -> rest.Health:

@@ -13,6 +13,7 @@ from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.node.runs.builds import Builds
 from edgora.node.runs.runs import Runs
 from edgora.node.serving.development import Faucet
+from edgora.node.serving.earnings import Earnings
 from edgora.node.serving.gateway import Gateway
 from edgora.node.serving.health import Health
 from edgora.node.serving.progress import Progresses
@@ -39,6 +40,7 @@ class Services:
         duties: Sequence[Duty],
         shedder: LoadShedder,
         tx_limits: TokenBuckets,
+        earnings: Earnings | None = None,
     ) -> None:
         follower = member.follower
         self.queries = Queries(member, runs.progress)
@@ -48,7 +50,7 @@ class Services:
         self.builds = next((duty for duty in duties if isinstance(duty, Builds)), None)
         self.gateway = Gateway(member.genesis, follower, consensus, tx_limits)
         self.submissions = Submissions(member, self.gateway, chain.facts, self.queries, shedder)
-        self.health = Health(member, consensus, duties, lambda: runs.running)
+        self.health = Health(member, consensus, duties, lambda: runs.running, earnings)
         self.roll_call = RollCall(self.health, data.directory, data.peer_api)
         self.streams = EventStreams(follower, limits.streams)
         key = chain.faucet_key

@@ -366,6 +366,12 @@ class Status:
     """Why the chain cannot pay the certified batch, and what to do. Empty if nothing is known against it."""
     gas_trouble: str = ""
     """How short of ether for gas this validator is, and what to send it. Empty if it has enough."""
+    selling: bool | None = None
+    """Whether this server gets tasks and can do them. Releases up to 0.4.0 do not say."""
+    sales_trouble: str = ""
+    """Why it does not sell, and what to do. Empty if it sells, or if its operator has chosen that it does not."""
+    pay_trouble: str = ""
+    """Why finished work is not paid, and what to do. Empty if no payment is overdue."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,215 @@
+"""Says whether this server sells and is paid, and why not (docs/reference/troubles.md).
+
+The verdict comes from the outcome on the ledger: a live advert, tasks that are taken, batches that are paid. The duties
+only supply the cause, so a cause that nobody has foreseen is reported too. A trouble is a cause, then "; " and the fix.
+"""
+
+from collections.abc import Sequence
+
+from edgora.market.model.records import Server
+from edgora.market.reasons import reason_sentence
+from edgora.market.tasks import debts
+from edgora.market.tasks.absence import is_unreached
+from edgora.node.chain.gas_meter import GasMeter
+from edgora.node.chain.gas_money import GasMoney
+from edgora.node.chain.parts import ChainParts
+from edgora.node.data.directory import Directory
+from edgora.node.duties.adverts import Adverts
+from edgora.node.host.machine import Machine
+from edgora.node.view.engines import engine_trouble
+from edgora.node.view.follower import AppliedBlock
+from edgora.node.view.member import Member
+from edgora.wire.market.events import ServerNotLive
+from edgora.wire.market.terms import WHOLE_CORE
+from edgora.wire.market.transactions import Reason
+from edgora.wire.tasks.runtimes import CLASSIC
+
+__all__ = ["Earnings"]
+
+_LEDGER_MS = 30_000
+"""A healthy ledger takes an advert, or a quorum's reports of the chain, well within this time."""
+_PAYMENT_MS = 120_000
+"""The time for a batch to be certified and mined, with some validators missing their turns."""
+_MAX_FAILURES = 3
+"""So many failures without a finished task between them are no accident."""
+_FAILURE_MS = 600_000
+"""A run of failures is forgotten this long after the last one."""
+
+
+def _trouble(outcome: str, cause: str, fix: str) -> str:
+    """Join the parts. `fix` is for a cause that brings none of its own."""
+    return f"{outcome}: {cause}" if "; " in cause else f"{outcome}: {cause}; {fix}"
+
+
+class Earnings:
+    """The judge of one server's sales and pay, for /v1/status and the gauges. It holds for non-validators too."""
+
+    def __init__(
+        self, member: Member, adverts: Adverts, chain: ChainParts, directory: Directory, machine: Machine
+    ) -> None:
+        self._member, self._adverts, self._chain = member, adverts, chain
+        self._directory, self._machine = directory, machine
+        self._failures: Sequence[Reason] = ()
+        """Why the ledger took this server off the market, the last few times since it finished a task."""
+        self._failed_ms = self._done = 0
+        self._asked_ms: int | None = None
+        """Since when some validator has reported the chain's head without a quorum joining it."""
+        member.follower.listen(self._observe_block)
+
+    def _observe_block(self, applied: AppliedBlock) -> None:
+        server, now = self._member.own_record, applied.stored.block.header.time_ms
+        if server is not None and (server.done != self._done or now - self._failed_ms > _FAILURE_MS):
+            self._done, self._failures = server.done, ()
+        for item in applied.events:
+            if isinstance(item.event, ServerNotLive) and item.event.server == self._member.index:
+                self._failures, self._failed_ms = (*self._failures, item.event.reason)[-_MAX_FAILURES:], now
+        self._asked_ms = (self._asked_ms or now) if self._lacks_heads(now) else None
+
+    def _lacks_heads(self, now: int) -> bool:
+        """Whether a recent report of the chain's head lacks a quorum. On an idle market nobody reports."""
+        market = self._member.market
+        return not self._member.follower.chain_seen(now) and any(
+            now - head.filed_ms < market.params.margin_ms // 4 for head in market.heads().values()
+        )
+
+    # ---- sales
+
+    @property
+    def is_meant_to_sell(self) -> bool:
+        """False if the operator has chosen to sell nothing, to stop the node, or to leave."""
+        server = self._member.own_record
+        has_left = server is not None and server.leaving and not self._is_convicted(server)
+        return self._adverts.is_meant_to_sell and not has_left
+
+    def _is_convicted(self, server: Server) -> bool:
+        return server.signer in self._member.market.execution.state.convictions
+
+    def sales_trouble(self) -> str:
+        """Return why this server gets no tasks or cannot do them, or "" if it sells or is not meant to."""
+        if not self.is_meant_to_sell:
+            return ""
+        server, now = self._member.own_record, self._member.ledger_ms()
+        if server is None or not server.registered:
+            cause = self._chain_trouble() or self._chain.registration.says
+            fix = "a registration counts once its block is final. If this lasts, run `edgora doctor` on the validators"
+            return _trouble("the ledger does not know its registration", cause, fix)
+        return (
+            self._exclusion(server)
+            or self._advert_trouble(server, now)
+            or self._refusal_of_tasks(now)
+            or self._reach_trouble(server)
+            or self._work_trouble(now)
+        )
+
+    def _exclusion(self, server: Server) -> str:
+        member, market = self._member, self._member.market
+        if self._is_convicted(server):
+            return "it is convicted of signing two conflicting votes; replace it by a server with new keys"
+        if debts.owes(market.execution, server.id):
+            return (
+                "it owes its auditors an input or a result, and gets no work until they have it; "
+                "keep it running, and open its ports to the other servers"
+            )
+        # Without an installed runtime it still sells the built-in ones.
+        if market.engines().get(CLASSIC) != member.engines[CLASSIC]:
+            return engine_trouble(member)
+        return ""
+
+    def _advert_trouble(self, server: Server, now: int) -> str:
+        adverts = self._adverts
+        if reason := adverts.withheld():
+            return _trouble("it has withdrawn its advert", reason, "it sells again when that is mended")
+        if adverts.sent_ms is not None and now - adverts.sent_ms > _LEDGER_MS:
+            waited_s = (now - adverts.sent_ms) // 1000
+            return f"the ledger has not ordered its advert for {waited_s} s; `edgora status` says what it waits for"
+        is_coming_back = not server.fit and now - self._failed_ms < _LEDGER_MS  # a failure only costs a new advert
+        if server.is_live(now) or is_coming_back:
+            return ""
+        if adverts.refusal:
+            return _trouble("the ledger refuses its advert", adverts.refusal, "check its clock and [advert] settings")
+        return _trouble("it has no live advert", adverts.says, "if this lasts, look into its log")
+
+    def _refusal_of_tasks(self, now: int) -> str:
+        if self._asked_ms is not None and now - self._asked_ms > _LEDGER_MS and self._lacks_heads(now):
+            cause = self._chain_trouble() or "too few validators see the chain"
+            return _trouble("the ledger refuses tasks", cause, "run `edgora doctor` on each validator")
+        if waited_ms := self._overdue_task_ms(now):
+            return self._unpaid(f"the ledger refuses tasks, because one has been unpaid for {waited_ms // 1000} s")
+        return ""
+
+    def _reach_trouble(self, server: Server) -> str:
+        execution, document = self._member.market.execution, self._directory.get(server.id)
+        if document is None or document.endpoint != self._directory.newest_own_document().endpoint:
+            outcome = "the ledger has other keys or another address for it"
+            return _trouble(outcome, self._chain.registration.says, "a change counts once its block is final")
+        if is_unreached(execution, server.id):
+            return (
+                f"the validators get no answer at {document.endpoint}, so tasks go to others; "
+                "open that port, or announce a new address with `edgora keys move`"
+            )
+        # Since version 5 a ban holds only for one user, who may have caused it.
+        bans = () if execution.rules.contained_failures else execution.state.bans.ordered()
+        if len(sources := [str(source) for source, executor in bans if executor == server.id]) > execution.f:
+            return (
+                f"it is banned from the tasks of servers {', '.join(sources)}, whose inputs it could not fetch; "
+                "check that it reaches their ports. A ban ends by itself"
+            )
+        return ""
+
+    def _work_trouble(self, now: int) -> str:
+        terms, machine = self._member.market.terms(self._member.index), self._machine
+        if terms is not None and terms.cores > machine.millicores:
+            stated, real = terms.cores / WHOLE_CORE, machine.millicores / WHOLE_CORE
+            return (
+                f"it states {stated:g} cores and has {real:g}, so its tasks end late and unpaid; "
+                f"set advert.cores to at most {real:g}, or leave it out"
+            )
+        if terms is not None and terms.memory_mib > (real_mib := machine.memory_bytes // 2**20):
+            return (
+                f"it states {terms.memory_mib:,} MiB of memory and has {real_mib:,}, so its tasks fail; "
+                "lower advert.memory, or leave it out"
+            )
+        if len(self._failures) == _MAX_FAILURES and now - self._failed_ms <= _FAILURE_MS:
+            outcome = f"it has failed {_MAX_FAILURES} times in a row"
+            return _trouble(outcome, reason_sentence(self._failures[-1]), "look into its log, and at its host's load")
+        return ""
+
+    # ---- pay
+
+    def pay_trouble(self) -> str:
+        """Return why finished work is not paid, or "". Batches are paid in order, so one stuck batch stops all pay."""
+        member, now = self._member, self._member.ledger_ms()
+        params, batch = member.market.params, member.market.execution.state.batch
+        lag_ms = 1000 * self._chain.facts.lag_s
+        if lag_ms > min(params.margin_ms, self._max_wait_ms):
+            return (
+                f"the chain takes {lag_ms // 1000} s to make a block final, too long for market.margin_ms = "
+                f"{params.margin_ms}, so tasks are refused or go unpaid; if that is usual for this chain, set "
+                "EDGORA_CONFIRMATIONS on all nodes to fewer blocks, or found a consortium with a longer margin"
+            )
+        cheaper_gas_ms = params.margin_ms // 2 if params.gas_price else 0  # `Settle` may wait so long on purpose
+        if batch is not None and now - batch.frozen_ms > cheaper_gas_ms + _PAYMENT_MS + lag_ms:
+            return self._unpaid(f"batch {batch.id} has been unpaid for {(now - batch.frozen_ms) // 1000} s")
+        if waited_ms := self._overdue_task_ms(now):
+            return self._unpaid(f"a finished task has been unpaid for {waited_ms // 1000} s")
+        return ""
+
+    @property
+    def _max_wait_ms(self) -> int:
+        """How long a finished task may wait for a batch before the ledger refuses new ones (SETTLEMENT_BEHIND)."""
+        params = self._member.market.params
+        return params.margin_ms // 2 + params.batch_ms
+
+    def _overdue_task_ms(self, now: int) -> int:
+        """Return how long the oldest finished task has waited for a batch if that is too long, and otherwise 0."""
+        oldest_ms = self._member.market.execution.state.finals.next_ms()
+        return now - oldest_ms if oldest_ms is not None and now - oldest_ms > self._max_wait_ms else 0
+
+    def _unpaid(self, outcome: str) -> str:
+        known = (duty.trouble for duty in self._chain.duties if isinstance(duty, GasMeter | GasMoney))
+        cause = self._chain_trouble() or next(filter(None, known), self._chain.settle.says)
+        return _trouble(outcome, cause, "run `edgora doctor` on each validator, and check their chain's provider")
+
+    def _chain_trouble(self) -> str:
+        facts = self._chain.facts
+        return f"{facts.memory.trouble}; {facts.memory.fix}" if facts.memory.trouble else facts.unseen
