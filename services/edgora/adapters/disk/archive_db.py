@@ -4,12 +4,13 @@ Its content can be rebuilt from the blocks that are stored. Saves are therefore 
 recreated. Above its size limit, the oldest records go (observing.md).
 """
 
-import logging
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
+from edgora.adapters.disk.damage import DamageGuard, rebuild_if_damaged
 from edgora.adapters.disk.sqlite_files import open_database, used_bytes
 from edgora.ports.archive_store import ArchiveRecord, RecordKind
 from edgora.ports.store import HISTORY_BYTES, history_shares
@@ -39,7 +40,6 @@ _MAX_DROPPED = 1_024
 """The most records of a kind that a save drops beyond those that it adds. Saves run on the event loop."""
 
 _Row = tuple[int | bytes | None, ...]
-_log = logging.getLogger(__name__)
 
 
 def _open_database(path: Path | None) -> sqlite3.Connection:
@@ -68,19 +68,19 @@ class ArchiveDb:
     def __init__(self, path: Path | None, history_bytes: int = HISTORY_BYTES) -> None:
         """If `path` is None, the database is kept in memory."""
         self._max_bytes = history_shares(history_bytes)[1]
-        try:
-            self._db = _open_database(path)
-        except sqlite3.DatabaseError as error:
-            if path is None or isinstance(error, sqlite3.OperationalError):  # a full disk, say, is not damage
-                raise
-            _log.warning("%s is damaged and is made anew from the blocks: %s", path, error)
-            for suffix in ("", "-wal", "-shm"):
-                path.with_name(path.name + suffix).unlink(missing_ok=True)
-            self._db = _open_database(path)
+        rebuild_if_damaged(path)
+        self._db, self._guard = _open_database(path), DamageGuard(path)
+
+    def _execute(self, query: str, *values: object) -> list[Any]:
+        with self._guard:
+            return self._db.execute(query, values).fetchall()
+
+    def report_damage(self, cause: str) -> Broken:
+        return self._guard.report(cause)
 
     def get(self, kind: RecordKind, key: bytes) -> bytes | None:
-        row = self._db.execute(f"SELECT data FROM {kind} WHERE key = ?", (key,)).fetchone()
-        return None if row is None else bytes(row[0])
+        rows = self._execute(f"SELECT data FROM {kind} WHERE key = ?", key)
+        return bytes(rows[0][0]) if rows else None
 
     def list_newest(
         self, kind: RecordKind, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
@@ -94,7 +94,7 @@ class ArchiveDb:
             conditions.append(f"({any_column})")
             values += [labels[label]] * len(columns)
         query = f"SELECT number, data FROM {kind} WHERE {' AND '.join(conditions)} ORDER BY number DESC LIMIT ?"
-        return [(number, bytes(data)) for number, data in self._db.execute(query, (*values, limit))]
+        return [(number, bytes(data)) for number, data in self._execute(query, *values, limit)]
 
     def save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
         try:
@@ -106,7 +106,7 @@ class ArchiveDb:
             ) from error
 
     def _save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
-        with self._db:
+        with self._guard, self._db:
             self._db.execute("BEGIN")
             changes_before = self._db.total_changes
             for (kind, labels), rows in _group_by_statement(records).items():
@@ -133,11 +133,11 @@ class ArchiveDb:
                 self.delete_below(kind, first + min(excess, at_most))
 
     def delete_below(self, kind: RecordKind, below: int) -> None:
-        self._db.execute(f"DELETE FROM {kind} WHERE number < ?", (below,))
+        self._execute(f"DELETE FROM {kind} WHERE number < ?", below)
 
     def summary(self) -> bytes | None:
-        row = self._db.execute("SELECT data FROM standing").fetchone()
-        return None if row is None else bytes(row[0])
+        rows = self._execute("SELECT data FROM standing")
+        return bytes(rows[0][0]) if rows else None
 
     def close(self) -> None:
         self._db.close()

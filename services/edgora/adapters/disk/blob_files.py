@@ -7,10 +7,11 @@ After a crash, a blob is either complete or absent.
 import threading
 import time
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
+from edgora.adapters.disk.damage import DamageGuard, readable_rows, rebuild_if_damaged
 from edgora.adapters.disk.durable import write_file
 from edgora.adapters.disk.sqlite_files import open_database
 from edgora.ports.blobs import StorageArea, Stored
@@ -28,27 +29,39 @@ DEFAULT_QUOTA: Mapping[StorageArea, int] = {
 """The disk quota for each kind of blob, in bytes. A node divides its own disk limit in these proportions."""
 MAX_ROW_OCTETS = 64 * 1024
 """Blobs of up to this many bytes are stored as rows. Stores from earlier releases hold them as files."""
+_SCHEMA = (
+    "CREATE TABLE IF NOT EXISTS small (room TEXT, key BLOB, stored_ms INTEGER, data BLOB, PRIMARY KEY (key, room))"
+)
+
+
+def _rescue(damaged: Path, new: Path) -> None:
+    """Copy the blobs that can still be read. Others bring the rest again, but an input that auditors need may be here."""
+    rows = (row for row in readable_rows(damaged, "small") if list(map(type, row)) == [str, bytes, int, bytes])
+    new.touch(0o600)
+    with closing(open_database(new, "FULL")) as database, database:
+        database.execute("BEGIN")
+        database.execute(_SCHEMA)
+        database.executemany("INSERT OR REPLACE INTO small VALUES (?, ?, ?, ?)", rows)
 
 
 class _Connection:
     """One connection to the SQLite file that holds the small blobs."""
 
-    def __init__(self, path: Path) -> None:
-        self._lock = threading.Lock()
+    def __init__(self, path: Path, guard: DamageGuard) -> None:
+        self._lock, self._guard = threading.Lock(), guard
         self._durable: bool | None = None
         """The `durable` mode that the connection is set to; None before the first write."""
         path.touch(0o600)
         self._db = open_database(path, "FULL")
-        columns = "room TEXT, key BLOB, stored_ms INTEGER, data BLOB, PRIMARY KEY (key, room)"
-        self._db.execute(f"CREATE TABLE IF NOT EXISTS small ({columns})")
+        self._db.execute(_SCHEMA)
 
     def read(self, query: str, *values: object) -> list[Any]:
-        with self._lock:
+        with self._lock, self._guard:
             return self._db.execute(query, values).fetchall()
 
     def write(self, query: str, *values: object, durable: bool = False) -> None:
         """Execute a write. Unless `durable` is set, it waits for the disk only when SQLite checkpoints its WAL."""
-        with self._lock:
+        with self._lock, self._guard:
             if durable is not self._durable:  # setting the pragmas every time would cost a third of a write
                 self._db.execute(f"PRAGMA synchronous = {'FULL' if durable else 'NORMAL'}")
                 # A checkpoint waits for the disk, so writes that are not durable trigger one far less often.
@@ -71,9 +84,12 @@ class BlobFiles:
             area_folder.mkdir(parents=True, exist_ok=True)
             for unfinished in area_folder.glob("*.*"):  # only unfinished files have a suffix
                 unfinished.unlink()
+        path = folder / "small.sqlite"
+        rebuild_if_damaged(path, _rescue)
+        guard = DamageGuard(path)
         # With two connections, a read never waits for a write's fsync.
-        self._writer = _Connection(folder / "small.sqlite")
-        self._reader = _Connection(folder / "small.sqlite")
+        self._writer = _Connection(path, guard)
+        self._reader = _Connection(path, guard)
 
     def _path(self, area: StorageArea, key: bytes) -> Path:
         return self._folder / area / key.hex()

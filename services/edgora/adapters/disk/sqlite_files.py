@@ -4,7 +4,7 @@ import sqlite3
 from pathlib import Path
 from typing import Literal
 
-__all__ = ["open_database", "used_bytes"]
+__all__ = ["open_database", "open_unchecked", "used_bytes"]
 
 
 def open_database(path: Path | None, synchronous: Literal["NORMAL", "FULL"]) -> sqlite3.Connection:
@@ -21,6 +21,13 @@ def open_database(path: Path | None, synchronous: Literal["NORMAL", "FULL"]) -> 
     except BaseException:
         database.close()
         raise
+    return database
+
+
+def open_unchecked(path: Path) -> sqlite3.Connection:
+    """Open a database that may be damaged, to read it. Nothing is read before the first query."""
+    database = sqlite3.connect(path)
+    database.execute("PRAGMA fullfsync = ON")  # closing may copy a write-ahead log into the file
     return database
 
 

@@ -23,6 +23,7 @@ from typing import Any, Self
 import msgspec
 
 from edgora.adapters.disk.block_pruning import BlockPruning
+from edgora.adapters.disk.damage import Unrepairable, is_damage
 from edgora.adapters.disk.sqlite_files import open_database
 from edgora.fsync import sync
 from edgora.ledger.effects import SnapshotImage
@@ -77,7 +78,7 @@ class SqliteReader:
             raise Broken(f"{path} cannot be read as a block store: {error}") from error
         if genesis_row is None or genesis_row[0] != genesis_id:
             raise Broken(f"{path} belongs to another genesis: use a data directory of its own for each consortium")
-        self._lock = threading.Lock()
+        self._path, self._lock = path, threading.Lock()
 
     def __enter__(self) -> Self:
         return self
@@ -91,7 +92,15 @@ class SqliteReader:
 
     def _fetch_all(self, query: str, *values: object) -> list[Any]:
         with self._lock:
-            return self._reader.execute(query, values).fetchall()
+            try:
+                return self._reader.execute(query, values).fetchall()
+            except sqlite3.DatabaseError as error:
+                self._refuse_damage(error)
+                raise
+
+    def _refuse_damage(self, error: Exception) -> None:
+        if is_damage(error):
+            raise Unrepairable(self._path, error) from error
 
     def _fetch_one(self, query: str, *values: object) -> Any:
         """Return the first row of a query's result, or None."""
@@ -169,7 +178,10 @@ class SqliteReader:
     def newest_snapshot(self) -> SnapshotImage | None:
         """Return the newest snapshot, or None. Raises Broken if the snapshot is damaged."""
         row = self._fetch_one("SELECT image FROM snapshots ORDER BY height DESC LIMIT 1")
-        return None if row is None else decode_snapshot(row[0])
+        try:
+            return None if row is None else decode_snapshot(row[0])
+        except Broken as error:
+            raise Unrepairable(self._path, error.detail) from error
 
 
 class SqliteStore(SqliteReader):
@@ -177,6 +189,7 @@ class SqliteStore(SqliteReader):
 
     def __init__(self, path: Path, genesis_id: bytes, history_bytes: int = HISTORY_BYTES) -> None:
         """Open or create the file. Raises Broken if it has another genesis or schema version, or is not writable."""
+        self._path = path
         try:
             self._writer = open_database(path, "NORMAL")
             self._writer.execute("PRAGMA wal_autocheckpoint = 0")  # WAL checkpoints are slow; see `save_snapshot`
@@ -191,6 +204,7 @@ class SqliteStore(SqliteReader):
             self._wal_descriptor = os.open(path.with_name(path.name + "-wal"), os.O_RDONLY)
             """The file descriptor of SQLite's WAL, which holds the blocks since the last snapshot."""
         except (sqlite3.Error, OSError) as error:
+            self._refuse_damage(error)
             raise Broken(f"{path} cannot be opened as a block store: {error}") from error
         super().__init__(path, genesis_id)
 
@@ -211,6 +225,7 @@ class SqliteStore(SqliteReader):
                 self._writer.execute("BEGIN IMMEDIATE")
                 self._insert(stored, events, writes)
         except sqlite3.Error as error:
+            self._refuse_damage(error)
             raise Broken(f"block {header.height} cannot be stored: {error}") from error
 
     def _insert(self, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None) -> None:
@@ -267,4 +282,5 @@ class SqliteStore(SqliteReader):
             self._writer.execute("PRAGMA synchronous = NORMAL")
             self._writer.execute("PRAGMA wal_checkpoint")
         except sqlite3.Error as error:
+            self._refuse_damage(error)
             raise Broken(f"the snapshot of height {image.height} cannot be stored: {error}") from error

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
+from edgora.adapters.disk.damage import Unrepairable
 from edgora.adapters.disk.durable import preallocate, sync_directory, write_file
 from edgora.fsync import sync
 from edgora.ledger.storage.wal import SEGMENT_OCTETS, Write, scan
@@ -74,7 +75,10 @@ class WalFiles:
         self._folder = folder
         self._segment_octets = segment_octets
         segments = sorted((int(path.stem), path) for path in folder.glob("*" + _SUFFIX))
-        recovered = scan([(first_index, path.read_bytes()) for first_index, path in segments], segment_octets)
+        try:
+            recovered = scan([(first_index, path.read_bytes()) for first_index, path in segments], segment_octets)
+        except Broken as error:
+            raise Unrepairable(folder, error.detail) from error
         self.records: tuple[WalRecord, ...] = recovered.records
         """The records that the log held when it was opened, in order."""
         self._cursor = recovered.cursor

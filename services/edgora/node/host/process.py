@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from edgora import user_files
+from edgora.adapters.disk.damage import Unrepairable
 from edgora.compute.runtimes.children.system import allow_many_files, forbid_core_dumps
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import BadKey, SealingKey
@@ -101,7 +102,7 @@ def _new_loop() -> asyncio.AbstractEventLoop:
 def run_main(work: Callable[[], Coroutine[object, object, None]]) -> int:
     """Run `work` as the main coroutine of a process, and return the exit status.
 
-    The status is 0 after a normal stop, 2 if the node refused to start, and 1 if an error stopped the node.
+    The status is 0 after a normal stop, 2 if restarting will not help, and 1 if another error stopped the node.
     """
     forbid_core_dumps()
     allow_many_files()
@@ -110,5 +111,5 @@ def run_main(work: Callable[[], Coroutine[object, object, None]]) -> int:
             runner.run(work())
     except EdgoraError as error:
         sys.stderr.write(f"{error.detail}\n" + (f"{error.fix}\n" if error.fix else ""))
-        return 2 if isinstance(error, Refused) else 1
+        return 2 if isinstance(error, Refused | Unrepairable) else 1
     return 0

@@ -115,7 +115,10 @@ class Archive:
             store, RecordKind.WORK, WorkRoundRecord, lambda record: record.opened.round, CACHED_RECORDS
         )
         saved = store.summary()
-        summary = _EMPTY_SUMMARY if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
+        try:
+            summary = _EMPTY_SUMMARY if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise store.report_damage(f"its summary cannot be read: {error}") from error
         self.height, self.last_event, self.opened = summary.height, summary.last_event, summary.tasks_opened
         """The last block that the records cover, the id of the last event, and the number of tasks opened so far."""
         self.earned = {server: int.from_bytes(wei, "big") for server, wei in summary.earned.items()}
@@ -155,8 +158,10 @@ class Archive:
         """Save the records and close their store. Idempotent."""
         if not self._closed:
             self._closed = True
-            self.save()
-            self._store.close()
+            try:
+                self.save()
+            finally:
+                self._store.close()
 
     def task(self, offer_id: bytes) -> TaskRecord:
         """Return the record of a task. Raises NotFound."""

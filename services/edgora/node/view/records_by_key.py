@@ -45,13 +45,19 @@ class RecordsByKey(Generic[K, V]):
         self._cache: OrderedDict[K, V] = OrderedDict()
         self._dirty: set[K] = set()
 
+    def _decode(self, data: bytes) -> V:
+        try:
+            return self._decoder.decode(data)
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise self._store.report_damage(f"a record of {self._kind} cannot be read: {error}") from error
+
     def get(self, key: K) -> V | None:
         record = self._cache.get(key)
         if record is None:
             data = self._store.get(self._kind, _encode_key(key))
             if data is None:
                 return None
-            record = self._cache[key] = self._decoder.decode(data)
+            record = self._cache[key] = self._decode(data)
         self._dirty.add(key)
         return record
 
@@ -60,7 +66,7 @@ class RecordsByKey(Generic[K, V]):
         if key in self._cache:
             return self._cache[key]
         data = self._store.get(self._kind, _encode_key(key))
-        return None if data is None else self._decoder.decode(data)
+        return None if data is None else self._decode(data)
 
     def __contains__(self, key: K) -> bool:
         return self.get(key) is not None
@@ -79,7 +85,7 @@ class RecordsByKey(Generic[K, V]):
         """Yield (number, record) for the saved records numbered under `below` that match `labels`, highest first."""
         while page := self._store.list_newest(self._kind, below, RECORDS_PER_READ, labels):
             for number, data in page:
-                yield number, self._decoder.decode(data)
+                yield number, self._decode(data)
             below, _ = page[-1]
 
     def changed(self) -> Iterator[tuple[RecordKind, ArchiveRecord]]:

@@ -195,7 +195,7 @@ def test_a_file_of_another_genesis_schema_or_kind_is_refused(tmp_path: Path) -> 
     with pytest.raises(Broken, match="schema version 2"):
         SqliteStore(path, GENESIS)
     (tmp_path / "text").write_text("this is no database, whatever its name says" * 100)
-    with pytest.raises(Broken, match="cannot be opened"):
+    with pytest.raises(Broken, match="is damaged"):
         SqliteStore(tmp_path / "text", GENESIS)
     with pytest.raises(Broken, match="cannot be read"):
         SqliteReader(tmp_path / "missing", GENESIS)
