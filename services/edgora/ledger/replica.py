@@ -110,10 +110,10 @@ class Replica:
     # ---- inputs -----------------------------------------------------------------------------------------------------
 
     def _receive(self, peer: int, message: pbft.Message) -> None:
-        """`peer` is a validator's index in this epoch, GUEST_OFFSET + id for another known server, or else -1."""
+        """`peer` is a validator's index in this epoch, or GUEST_OFFSET + id for any other server with a link."""
         replica = self._state
         if peer not in replica.peers or message.epoch != replica.config.epoch:
-            if peer >= GUEST_OFFSET or peer in replica.peers:  # a validator of any epoch; unknown nodes are ignored
+            if peer >= GUEST_OFFSET or peer in replica.peers:  # not this replica itself
                 other_epochs.on_message(replica, peer, message)
             return
         _HANDLERS[type(message)](replica, peer, message)

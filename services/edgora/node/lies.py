@@ -196,6 +196,9 @@ class EquivocatingLinks:
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
         return await self._links.call(peer, request, timeout_ms)
 
+    def endpoints(self) -> dict[int, str]:
+        return self._links.endpoints()
+
     def cut(self, peer: int, reason: str) -> None:
         self._links.cut(peer, reason)
 

@@ -135,6 +135,12 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     evidence: tuple[EvidenceView, ...] = ()
     prepared_height: int = 0
     """The height of the replica's highest prepare or commit certificate; 0 if it has none in this epoch."""
+    is_follower: bool = False
+    """Whether this node is no validator of any epoch."""
+    linked: tuple[int, ...] | None = None
+    """The ids of all servers that are connected, with or without a vote. None if only `voters` are known."""
+    link_addresses: dict[int, str] = {}
+    """The host:port of the validators of all epochs, by server id."""
 
 
 PeerHandler = Callable[[int, bytes], Awaitable[bytes]]

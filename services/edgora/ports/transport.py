@@ -4,15 +4,18 @@ A transport carries frames between authenticated validators. Each `wire.ledger.p
 connection, so that bulk data never delays votes. Frames may be lost at any time; the replica retransmits the messages
 that matter. A frame that does arrive is complete, in order, from the named peer, and at most
 `wire.ledger.pbft.MAX_FRAME` bytes long.
+
+A member is a validator of any epoch. A follower is any other registered server. It has links to the members only.
 """
 
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
+from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import MAX_FRAME, TrafficClass
 
-__all__ = ["MAX_ANSWER", "LinkView", "Receiver", "Transport"]
+__all__ = ["MAX_ANSWER", "LinkView", "Receiver", "Registration", "Transport"]
 
 MAX_ANSWER = MAX_FRAME - 16
 """The maximum size of a request or an answer in bytes: the frame limit minus space for a header."""
@@ -32,6 +35,14 @@ class LinkView(NamedTuple):
     """The number of frames to this peer that the egress queue has dropped since the transport started."""
 
 
+class Registration(NamedTuple):
+    """What the ledger certifies of a server that has a stake."""
+
+    signer: bytes
+    meta_hash: bytes
+    """The hash of its key document."""
+
+
 class Receiver(Protocol):
     """The callbacks to which a transport delivers incoming frames and requests."""
 
@@ -43,11 +54,23 @@ class Receiver(Protocol):
         """Answer another node's request in at most MAX_ANSWER bytes. A raised EdgoraError is sent to the caller."""
         ...
 
+    async def received_from_follower(self, peer: int, data: bytes) -> None:
+        """Like `received`, for a frame that must not hold up those of members."""
+        ...
+
+    def registration(self, server: int) -> Registration | None:
+        """Return the registration of a server; None if it may not follow the ledger."""
+        ...
+
+    async def own_documents(self) -> Sequence[ServerMetadata]:
+        """Return this node's key documents, newest first. Raises Unavailable."""
+        ...
+
 
 class Transport(Protocol):
     @property
     def peers(self) -> Sequence[int]:
-        """The server ids of all other validators, of the current epoch or any other."""
+        """The server ids of all other members, and then of the followers that are connected."""
         ...
 
     def add_peer(self, member: Member) -> None:
@@ -80,7 +103,11 @@ class Transport(Protocol):
         ...
 
     def links(self) -> Sequence[LinkView]:
-        """The link status of every other validator, sorted by server id."""
+        """The link status of every other member, and of each follower that has introduced itself."""
+        ...
+
+    def endpoints(self) -> dict[int, str]:
+        """The host:port at which each member is dialled, this node included, by server id."""
         ...
 
     async def stop(self) -> None: ...

@@ -116,6 +116,9 @@ class NotedTransport:
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
         raise Unavailable("nobody")
 
+    def endpoints(self) -> dict[int, str]:
+        return {}
+
     def cut(self, peer: int, reason: str) -> None:
         self.moves.append(("cut", peer))
 

@@ -53,6 +53,9 @@ class DelayedLinks:
     async def start(self, receiver: Receiver, boot_nonce: int) -> None:
         await self._inner.start(receiver, boot_nonce)
 
+    def endpoints(self) -> dict[int, str]:
+        return self._inner.endpoints()
+
     def cut(self, peer: int, reason: str) -> None:
         self._inner.cut(peer, reason)
 

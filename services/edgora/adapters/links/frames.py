@@ -144,6 +144,14 @@ class LinkLimits(msgspec.Struct, frozen=True):
     gossip: int = 4 * 2**20
     penalty_s: float = 5.0
     """How long a peer that broke the protocol stays cut off."""
+    followers: int = 60
+    """How many followers may be connected. With four validators, the market has room for so many."""
+    follower_frames: int = 500
+    """Frames per second from one follower."""
+    follower_messages: int = 128 * 1024
+    """Bytes per second from one follower to the replica, which is about 300 transactions. `sync` limits its calls."""
+    follower_shares: int = 4
+    """All followers together get the rates of so many."""
 
 
 class Pacer:

@@ -17,7 +17,7 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["Handshake", "HandshakeError", "Identity", "Stream", "read_hello", "refuse"]
+__all__ = ["Handshake", "HandshakeError", "Identity", "Stream", "read_first_frame", "read_hello", "refuse"]
 
 _VERSION = 1
 _STATEMENT_VALIDITY_MS = 3_600_000
@@ -44,7 +44,7 @@ class Stream(Protocol):
 
     @property
     def peer_key(self) -> bytes:
-        """The link key that the peer has proved to hold, as SPKI DER."""
+        """The link key that the peer has proved to hold, as SPKI DER; empty if it has shown no certificate."""
         ...
 
     async def readexactly(self, count: int, /) -> bytes:
@@ -100,14 +100,18 @@ class Handshake:
 
 
 async def read_hello(stream: Stream) -> Hello:
+    return decode(await read_first_frame(stream), Hello)
+
+
+async def read_first_frame(stream: Stream, max_bytes: int = _MAX_HELLO_OCTETS) -> bytes:
     """Read the peer's HELLO. Raises HandshakeError if it is too long, or if the peer refuses the connection."""
     length, kind = parse_header(await stream.readexactly(HEADER.size), traffic=None)  # None: HELLO or REFUSED only
-    if length > _MAX_HELLO_OCTETS:
+    if length > max_bytes:
         raise HandshakeError("its HELLO is too long")
     content = await stream.readexactly(length)
     if kind == Kind.REFUSED:
         raise HandshakeError(f"it refuses us: {content.decode(errors='replace')[:300]}")
-    return decode(content, Hello)
+    return content
 
 
 async def refuse(stream: Stream, why: str) -> NoReturn:

@@ -136,7 +136,7 @@ class MemoryNetwork:
                     stream.flush()
                     stream.other.flush()
 
-    def dial(self, caller: "_MemoryCarrier", peer: int) -> Stream:
+    def dial(self, caller: "_MemoryCarrier", peer: int, *, anonymous: bool = False) -> Stream:
         """Open a stream to `peer`. Raises ConnectionRefusedError if the link is cut or the peer is not listening."""
         pair = frozenset((caller.index, peer))
         callee = self.listening.get(peer)
@@ -146,7 +146,7 @@ class MemoryNetwork:
         def new_end(peer_key: bytes) -> _MemoryStream:
             return _MemoryStream(peer_key, lambda: self._delay_ms.get(pair, 0), lambda: bool(pair & self._paused))
 
-        caller_end, callee_end = new_end(callee.link_key), new_end(caller.link_key)
+        caller_end, callee_end = new_end(callee.link_key), new_end(b"" if anonymous else caller.link_key)
         caller_end.other, callee_end.other = callee_end, caller_end
         open_streams = [stream for stream in self._streams.get(pair, []) if not stream.closed]
         self._streams[pair] = [*open_streams, caller_end]
@@ -170,8 +170,11 @@ class _MemoryCarrier:
     def admit(self, peer: int, link_key: bytes, endpoint: str) -> None:
         """Do nothing: every validator on this network is reachable by its index."""
 
-    async def dial(self, peer: int) -> Stream:
-        return self._network.dial(self, peer)
+    def endpoints(self) -> dict[int, str]:
+        return {}
+
+    async def dial(self, peer: int, *, anonymous: bool = False) -> Stream:
+        return self._network.dial(self, peer, anonymous=anonymous)
 
     async def close(self) -> None:
         if self._network.listening.get(self.index) is self:

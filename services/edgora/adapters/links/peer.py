@@ -1,13 +1,17 @@
-"""The state that `links.Links` keeps for each other validator. Times are the event loop's, in seconds."""
+"""The state that `links.Links` keeps for each other node. Times are the event loop's, in seconds."""
 
 import asyncio
 
 from edgora.adapters.background import PendingRequests
+from edgora.adapters.links.followers import Allowance
 from edgora.adapters.links.frames import EgressQueue
 from edgora.adapters.links.handshake import Stream
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["Connection", "Peer"]
+__all__ = ["MAX_REQUESTS", "Connection", "Peer"]
+
+MAX_REQUESTS = 16
+"""How many requests of one peer a member answers at a time."""
 
 
 class Connection:
@@ -32,7 +36,7 @@ class Connection:
 
 
 class Peer:
-    """The connections, send queue and status of one other validator."""
+    """The connections, send queue and status of one other node."""
 
     def __init__(self, index: int, address: bytes, link_key: bytes) -> None:
         self.index, self.address, self.link_key = index, address, link_key
@@ -50,6 +54,14 @@ class Peer:
         """Our requests that the peer has not answered yet."""
         self.requests_in_progress = 0
         """The number of the peer's requests that we are still answering."""
+        self.request_turns = asyncio.Semaphore(MAX_REQUESTS)
+        """Holds back the requests that the peer would refuse. A large server fetches hundreds of inputs at once."""
+        self.allowance: Allowance | None = None
+        """A follower's rates, which outlast its connections. None for a member."""
+
+    @property
+    def is_follower(self) -> bool:
+        return self.allowance is not None
 
     def close(self) -> None:
         for connection in self.connections.values():

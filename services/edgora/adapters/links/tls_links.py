@@ -1,7 +1,8 @@
 """Links over TLS 1.3 and TCP, the carrier between processes and containers (ledger.md 17).
 
 Both sides present a certificate and trust only certificates for the validators' link keys (`crypto.links`), so OpenSSL
-rejects any other client or server. Host names are not checked: the key alone identifies the peer.
+rejects any other certificate. Host names are not checked: the key alone identifies the peer. A client without a
+certificate can only introduce a follower (`followers`).
 """
 
 import asyncio
@@ -27,16 +28,18 @@ _HANDSHAKE_TIMEOUT_S = 5.0
 _SHUTDOWN_TIMEOUT_S = 1.0
 
 
-def link_context(key: LinkKey, peers: Sequence[bytes], *, server: bool) -> ssl.SSLContext:
+def link_context(key: LinkKey | None, peers: Sequence[bytes], *, server: bool) -> ssl.SSLContext:
     """Return a TLS 1.3 context that presents the certificate of `key` and trusts the link keys `peers` (SPKI DER)."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
-    context.verify_mode = ssl.CERT_REQUIRED
+    context.verify_mode = ssl.CERT_OPTIONAL if server else ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=b"".join(map(anchor_pem, peers)).decode())
     if server:
         # Disable session resumption, which skips the certificates. Every connection must prove its key.
         context.num_tickets = 0
+    if key is None:
+        return context
     # The ssl module reads keys only from files. This folder is private to the user and is deleted at once.
     with tempfile.TemporaryDirectory(prefix="edgora-link-") as folder:
         path = Path(folder, "link.pem")
@@ -52,9 +55,7 @@ class _TlsStream:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.transport.set_write_buffer_limits(high=_WRITE_BUFFER_OCTETS)
         certificate = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
-        if certificate is None:
-            raise ConnectionError("the peer showed no certificate")
-        self.peer_key = certified_key(certificate)
+        self.peer_key = certified_key(certificate) if certificate else b""
         self.readexactly = reader.readexactly
         self.write, self.drain, self.close = writer.write, writer.drain, writer.close
         self.abort = writer.transport.abort
@@ -70,6 +71,8 @@ class TlsCarrier:
         peer_keys = [spki for i, spki in enumerate(peers) if i != index]
         self._server_context = link_context(key, peer_keys, server=True)
         self._client_context = link_context(key, peer_keys, server=False)
+        self._anonymous_context = link_context(None, peer_keys, server=False)
+        self._trusted = set(peer_keys)
         self._endpoints = dict(enumerate(endpoints))
         self._bind = bind
         self._dial_counts = Counter[int]()
@@ -105,18 +108,28 @@ class TlsCarrier:
 
     def admit(self, peer: int, link_key: bytes, endpoint: str) -> None:
         """Trust `link_key` from now on. Dial `peer` at `endpoint` (host:port), unless that is empty."""
-        for context in (self._server_context, self._client_context):
-            context.load_verify_locations(cadata=anchor_pem(link_key).decode())
+        if link_key not in self._trusted:
+            anchor = anchor_pem(link_key).decode()
+            for context in (self._server_context, self._client_context, self._anonymous_context):
+                context.load_verify_locations(cadata=anchor)
+            self._trusted.add(link_key)
         if endpoint:
             self._endpoints[peer] = LinkEndpoint.parse(endpoint, "endpoint")
 
-    async def dial(self, peer: int) -> Stream:
-        endpoint = self._endpoints[peer]
+    def endpoints(self) -> dict[int, str]:
+        return {
+            peer: f"[{at.host}]:{at.port}" if ":" in at.host else f"{at.host}:{at.port}"
+            for peer, at in self._endpoints.items()
+        }
+
+    async def dial(self, peer: int, *, anonymous: bool = False) -> Stream:
+        if (endpoint := self._endpoints.get(peer)) is None:
+            raise ConnectionError(f"the address of validator {peer} is not known")
         attempt = self._dial_counts[peer]
         self._dial_counts[peer] += 1
         reader, writer = await asyncio.open_connection(
             sock=await connect(endpoint.host, endpoint.port, attempt),
-            ssl=self._client_context,
+            ssl=self._anonymous_context if anonymous else self._client_context,
             server_hostname="",  # asyncio requires it with `sock`; empty means no name to check
             ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_S,
             ssl_shutdown_timeout=_SHUTDOWN_TIMEOUT_S,

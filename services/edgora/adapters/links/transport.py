@@ -7,26 +7,30 @@ Rule 2: each start of a node draws a boot nonce. While a validator is connected,
         replica (ledger.md 12). A restarted node is accepted once its old connections are dead, which takes at most
         SILENCE_S.
 Rule 3: sending never blocks. Receiving applies backpressure: a busy node stops reading, and the peer has to wait.
+Rule 4: a follower dials every member, whatever their indices. A member limits the number of its followers, and the
+        rates of each and of all together (`followers`).
 
 Both sides of a new connection send a HELLO (`handshake`). Then one task reads and another writes, until either
 ends. The side that dialled reconnects, with an exponential backoff of up to one second.
 """
 
 import asyncio
+import contextlib
 import logging
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
 from edgora.adapters.background import BackgroundTasks
+from edgora.adapters.links.followers import Allowance, introduce, read_introduction
 from edgora.adapters.links.frames import HEADER, Hello, Kind, LinkLimits, Pacer, frame, parse_header
 from edgora.adapters.links.handshake import Handshake, HandshakeError, Identity, Stream, read_hello, refuse
-from edgora.adapters.links.peer import Connection, Peer
+from edgora.adapters.links.peer import MAX_REQUESTS, Connection, Peer
 from edgora.ports.clock import Clock
 from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
 from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, WireError
 from edgora.wire.ledger.members import Member
-from edgora.wire.ledger.pbft import TrafficClass
+from edgora.wire.ledger.pbft import MAX_GUEST_MESSAGE, TrafficClass
 
 __all__ = ["SILENCE_S", "Carrier", "Identity", "LinkLimits", "Links"]
 
@@ -38,14 +42,17 @@ _MAX_WRITE_OCTETS = 256 * 1024
 """Queued frames are joined into writes of up to this many bytes."""
 _OFFLINE_QUEUE_OCTETS = 2**20
 """A disconnected peer's queue keeps this many bytes of consensus frames, and as many of gossip."""
-_MAX_REQUESTS = 16
-"""The limit on concurrent requests from one peer."""
+_MAX_RELAYED_REQUESTS = 512
+"""How many requests of one member a follower answers at a time. They include those of all other followers."""
+_GATHER_S = 0.0005
+"""For each connected follower, votes wait so long to share a write. So the writes per second do not grow with them."""
 _FIRST_BACKOFF_S = 0.05
 _MAX_BACKOFF_S = 1.0
 _NUMBER_OCTETS = 8
 """The length of the request number with which a REQUEST or an ANSWER begins."""
 _STATUS_OK, _STATUS_ERROR = 0, 1
 """The byte that follows the number in an ANSWER."""
+_HANGS_UP = "it hangs up during the handshake: does its genesis pin our link key?"
 
 
 class Carrier(Protocol):
@@ -57,8 +64,12 @@ class Carrier(Protocol):
         """Add `link_key` to the trusted keys, and dial `peer` at `endpoint` (host:port) from now on."""
         ...
 
-    async def dial(self, peer: int) -> Stream:
-        """Connect to a peer. Raises OSError if it is unreachable or presents an untrusted key."""
+    def endpoints(self) -> dict[int, str]:
+        """Return the host:port at which each peer is dialled."""
+        ...
+
+    async def dial(self, peer: int, *, anonymous: bool = False) -> Stream:
+        """Connect to a peer, `anonymous` without our key. Raises OSError if it is unreachable or its key untrusted."""
         ...
 
     async def close(self) -> None: ...
@@ -72,7 +83,11 @@ class Links:
         self._limits = limits or LinkLimits()
         founders = enumerate(identity.genesis.validators)
         self._peers = {i: Peer(i, peer.address, peer.link_key) for i, peer in founders if i != identity.index}
-        self._peer_by_key = {peer.link_key: peer for peer in self._peers.values()}
+        self._members = tuple(self._peers)
+        self._is_follower = identity.index >= len(identity.genesis.validators)
+        self._followers: set[int] = set()
+        """Those that are connected."""
+        self._followers_allowance: Allowance
         self._background = BackgroundTasks()
         self._stopping = False
         self._handshake: Handshake  # `start` sets this and the receiver
@@ -81,7 +96,7 @@ class Links:
 
     @property
     def peers(self) -> Sequence[int]:
-        return tuple(self._peers)
+        return (*self._members, *self._followers)
 
     @staticmethod
     def _now() -> float:
@@ -92,6 +107,7 @@ class Links:
     async def start(self, receiver: Receiver, boot_nonce: int) -> None:
         self._receiver = receiver
         self._handshake = Handshake(self._identity, self._clock, boot_nonce)
+        self._followers_allowance = Allowance(self._limits, self._now, self._limits.follower_shares)
         await self._carrier.listen(self._accept)
         self._started = True
         self._background.start(self._watch_silence())
@@ -100,33 +116,41 @@ class Links:
 
     def add_peer(self, member: Member) -> None:
         """Link with a member that joined after genesis, or switch to a known member's new link key."""
-        if member.server == self._identity.index:
-            return
         try:
             self._carrier.admit(member.server, member.link_key, member.endpoint)
         except EdgoraError as error:  # a quorum approved this member, so the node must keep running
             _log.error("no link with server %d is possible: %s", member.server, error.detail)
             return
-        peer = self._peers.get(member.server)
-        if peer is None:
-            peer = self._peers[member.server] = Peer(member.server, member.address, member.link_key)
+        if member.server == self._identity.index:
+            self._is_follower = False
+            return
+        peer = self._peer_with_keys(member)
+        if peer.index not in self._members:
+            peer.allowance = None
+            self._followers.discard(peer.index)
+            self._members += (peer.index,)
             if self._started:
                 self._start_dialling(peer)
-        elif peer.link_key != member.link_key:
-            del self._peer_by_key[peer.link_key]
+
+    def _peer_with_keys(self, member: Member) -> Peer:
+        peer = self._peers.setdefault(member.server, Peer(member.server, member.address, member.link_key))
+        if (peer.address, peer.link_key) != (member.address, member.link_key):
             peer.address, peer.link_key = member.address, member.link_key
             peer.close()
-        self._peer_by_key[member.link_key] = peer
+        return peer
+
+    def _dials(self, peer: Peer) -> bool:
+        return not peer.is_follower and (self._is_follower or peer.index < self._identity.index)
 
     def _start_dialling(self, peer: Peer) -> None:
-        """Start the dial loops for a peer, if this validator has the higher index."""
-        if peer.index < self._identity.index:
+        if self._dials(peer):
             for traffic in TrafficClass:
                 self._background.start(self._dial_loop(peer, traffic))
 
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
-        if peer in self._peers:  # `add_peer` may have failed for this peer
-            self._enqueue(self._peers[peer], traffic, frame(traffic, data))
+        remote = self._peers.get(peer)  # `add_peer` may have failed for this peer
+        if remote is not None and not (remote.is_follower and traffic is TrafficClass.GOSSIP):  # it orders nothing
+            self._enqueue(remote, traffic, frame(traffic, data))
 
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
         remote = self._peers.get(peer)
@@ -141,8 +165,9 @@ class Links:
             content = number.to_bytes(_NUMBER_OCTETS, "big") + request
             self._enqueue(remote, TrafficClass.SYNC, frame(Kind.REQUEST, content))
 
+        turn = contextlib.nullcontext() if remote.is_follower else remote.request_turns
         try:
-            async with asyncio.timeout(timeout_ms / 1000):
+            async with asyncio.timeout(timeout_ms / 1000), turn:
                 return await remote.pending_requests.request(send)
         except TimeoutError:
             raise Unavailable(f"server {peer} did not answer within {timeout_ms} ms") from None
@@ -167,6 +192,9 @@ class Links:
             for peer in self._peers.values()
         ]
 
+    def endpoints(self) -> dict[int, str]:
+        return self._carrier.endpoints()
+
     async def stop(self) -> None:
         self._stopping = True
         for peer in self._peers.values():
@@ -180,11 +208,10 @@ class Links:
         fits = peer.queue.push(traffic, data)  # False if consensus frames alone overflow the queue
         connection = peer.connections.get(traffic)
         if not peer.connections:
-            peer.queue.clear(keep=_OFFLINE_QUEUE_OCTETS)
-        elif connection is None:  # only other classes are connected: the frame waits in the queue
-            return
+            peer.queue.clear(keep=0 if peer.is_follower else _OFFLINE_QUEUE_OCTETS)
         elif fits:
-            connection.wake_writer.set()
+            if connection is not None:  # if only other classes are connected, the frame waits in the queue
+                connection.wake_writer.set()
         else:
             peer.failure_reason = "it does not read: 16 MiB are queued for it"
             peer.queue.clear()
@@ -196,10 +223,18 @@ class Links:
             if not batch:
                 connection.wake_writer.clear()
                 await connection.wake_writer.wait()
+                if peer.is_follower and connection.traffic is TrafficClass.CONSENSUS:
+                    await asyncio.sleep(_GATHER_S * len(self._followers))
                 continue
+            for allowance in self._allowances(peer):
+                await asyncio.sleep(allowance.write(len(batch)))
             connection.sent_at = self._now()
             connection.stream.write(batch)
             await connection.stream.drain()
+
+    def _allowances(self, peer: Peer) -> Sequence[Allowance]:
+        """A follower's own comes first, so that it takes no more than that from the one that all share."""
+        return () if peer.allowance is None else (peer.allowance, self._followers_allowance)
 
     # ---- receiving ---------------------------------------------------------------------------------------------------
 
@@ -210,12 +245,21 @@ class Links:
             length, kind = parse_header(await stream.readexactly(HEADER.size), traffic)
             if pause_s := pacer.take(HEADER.size + length):
                 await asyncio.sleep(pause_s)
+            # A server that was just made a validator may send more before we know that, so it is not cut off.
+            is_ignored = peer.is_follower and kind == traffic and length > MAX_GUEST_MESSAGE
+            for allowance in self._allowances(peer):
+                connection.heard_at = math.inf
+                await asyncio.sleep(allowance.read(Kind.PING if is_ignored else kind, length))
+                connection.heard_at = self._now()
             content = await stream.readexactly(length)
             connection.heard_at = peer.heard_at = self._now()
-            if kind == traffic:  # a data frame: its kind is the number of its traffic class
+            if kind == traffic and not is_ignored:  # a data frame: its kind is the number of its traffic class
                 # Suspend the silence timeout: no frames are read while the receiver is busy.
                 connection.heard_at = math.inf
-                await self._receiver.received(peer.index, traffic, content)
+                if peer.is_follower:
+                    await self._receiver.received_from_follower(peer.index, content)
+                else:
+                    await self._receiver.received(peer.index, traffic, content)
                 connection.heard_at = self._now()
             elif kind == Kind.REQUEST:
                 self._on_request(peer, content)
@@ -226,7 +270,7 @@ class Links:
         if len(content) < _NUMBER_OCTETS:
             raise WireError("a request without its number")
         number = content[:_NUMBER_OCTETS]
-        if peer.requests_in_progress >= _MAX_REQUESTS:
+        if peer.requests_in_progress >= (_MAX_RELAYED_REQUESTS if self._is_follower else MAX_REQUESTS):
             self._send_answer(peer, number, _STATUS_ERROR, b"busy: too many requests are in progress")
             return
         peer.requests_in_progress += 1
@@ -263,7 +307,7 @@ class Links:
 
     async def _dial_loop(self, peer: Peer, traffic: TrafficClass) -> None:
         backoff_s = _FIRST_BACKOFF_S
-        while True:
+        while self._dials(peer):
             await asyncio.sleep(max(0.0, peer.banned_until - self._now()))
             try:
                 async with asyncio.timeout(SILENCE_S):
@@ -273,11 +317,39 @@ class Links:
             else:
                 connected_at = self._now()
                 if failure := await self._run_connection(stream, (peer, traffic)):
-                    peer.failure_reason = failure
+                    if not self._is_follower or failure != _HANGS_UP:
+                        peer.failure_reason = failure
+                    elif traffic is TrafficClass.SYNC:  # one introduction serves all classes
+                        peer.failure_reason = await self._introduce(peer)
                 if self._now() - connected_at > 1:  # it lasted a second, so it counts as a success
                     backoff_s = _FIRST_BACKOFF_S
             await asyncio.sleep(backoff_s)
             backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S)
+
+    async def _introduce(self, peer: Peer) -> str:
+        """Show our key documents to a member that does not know our link key. Return why that failed, or ""."""
+        try:
+            async with asyncio.timeout(SILENCE_S):
+                documents = await self._receiver.own_documents()
+                with contextlib.closing(await self._carrier.dial(peer.index, anonymous=True)) as stream:
+                    await introduce(stream, self._identity.genesis.id, self._identity.index, documents)
+        except EdgoraError as error:
+            return error.detail
+        except (OSError, EOFError):
+            return "it hangs up during the handshake: releases up to 0.4.0 link only with validators"
+        return ""
+
+    async def _take_introduction(self, stream: Stream) -> None:
+        try:
+            follower = await read_introduction(stream, self._identity.genesis.id, self._receiver.registration)
+            if follower.server not in {self._identity.index, *self._members}:
+                self._carrier.admit(follower.server, follower.link_key, "")
+                peer = self._peer_with_keys(follower)
+                peer.allowance = peer.allowance or Allowance(self._limits, self._now)
+        except Refused as error:
+            await refuse(stream, error.detail)
+        stream.write(frame(Kind.HELLO, b""))
+        await stream.drain()
 
     async def _accept(self, stream: Stream) -> None:
         if self._stopping:
@@ -295,6 +367,9 @@ class Links:
         connected = False
         try:
             async with asyncio.timeout(SILENCE_S):
+                if not stream.peer_key:
+                    await self._take_introduction(stream)
+                    return ""
                 handshake = self._client_handshake(stream, *dialled) if dialled else self._server_handshake(stream)
                 peer, traffic = await handshake
             connected = True
@@ -303,11 +378,13 @@ class Links:
                 peer.connections[traffic].close()
             peer.connections[traffic] = connection
             peer.failure_reason = ""
+            if peer.is_follower:
+                self._followers.add(peer.index)
             await self._read_and_write(peer, connection)
         except Refused as error:
             return error.detail
         except (OSError, EOFError):
-            return "" if connected else "it hangs up during the handshake: does its genesis pin our link key?"
+            return "" if connected else _HANGS_UP
         except Exception as error:  # asyncio's TLS raises other types too; a new connection may still work
             _log.exception("a link broke")
             return f"the link broke: {type(error).__name__}"
@@ -333,13 +410,14 @@ class Links:
                 if connection.traffic is TrafficClass.SYNC:
                     peer.pending_requests.fail_all(Unavailable(f"the link to server {peer.index} broke"))
                 if not peer.connections:
-                    peer.queue.clear(keep=_OFFLINE_QUEUE_OCTETS)
+                    self._followers.discard(peer.index)
+                    peer.queue.clear(keep=0 if peer.is_follower else _OFFLINE_QUEUE_OCTETS)
 
     # ---- handshake ---------------------------------------------------------------------------------------------------
 
     async def _client_handshake(self, stream: Stream, peer: Peer, traffic: TrafficClass) -> tuple[Peer, TrafficClass]:
         """Do the handshake as the side that dialled."""
-        if self._peer_by_key.get(stream.peer_key) is not peer:
+        if stream.peer_key != peer.link_key:
             raise HandshakeError(f"another validator answers at the address of validator {peer.index}")
         stream.write(self._handshake.hello_frame(traffic))
         self._check_hello(peer, stream.peer_key, await read_hello(stream), traffic)
@@ -348,8 +426,14 @@ class Links:
     async def _server_handshake(self, stream: Stream) -> tuple[Peer, TrafficClass]:
         """Do the handshake as the side that accepted the connection."""
         hello = await read_hello(stream)
-        peer = self._peer_by_key.get(stream.peer_key)
-        if peer is None or peer.index <= self._identity.index or hello.traffic not in tuple(TrafficClass):
+        # Anybody can register a document that names another server's link key, so the signer decides among several.
+        with_key = (peer for peer in self._peers.values() if peer.link_key == stream.peer_key)
+        signer = hello.statement.statement.validator
+        peer = max(with_key, key=lambda peer: peer.address == signer, default=None)
+        if peer is None or (peer.is_follower and peer.address != signer):
+            raise ConnectionError("an unknown key")  # as TLS does; a follower then introduces itself
+        is_ours_to_dial = not peer.is_follower and peer.index <= self._identity.index
+        if is_ours_to_dial or hello.traffic not in tuple(TrafficClass):
             await refuse(stream, "this is not a link that a validator of higher index dials")
         traffic = TrafficClass(hello.traffic)
         try:
@@ -367,8 +451,12 @@ class Links:
             objection = peer.failure_reason
         elif peer.connections and peer.boot_nonce != hello.boot_nonce:
             objection = "is a second instance of a validator that is connected already: never run one key twice"
+        elif peer.is_follower and self._receiver.registration(peer.index) is None:
+            objection = "has left the consortium"
+        elif peer.is_follower and len(self._followers - {peer.index}) >= self._limits.followers:
+            objection = f"finds no room: {self._limits.followers} followers are connected, which is the most"
         if objection is not None:
-            raise HandshakeError(f"validator {peer.index}: {objection}")
+            raise HandshakeError(f"{'server' if peer.is_follower else 'validator'} {peer.index}: {objection}")
         peer.boot_nonce = hello.boot_nonce
 
     async def _watch_silence(self) -> None:
@@ -378,6 +466,8 @@ class Links:
             await asyncio.sleep(1)
             now = self._now()
             for peer in self._peers.values():
+                if peer.index in self._followers and self._receiver.registration(peer.index) is None:
+                    peer.close()
                 for connection in list(peer.connections.values()):
                     if now - connection.heard_at > SILENCE_S:
                         peer.failure_reason = f"silent for {SILENCE_S:.0f} s"

@@ -7,7 +7,7 @@ still in the pool after a timeout is broadcast again, because a link may have lo
 
 from edgora.ledger.effects import ALL, Answer, ClientTx
 from edgora.ledger.model.pool import Admission
-from edgora.ledger.model.state import ReplicaState
+from edgora.ledger.model.state import GUEST_OFFSET, ReplicaState
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import SignedTx, tx_hash
 
@@ -72,8 +72,9 @@ def resend_waiting(replica: ReplicaState) -> None:
 def _broadcast(replica: ReplicaState, hashes: list[bytes]) -> None:
     batch: list[SignedTx] = []
     octets = 0
+    max_bytes = _MAX_MESSAGE_OCTETS if replica.me >= 0 else pbft.MAX_GUEST_MESSAGE // 2
     for entry in filter(None, map(replica.pool.get, hashes)):
-        if batch and (len(batch) == pbft.MAX_BLOCK_TXS or octets + entry.octets > _MAX_MESSAGE_OCTETS):
+        if batch and (len(batch) == pbft.MAX_BLOCK_TXS or octets + entry.octets > max_bytes):
             replica.send(ALL, pbft.TxGossip(replica.config.epoch, tuple(batch)))
             batch, octets = [], 0
         batch.append(entry.signed)
@@ -101,10 +102,16 @@ def on_gossip(replica: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
 def on_gossip_verified(
     replica: ReplicaState, peer: int, txs: tuple[tuple[SignedTx, bytes], ...], ok: tuple[bool, ...]
 ) -> None:
-    """Put the transactions with good signatures into the pool."""
+    """Put the transactions with good signatures into the pool.
+
+    A validator broadcasts those of a node without a vote, as it does a client's. That node could otherwise have the
+    primary replaced, by telling only the backups.
+    """
     height = replica.chain.head.height + 1
     for (signed, digest), is_valid in zip(txs, ok, strict=True):
         if is_valid:
-            replica.pool.add(signed, digest, replica.now, height)
+            is_new = replica.pool.add(signed, digest, replica.now, height) is Admission.ADMITTED
+            if is_new and peer >= GUEST_OFFSET and replica.me >= 0:
+                replica.gossip.append(digest)
         else:
             replica.fault(peer, "a gossiped transaction with a bad signature")

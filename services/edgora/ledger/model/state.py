@@ -239,7 +239,6 @@ class ReplicaState:
         self.shift = 0  # `now - wall`: the total time by which the driver's clock has been set back
         self.out = Effects()  # the effects of the current step
         self._signer = signer
-        self._known_server_ids = set(range(config.n))  # of past, current and future validators
         self._last_token = 0
         self.enter_epoch(config, Base(view=0, height=0, hash=config.genesis.hash, is_tip=False))
 
@@ -264,17 +263,14 @@ class ReplicaState:
     # ---- identities --------------------------------------------------------------------------------------------------
 
     def peer_number_of(self, server_id: int) -> int:
-        """Convert a server id to a peer number: the validator index, GUEST_OFFSET + id if known, or else -1."""
-        if server_id in self._indices:
-            return self._indices[server_id]
-        return GUEST_OFFSET + server_id if server_id in self._known_server_ids else -1
+        """Convert a server id to a peer number: the validator index, or else GUEST_OFFSET + id."""
+        return self._indices.get(server_id, GUEST_OFFSET + server_id)
 
     def server_id_of(self, peer: int) -> int:
         return peer - GUEST_OFFSET if peer >= GUEST_OFFSET else self._server_ids[peer]
 
     def add_members(self, members: Sequence[Member]) -> None:
-        """Record validators of any epoch as known nodes, and ask the driver for links to them."""
-        self._known_server_ids.update(member.server for member in members)
+        """Ask the driver for links to validators of any epoch."""
         self.out.members.extend(members)
 
     def add_decided_members(self) -> None:

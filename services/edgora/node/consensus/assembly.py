@@ -14,6 +14,7 @@ import asyncio
 import contextlib
 import logging
 import secrets
+from collections.abc import Callable
 from pathlib import Path
 
 from edgora.adapters.disk.durable import write_file
@@ -24,11 +25,13 @@ from edgora.ledger.config import LedgerConfig, genesis_header, params_of
 from edgora.ledger.effects import DurableState, VotingStatus
 from edgora.ledger.replica import Replica
 from edgora.ledger.storage.wal import SEGMENT_OCTETS
+from edgora.market.machine import Market
 from edgora.node.consensus.driver import Driver
 from edgora.node.consensus.local_consensus import LocalConsensus
+from edgora.node.consensus.relay import Relay
 from edgora.ports.clock import Clock
 from edgora.ports.store import HISTORY_BYTES
-from edgora.ports.transport import Transport
+from edgora.ports.transport import Registration, Transport
 from edgora.wire.consortium.genesis import Genesis, GenesisValidator
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Broken, Refused, Unavailable
@@ -71,10 +74,12 @@ class ConsensusNode:
         segment_octets: int = SEGMENT_OCTETS,
         check_threads: int = 2,
         history_bytes: int = HISTORY_BYTES,
+        registration_of: Callable[[int], Registration | None] | None = None,
     ) -> None:
         """`application` must be in its genesis state. Raises Refused if a key differs from the genesis document.
 
         A node that is not in the genesis document follows the ledger, and votes once it has been made a validator.
+        `registration_of` says which servers may follow. By default the application says so, if it is a market.
         """
         genesis, index, signer = identity.genesis, identity.index, identity.signing_key
         is_joining = index >= len(genesis.validators)
@@ -96,6 +101,7 @@ class ConsensusNode:
         self._config = ledger_config(genesis, index, observer=observer)
         self._signer, self._history_bytes = signer, history_bytes
         self._require_log, self._segment_octets, self._check_threads = require_log, segment_octets, check_threads
+        self._identity, self._registration_of = identity, registration_of or self._registration_in_market
         self._cleanup = contextlib.ExitStack()
         self._driver: Driver | None = None
 
@@ -127,8 +133,10 @@ class ConsensusNode:
                 on_alarm=self._dump_state,
                 on_voting_status=self._record_voting_status,
                 check_threads=self._check_threads,
+                registration_of=self._registration_of,
             )
-            self.consensus = LocalConsensus(driver, self._transport, self._index)
+            relay, is_founder = Relay(self._identity, self._transport, driver), self._config.index >= 0
+            self.consensus = LocalConsensus(driver, self._transport, self._index, relay, is_founder=is_founder)
             try:
                 boot_nonce = secrets.randbits(63)  # lets peers notice two replicas that run with the same key
                 await driver.start(DurableState(snapshot, log.records, boot_nonce, log_is_complete))
@@ -138,6 +146,16 @@ class ConsensusNode:
             log.records = ()  # the replica has read them, so free the memory
             self._driver = driver
             self._cleanup = stack.pop_all()  # the start succeeded, so everything stays open until `stop`
+
+    def _registration_in_market(self, server: int) -> Registration | None:
+        """A server that leaves may still owe results and inputs, so it follows about as long as its stake is locked."""
+        record = self._application.server(server) if isinstance(self._application, Market) else None
+        if record is None or not record.registered:
+            return None
+        sold_until_ms = record.advert.until_ms if record.advert else 0
+        if record.leaving and self._clock.now_ms() > sold_until_ms + 1000 * self._genesis.unbond_delay_s:
+            return None
+        return Registration(record.signer, record.meta_hash)
 
     def _record_voting_status(self, voting_status: VotingStatus) -> None:
         """Record on disk that this validator may vote from now on, or log an error if it has lost its log."""

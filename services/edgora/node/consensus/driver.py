@@ -1,7 +1,8 @@
 """Runs one replica, and performs the effects of its steps in the order that the replica relies on (ledger.md 1).
 
 Rule 1: only one asyncio task steps the replica. Frames (encoded messages from peers), timers, verified signatures and
-        client transactions queue in the inbox.
+        client transactions queue in the inbox. The exception is a follower's frame, which gets a turn of its own
+        between two others, as far as `follower_time` allows.
 Rule 2: the driver works in turns. A turn feeds the queued inputs to the replica, one step each. The replica records
         them, and advances the protocol in the last step. The driver then fsyncs the log once, if any step requires it.
         Only after that does it send messages, store blocks and answer clients, in step order. The fsync blocks the
@@ -15,7 +16,8 @@ Rule 4: after a failed write or fsync, the driver produces no more output. The p
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from functools import partial
 from typing import NamedTuple, Protocol
 
 from edgora.ledger.effects import (
@@ -35,15 +37,26 @@ from edgora.ledger.effects import (
 )
 from edgora.ledger.progress.status import ReplicaStatus
 from edgora.node.consensus.driver_threads import SignatureChecks, StoreJob, StoreWriter
+from edgora.node.consensus.follower_time import FollowerTime
 from edgora.node.consensus.inbox import Frame, Inbox
 from edgora.ports.clock import Alarm, Clock
 from edgora.ports.consensus import Admission, CheckpointView, PeerHandler, ViewStep
 from edgora.ports.log import Log
 from edgora.ports.store import BlockStore
-from edgora.ports.transport import Transport
+from edgora.ports.transport import Registration, Transport
+from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.ledger.blocks import SignedTx
-from edgora.wire.ledger.pbft import TrafficClass, decode_message, encode_message, traffic_class
+from edgora.wire.ledger.pbft import (
+    GetBlocks,
+    GetChunk,
+    Status,
+    TrafficClass,
+    TxGossip,
+    decode_message,
+    encode_message,
+    traffic_class,
+)
 
 __all__ = ["Driver", "StateMachine"]
 
@@ -59,6 +72,8 @@ _KEPT_CHECKPOINTS = 16
 """The number of recent stable checkpoints kept for status queries."""
 _FAULT_BURST = 10.0
 """The number of protocol violations that a peer may commit in a burst before its links are cut."""
+_FROM_FOLLOWERS = (GetBlocks, GetChunk, Status, TxGossip)
+"""All that a follower needs to say. Its other messages do not reach the replica."""
 
 
 class StateMachine(Protocol):
@@ -90,11 +105,12 @@ class Driver:
         on_alarm: Callable[[str], None],
         on_voting_status: Callable[[VotingStatus], None] = lambda _: None,
         check_threads: int = 2,
+        registration_of: Callable[[int], Registration | None] = lambda _: None,
     ) -> None:
         """`on_alarm` is called with the reason when the replica stops voting permanently. It should dump the state.
 
         `on_voting_status` is called when a replica without a log learns whether it may vote. The callback must persist
-        the decision before it returns.
+        the decision before it returns. `registration_of` says which servers may follow the ledger.
         """
         self._core, self._clock, self._transport, self._log = core, clock, transport, log
         self._on_alarm, self._on_voting_status = on_alarm, on_voting_status
@@ -102,6 +118,11 @@ class Driver:
         """A future that raises the error that stopped the driver. `stop` cancels it."""
         self.handler: PeerHandler | None = None
         """Answers other nodes. The API process, the part of this node that serves clients, provides it."""
+        self.fetch_documents: Callable[[], Awaitable[Sequence[ServerMetadata]]] | None = None
+        """Gets this node's key documents from its API process."""
+        self.later_members: set[int] = set()
+        """The server ids of the validators of all known epochs but the first."""
+        self._registration_of, self._follower_time = registration_of, FollowerTime()
         self.alarm: str | None = None
         """Why the replica has stopped voting for good, or None."""
         self.view_changes = 0
@@ -182,6 +203,28 @@ class Driver:
     async def received(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         await self._inbox.put_frame(peer, traffic, data)
 
+    async def received_from_follower(self, peer: int, data: bytes) -> None:
+        await self._follower_time.run(peer, partial(self._take_followers_turn, peer, data))
+
+    def _take_followers_turn(self, peer: int, data: bytes) -> None:
+        if self.failed.done() or (event := self._decode(peer, data)) is None:
+            return
+        if not isinstance(event.message, _FROM_FOLLOWERS):
+            return
+        try:
+            self._step(event)
+            self._release()
+        except Exception as error:
+            self._fail(error)
+
+    def registration(self, server: int) -> Registration | None:
+        return self._registration_of(server)
+
+    async def own_documents(self) -> Sequence[ServerMetadata]:
+        if self.fetch_documents is None:
+            raise Unavailable("the API process of this node is not up")
+        return await self.fetch_documents()
+
     async def asked(self, peer: int, request: bytes) -> bytes:
         """Pass a peer's request to this node's API process, and return the answer."""
         if self.handler is None:
@@ -238,13 +281,18 @@ class Driver:
             budget -= 1
             if isinstance(item, Frame):
                 budget -= len(item.data) // _BYTES_PER_INPUT
-                try:
-                    events.append(Recv(item.peer, decode_message(item.data)))
-                except WireError as error:
-                    self._count_fault(Fault(item.peer, error.detail))
+                if (event := self._decode(item.peer, item.data)) is not None:
+                    events.append(event)
             else:
                 events.append(item)
         return events, budget
+
+    def _decode(self, peer: int, data: bytes) -> Recv | None:
+        try:
+            return Recv(peer, decode_message(data))
+        except WireError as error:
+            self._count_fault(Fault(peer, error.detail))
+            return None
 
     def _step(self, event: Input, *, more: bool = False) -> None:
         """Step the replica and hold its output for `_release`. `more` tells it that another input follows at once."""
@@ -256,6 +304,7 @@ class Driver:
         if effects.voting_status is not None:
             self._on_voting_status(effects.voting_status)
         for member in effects.members:
+            self.later_members.add(member.server)
             self._transport.add_peer(member)
         self._record_history(effects)
         if effects.send or effects.executed or effects.answers or effects.snapshot or effects.compacted:
@@ -323,7 +372,7 @@ class Driver:
         now = self._clock.now_ms()
         credit, updated_ms = self._fault_credit.get(fault.peer, (_FAULT_BURST, now))
         credit = min(_FAULT_BURST, credit + (now - updated_ms) / 1000) - 1
-        _log.warning("validator %d: %s", fault.peer, fault.reason)
+        _log.warning("server %d: %s", fault.peer, fault.reason)
         if credit < 0:
             self._transport.cut(fault.peer, fault.reason)
             credit = _FAULT_BURST

@@ -1,14 +1,18 @@
 """Implements `ports.consensus.Consensus` for a replica in the same process and event loop."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
+from functools import partial
 
 from edgora.node.consensus.driver import Driver
+from edgora.node.consensus.relay import Relay
 from edgora.ports.consensus import Admission, ConsensusStatus, EvidenceView, PeerHandler, VoterView
 from edgora.ports.transport import Transport
-from edgora.wire.encoding.codec import encode
+from edgora.wire.consortium.key_document import ServerMetadata
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import SignedTx, quorum
 from edgora.wire.reasons import CONSENSUS_WAITS
+from edgora.wire.tasks.peer import Documents, GetDocuments
 
 __all__ = ["LocalConsensus"]
 
@@ -16,9 +20,16 @@ __all__ = ["LocalConsensus"]
 class LocalConsensus:
     """The node's consensus process, which orders and stores blocks, as seen by its API process, which serves clients."""
 
-    def __init__(self, driver: Driver, transport: Transport, index: int) -> None:
+    def __init__(
+        self, driver: Driver, transport: Transport, index: int, relay: Relay | None = None, *, is_founder: bool = True
+    ) -> None:
         """`driver` runs the PBFT replica, and `transport` has the links to peers. `index` is this node's server id."""
         self._driver, self._transport, self._index = driver, transport, index
+        self._relay, self._is_founder = relay, is_founder
+
+    @property
+    def _is_follower(self) -> bool:
+        return not self._is_founder and self._index not in self._driver.later_members
 
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
         return await self._driver.submit(tx, tx_hash)
@@ -28,13 +39,14 @@ class LocalConsensus:
         driver = self._driver
         replica = driver.status()
         servers = replica.servers  # server ids by validator index; the replica uses indices, the status uses ids
-        links = {link.peer: link for link in self._transport.links() if link.peer in servers}
+        all_links = self._transport.links()
+        links = {link.peer: link for link in all_links if link.peer in servers}
         peers = {servers[peer.index]: peer for peer in replica.peers}
         quorum_size = quorum(len(servers))
         phase_votes = replica.votes.committed if replica.waiting.code == "commit" else replica.votes.prepared
         voted = {servers[index] for index in phase_votes}
         waiting = CONSENSUS_WAITS[replica.waiting.code].status  # what the replica waits for, as /v1/status names it
-        reachable = 1 + sum(link.connected for link in links.values())  # 1 for this node
+        reachable = (self._index in servers) + sum(link.connected for link in links.values())
         if waiting not in {"ALARM", "SYNCING"} and reachable < quorum_size:
             waiting = "NO_QUORUM"
         quiet_ms = driver.ms_since_block()
@@ -93,6 +105,9 @@ class LocalConsensus:
                 for item in replica.evidence
             ),
             prepared_height=replica.tip_height,
+            is_follower=self._is_follower,
+            linked=tuple(link.peer for link in all_links if link.connected),
+            link_addresses=self._transport.endpoints(),
         )
 
     def heights(self) -> AsyncIterator[int]:
@@ -101,12 +116,18 @@ class LocalConsensus:
     async def call(self, server: int, request: bytes, timeout_ms: int) -> bytes:
         if server == self._index:
             return await self._driver.asked(server, request)
-        if server not in self._transport.peers:
-            raise Unavailable(f"there is no server {server}")
-        return await self._transport.call(server, request, timeout_ms)
+        if server in self._transport.peers:
+            return await self._transport.call(server, request, timeout_ms)
+        if self._relay is None or not self._is_follower:
+            raise Unavailable(f"there is no server {server} among this node's peers")
+        return await self._relay.call(server, request, timeout_ms, self._driver.status().servers)
 
     def serve(self, handler: PeerHandler) -> None:
-        self._driver.handler = handler
+        self._driver.handler = handler if self._relay is None else partial(self._relay.answer, handler)
+        self._driver.fetch_documents = self._fetch_documents
+
+    async def _fetch_documents(self) -> Sequence[ServerMetadata]:
+        return decode(await self._driver.asked(self._index, encode(GetDocuments())), Documents).documents
 
     async def close(self) -> None:
         """Do nothing. The `ConsensusNode` that owns the driver stops it."""

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from edgora.node.data.attestations import Attestations
 from edgora.node.data.bulk import Bulk
+from edgora.node.data.call_backs import CallBacks
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.directory import Directory
 from edgora.node.data.peer_answers import PeerAnswers
@@ -57,7 +58,10 @@ class DataParts:
         )
         self.files = TaskFiles(member, self.directory, chunks, peer_api, file_quota)
         self.bulk = Bulk(member, self.storage, peers, self.files, self.content_keys)
-        self.peer_answers = PeerAnswers(member, self.directory, self.bulk, self.content_keys, consensus)
+        call_backs = CallBacks(member.genesis.id, self.directory, peer_api)
+        self.peer_answers = PeerAnswers(
+            member, self.directory, self.bulk, self.content_keys, consensus, call_backs, documents
+        )
         self.attestations = Attestations(member, peers)
         self.peer_answers.take_attestation = self.attestations.take
 

@@ -8,7 +8,7 @@ Rule 3: `Held`, this server's statement that it has a copy of a result, is signe
 
 import asyncio
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 import msgspec
@@ -17,6 +17,7 @@ from edgora.crypto.results import is_reference
 from edgora.crypto.seal import Envelope, SealError, SharedKey, reseal_with_key
 from edgora.market import duties
 from edgora.node.data.bulk import Bulk
+from edgora.node.data.call_backs import CallBacks
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.directory import Directory
 from edgora.node.data.peers import MAX_SEALED_RESULT, decode_request
@@ -25,6 +26,7 @@ from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
 from edgora.ports.consensus import Consensus
+from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooLarge, Unavailable
 from edgora.wire.market.transactions import Held, TaskState
@@ -51,10 +53,17 @@ class PeerAnswers:
     """The handler of calls from other nodes."""
 
     def __init__(
-        self, member: Member, directory: Directory, bulk: Bulk, keys: ContentKeys, consensus: Consensus | None = None
+        self,
+        member: Member,
+        directory: Directory,
+        bulk: Bulk,
+        keys: ContentKeys,
+        consensus: Consensus | None = None,
+        call_backs: CallBacks | None = None,
+        documents: Sequence[ServerMetadata] = (),
     ) -> None:
-        """Without `consensus`, this server answers no linear read."""
-        self._consensus = consensus
+        """Without `consensus`, this server answers no linear read. `documents` are its key documents."""
+        self._consensus, self._call_backs, self._documents = consensus, call_backs, tuple(documents)
         self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
         self.progress_of: Callable[[bytes], peer.Progress] = _no_progress
         """Says how far one of this server's runs is, or raises NotFound. Set by the runs, which are built later."""
@@ -84,6 +93,10 @@ class PeerAnswers:
                 return peer.Description(
                     encode(self._directory.own_document()), self._directory.position_mm(self._member.index)
                 )
+            case peer.GetDocuments():
+                return peer.Documents(self._documents)
+            case peer.CallBack():
+                return peer.CalledBack(self._call_backs is not None and await self._call_backs.reaches(caller))
             case peer.GetModule():
                 return await self._serve_module(request)
             case peer.GetInput() | peer.GetInputShared():

@@ -129,6 +129,10 @@ class Peers:
     async def describe(self, server: int) -> peer.Description:
         return await self._call(server, peer.Describe(), peer.Description)
 
+    async def reaches_us(self, server: int) -> bool:
+        """Ask a validator whether this node answers at its URL."""
+        return (await self._call(server, peer.CallBack(), peer.CalledBack)).reached
+
     async def progress(self, server: int, offer_id: bytes) -> peer.Progress:
         return await self._call(server, peer.GetProgress(offer_id), peer.Progress)
 

@@ -1,6 +1,6 @@
 """Reports an unreachable server in an ABSENT transaction, so that its tasks are reassigned at once (market.md 3).
 
-A server counts as absent only if its validator link is down. A server that is merely slow stays connected and keeps its
+A server counts as absent only if its link to this validator is down. A server that is merely slow stays connected and keeps its
 tasks.
 """
 
@@ -8,7 +8,7 @@ import asyncio
 import logging
 
 from edgora.node.view.member import Member
-from edgora.ports.consensus import Consensus, VoterView
+from edgora.ports.consensus import Consensus, ConsensusStatus, VoterView
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Absent, code_name
 
@@ -30,6 +30,7 @@ class AbsenceDuty:
         self._member, self._consensus = member, consensus
         self.says = "nobody who has tasks is away"
         """The duty's status line, which /v1/status shows."""
+        self._unlinked_since_ms: dict[int, int] = {}
 
     async def run(self) -> None:
         """Poll the state of the links and report absent servers, until cancelled."""
@@ -37,11 +38,27 @@ class AbsenceDuty:
             member = self._member
             # Version 1 of the market's rules has no ABSENT.
             if member.market.rules.has_kind(Kind.ABSENT) and any(member.market.execution.state.assigned):
-                for voter in (await self._consensus.status()).voters:
+                status = await self._consensus.status()
+                for voter in status.voters:
                     server = member.market.execution.state.signers.get(voter.address)
                     if server is not None and _is_absent(voter):
                         await self._report(Absent(server))
+                for seller in self._absent_without_vote(status):
+                    await self._report(Absent(seller))
+            else:
+                self._unlinked_since_ms = {}
             await asyncio.sleep(POLL_S)
+
+    def _absent_without_vote(self, status: ConsensusStatus) -> list[int]:
+        """Return the executors that are no validators, and have had no link for SILENT_MS."""
+        if status.linked is None:
+            return []
+        state, now_ms = self._member.market.execution.state, self._member.clock.now_ms()
+        executors = {state.tasks[offer_id].executor for offer_id in state.assigned}
+        unlinked = executors - {*status.linked, *(voter.index for voter in status.voters)}
+        since_ms = {server: self._unlinked_since_ms.get(server, now_ms) for server in unlinked if server is not None}
+        self._unlinked_since_ms = since_ms
+        return sorted(server for server, ms in since_ms.items() if now_ms - ms > SILENT_MS)
 
     async def _report(self, absent: Absent) -> None:
         if self._member.predict(Kind.ABSENT, absent).code:

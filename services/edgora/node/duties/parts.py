@@ -13,6 +13,7 @@ from edgora.node.duties.duty import Duty
 from edgora.node.duties.forwards import Forwards
 from edgora.node.duties.mining import MiningDuty
 from edgora.node.duties.old_keys import OldKeyCleanup
+from edgora.node.duties.own_reach import OwnReach
 from edgora.node.duties.reach import Reach
 from edgora.node.duties.rounds import Rounds
 from edgora.node.duties.silences import Silences
@@ -63,5 +64,9 @@ class MarketParts:
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),
             Cleanup(member, data.storage, data.files.kept),
         ]
+        if member.index >= len(member.genesis.validators):
+            own_reach = OwnReach(consensus, data.peers, data.directory)
+            self.adverts.withheld = own_reach.trouble
+            self.duties.append(own_reach)
         if (params := work_params(member.genesis)) is not None:
             self.duties.append(MiningDuty(member, bus, params))

@@ -28,6 +28,7 @@ __all__ = [
     "MAX_ANSWER",
     "MAX_BLOCK_TXS",
     "MAX_FRAME",
+    "MAX_GUEST_MESSAGE",
     "MAX_HANDOVERS",
     "MAX_VALIDATORS",
     "CheckpointCertificate",
@@ -306,6 +307,8 @@ def find_offender(evidence: Evidence, domain: Domain, recover: Callable[[bytes, 
     return signers.pop() if len(signers) == 1 and ZERO_ADDRESS not in signers else None
 
 
+MAX_GUEST_MESSAGE = 40 * 1024
+"""The longest message, in bytes, that a validator takes from a node which has never been one."""
 MAX_FRAME = 4 * 2**20
 """The largest encoded message in bytes, without its frame header."""
 MAX_BLOCK_TXS = 500

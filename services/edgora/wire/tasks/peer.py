@@ -8,16 +8,21 @@ server checks access against its own ledger state (`market.duties`).
 
 import msgspec
 
+from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48
 
 __all__ = [
     "CHUNK",
     "Answer",
     "Attestation",
+    "CallBack",
+    "CalledBack",
     "Chunk",
     "Describe",
     "Description",
+    "Documents",
     "GetCalls",
+    "GetDocuments",
     "GetInput",
     "GetInputShared",
     "GetModule",
@@ -119,9 +124,20 @@ class Attestation(msgspec.Struct, frozen=True, array_like=True, tag=16, forbid_u
     signature: B65
 
 
+class GetDocuments(msgspec.Struct, frozen=True, array_like=True, tag=17, forbid_unknown_fields=True):
+    """A follower's consensus process asks its own API process what to show the validators. Answered by Documents."""
+
+
+class CallBack(msgspec.Struct, frozen=True, array_like=True, tag=18, forbid_unknown_fields=True):
+    """A follower asks a validator to try its REST port. Answered by CalledBack."""
+
+
 _Push = Attestation | PushInput
-Request = _Push | (
-    Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared
+_OfFollower = GetDocuments | CallBack
+Request = (
+    _Push
+    | _OfFollower
+    | (Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared)
 )
 
 # ---- answers ---------------------------------------------------------------------------------------------------------
@@ -194,4 +210,15 @@ class Prepared(msgspec.Struct, frozen=True, array_like=True, tag=7, forbid_unkno
     """No block above this height was committed with the validator's vote."""
 
 
-Answer = Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal | Progress | Prepared
+class Documents(msgspec.Struct, frozen=True, array_like=True, tag=8, forbid_unknown_fields=True):
+    documents: tuple[ServerMetadata, ...]
+    """The server's key documents, newest first."""
+
+
+class CalledBack(msgspec.Struct, frozen=True, array_like=True, tag=9, forbid_unknown_fields=True):
+    reached: bool
+
+
+Answer = (
+    Documents | CalledBack | Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal | Progress | Prepared
+)

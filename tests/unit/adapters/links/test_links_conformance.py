@@ -200,12 +200,20 @@ async def test_too_many_requests_at_once_are_refused_not_queued(world: World) ->
         return request
 
     ear_a.answer = answer
+    b._peers[0].request_turns = asyncio.Semaphore(20)  # a caller that does not wait for its turn
     calls = [asyncio.ensure_future(b.call(0, b"", MINUTE)) for _ in range(20)]
     done, _ = await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
     assert isinstance(next(iter(done)).exception(), Unavailable)
     free.set()
     results = await asyncio.gather(*calls, return_exceptions=True)
     assert results.count(b"") == 16
+
+
+async def test_a_large_server_can_ask_for_an_input_for_each_core_at_once(world: World) -> None:
+    _, ear_a, b, _ = await world.pair()
+    ear_a.answer = lambda _, request: asyncio.sleep(0, request)
+    requests = [b"%d" % core for core in range(512)]
+    assert await asyncio.gather(*(b.call(0, request, MINUTE) for request in requests)) == requests
 
 
 async def test_calls_under_way_fail_when_the_peer_goes(world: World) -> None:

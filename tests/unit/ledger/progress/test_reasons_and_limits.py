@@ -179,7 +179,7 @@ def test_a_replica_acts_once_for_inputs_that_come_together():
 def test_messages_of_another_epoch_or_of_nobody_are_dropped():
     solo = Solo(1)
     header = solo.forge.header(epoch=3)
-    for peer, message in [(0, GetBlocks(3, 1)), (1, GetBlocks(0, 1)), (9, GetBlocks(0, 1)), (-1, GetBlocks(0, 1))]:
+    for peer, message in [(0, GetBlocks(3, 1)), (1, GetBlocks(0, 1)), (9, GetBlocks(3, 1)), (-1, GetBlocks(0, 1))]:
         assert not solo.step(Recv(peer, message)).send
     certificate = solo.forge.certificate(Phase.COMMIT, 0, header)
     assert solo.recv(2, PutCertificate(0, certificate)).faults  # of an epoch whose validators nobody knows

@@ -1,0 +1,65 @@
+"""Keeps a follower from selling unless validators reach its REST port (market.md 4).
+
+Holders and auditors fetch large results and files there. Behind a closed port, such tasks would end late.
+"""
+
+import asyncio
+import logging
+
+from edgora.node.data.directory import Directory
+from edgora.node.data.peers import Peers
+from edgora.ports.consensus import Consensus
+from edgora.wire.errors import Unavailable
+from edgora.wire.ledger.blocks import max_faulty
+
+__all__ = ["OwnReach"]
+
+_log = logging.getLogger("edgora.duty.own_reach")
+_CONFIRMED_PAUSE_S = 20.0
+_PAUSE_S = 2.0
+
+
+class OwnReach:
+    """Asks the validators to call this server. It takes more than f of them to start its sales, or to stop them."""
+
+    name = "own_reach"
+
+    def __init__(self, consensus: Consensus, peers: Peers, directory: Directory) -> None:
+        self._consensus, self._peers, self._directory = consensus, peers, directory
+        self._trouble: str | None = "no validator has called this server yet; wait for its links"
+
+    @property
+    def says(self) -> str:
+        return self._trouble or "the validators reach this server, or it has a vote"
+
+    def trouble(self) -> str | None:
+        """Return why this server must not sell, and the cure; None if it may."""
+        return self._trouble
+
+    async def run(self) -> None:
+        while (status := await self._consensus.status()).is_follower:
+            answers = await asyncio.gather(*(self._is_reached_by(voter.index) for voter in status.voters))
+            faulty = max_faulty(status.validators)
+            if answers.count(False) > faulty:
+                url = self._directory.own_document().endpoint
+                self._note(f"the validators do not reach this server at {url}; open that port, or give it another URL")
+            elif answers.count(True) > faulty:
+                self._note(None)
+            elif self._trouble and (voter := next((voter for voter in status.voters if voter.problem), None)):
+                self._note(f"there is no link to validator {voter.index}; {voter.problem}")
+            await asyncio.sleep(_PAUSE_S if self._trouble else _CONFIRMED_PAUSE_S)
+        self._trouble = None
+        await asyncio.Event().wait()  # a member never becomes a follower
+
+    def _note(self, trouble: str | None) -> None:
+        if trouble is None and self._trouble:
+            _log.info("the validators reach this server")
+        elif trouble != self._trouble:
+            _log.warning("this server takes no tasks", extra={"detail": trouble})
+        self._trouble = trouble
+
+    async def _is_reached_by(self, validator: int) -> bool | None:
+        try:
+            return await self._peers.reaches_us(validator)
+        except Unavailable:
+            return None
