@@ -30,7 +30,7 @@ pytestmark = [
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
 
-FIRST, SECOND, THIRD, FOURTH = RELEASES = ("398c6e2", "600788a8", "8239cc09", "8e880e7b")
+FIRST, SECOND, THIRD, FOURTH, FIFTH = RELEASES = ("398c6e2", "600788a8", "8239cc09", "8e880e7b", "adb6d4e1")
 SCENARIO = {
     "market.batch_ms": 3_000,
     "market.margin_ms": 20_000,
@@ -77,10 +77,10 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
         await consortium.start({number: earlier[RELEASES[(number + 1) % 4]] for number in NODES})
         load = Load(consortium.nodes)
         await load.goes_on()
-        for number in NODES:
+        for number, installation in ((0, THIS), (1, earlier[FIFTH]), (2, THIS), (3, THIS), (1, THIS)):
             await consortium.stop(number)
             await load.goes_on()
-            await consortium.start({number: THIS})
+            await consortium.start({number: installation})
             await load.goes_on(paid=number == 0)  # when nodes of four releases settle together
             if number == 0:
                 status, said = await approve(consortium.plans[number])

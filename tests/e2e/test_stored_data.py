@@ -20,7 +20,7 @@ from edgora.client.kernels import order_for_kernel
 from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import binary
-from released.consortia import FOURTH, SECOND, STORED, THIRD, Stored
+from released.consortia import FIFTH, FOURTH, SECOND, STORED, THIRD, Stored
 
 pytestmark = [
     pytest.mark.slow,
@@ -58,11 +58,19 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
     scenario = json.loads((folder / "scenario.json").read_bytes())
     scenario["ports"] |= {"api": 0, "board": 0, "chain": free_port()}
     (folder / "scenario.json").write_text(json.dumps(scenario))
-    for proof in ("proof.json", *["channel.proof.json"] * (stored is FOURTH)):
-        assert edgora("verify", str(tmp_path / proof), "--genesis-id", stored.genesis_id)["ok"]
+    for proof in (tmp_path / "proof.json", *tmp_path.glob("*.proof.json")):
+        assert edgora("verify", str(proof), "--genesis-id", stored.genesis_id)["ok"]
+    if stored is FIFTH:  # one node must rebuild its databases, and still knows what it has earned
+        for name in ("archive", "journal", "small"):
+            with (folder / f"node1/api/{name}.sqlite").open("r+b") as file:
+                file.seek(4096)
+                file.write(b"x" * 4096)
 
     with platform(folder, tmp_path / "up.log", LIGHT) as (_, urls):
         check_opened(stored, urls)
+        if stored is FIFTH:
+            upgrade_while_a_task_runs(stored, urls, tmp_path)
+            return
         if stored is FOURTH:
             upgrade_while_a_channel_is_open(stored, urls, tmp_path)
             return

@@ -72,4 +72,16 @@ FOURTH = Stored(
     earned=[3_388_842_500, 1_506_333_000, 0, 1_193_782_500],
 )
 """It audits every other task. It ran a kernel, two functions of which one was verified, and a channel that its user audited."""
-STORED = (FIRST, SECOND, THIRD, FOURTH)
+FIFTH = Stored(
+    release="adb6d4e1",
+    version=5,
+    genesis_id="0x196a8853b1ad49418218ac54b4a7fde5017bee2737890541d150eeab9352db9e",
+    height=117,
+    ue="0x6c9bca234dc4c7dec5a6b900e4e2d13ca0cf1e07",
+    tasks=6,
+    balance=2_403_950_523_271_000,
+    spent=208_929_000,
+    earned=[35_298_400, 28_846_700, 0, 144_783_900],
+)
+"""It audits every other task. It ran a kernel, three programs of which one was verified, a shared task and a channel."""
+STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH)

@@ -1,4 +1,4 @@
-"""Under versions 1 to 4 of the rules the market computes what the releases did, to the byte."""
+"""Under versions 1 to 5 of the rules the market computes what the releases did, to the byte."""
 
 import pytest
 
@@ -14,6 +14,8 @@ from unit.market.released_blocks import record
         (3, 1, "631ea501132aed50"),
         (4, 0, "640f26d2a8b39e30"),  # by 8e880e7b, as the next
         (4, 1, "2530147b1d171133"),
+        (5, 0, "35bb41aca1f73699"),  # by adb6d4e1, as the next
+        (5, 1, "c95fb7607b3c86ad"),
     ],
 )
 def test_receipts_and_writes_are_those_of_the_releases(version, seed, digest):
