@@ -69,7 +69,7 @@ class Handshake:
         self._domain = identity.genesis.ledger_domain()
         self._genesis_id = identity.genesis.id
 
-    def hello_frame(self, traffic: TrafficClass) -> bytes:
+    def hello_frame(self, traffic: int) -> bytes:
         """Return the HELLO frame for a connection of this traffic class."""
         expires_ms = self._clock.now_ms() + _STATEMENT_VALIDITY_MS
         key = self._identity.signing_key

@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
+from edgora.adapters.links.address_book import AddressBook
 from edgora.adapters.links.handshake import Stream
 from edgora.adapters.links.transport import Identity, LinkLimits, Links
 from edgora.adapters.net.dial import connect
@@ -151,12 +152,13 @@ def tls_links(
     clock: Clock,
     bind: LinkEndpoint | None = None,
     limits: LinkLimits | None = None,
+    book: AddressBook | None = None,
 ) -> Links:
     """Return a validator's transport over TLS.
 
     `endpoints` holds the address at which each validator is dialled. This validator listens at `bind`, by default at
-    its own endpoint.
+    its own endpoint. The addresses in `book` replace those in `endpoints`.
     """
     keys = [validator.link_key for validator in identity.genesis.validators]
     carrier = TlsCarrier(identity.link_key, identity.index, keys, endpoints, bind or endpoints[identity.index])
-    return Links(identity, carrier, clock, limits)
+    return Links(identity, carrier, clock, limits, book)

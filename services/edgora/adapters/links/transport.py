@@ -9,6 +9,8 @@ Rule 2: each start of a node draws a boot nonce. While a validator is connected,
 Rule 3: sending never blocks. Receiving applies backpressure: a busy node stops reading, and the peer has to wait.
 Rule 4: a follower dials every member, whatever their indices. A member limits the number of its followers, and the
         rates of each and of all together (`followers`).
+Rule 5: a node swaps address books with each member when its own has changed, and while it lacks a link to some member.
+        That takes a connection of its own, which either side may dial (`address_book`).
 
 Both sides of a new connection send a HELLO (`handshake`). Then one task reads and another writes, until either
 ends. The side that dialled reconnects, with an exponential backoff of up to one second.
@@ -22,9 +24,18 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
 from edgora.adapters.background import BackgroundTasks
+from edgora.adapters.links.address_book import MAX_BOOK_BYTES, SWAP, AddressBook
 from edgora.adapters.links.followers import Allowance, introduce, read_introduction
 from edgora.adapters.links.frames import HEADER, Hello, Kind, LinkLimits, Pacer, frame, parse_header
-from edgora.adapters.links.handshake import Handshake, HandshakeError, Identity, Stream, read_hello, refuse
+from edgora.adapters.links.handshake import (
+    Handshake,
+    HandshakeError,
+    Identity,
+    Stream,
+    read_first_frame,
+    read_hello,
+    refuse,
+)
 from edgora.adapters.links.peer import MAX_REQUESTS, Connection, Peer
 from edgora.ports.clock import Clock
 from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
@@ -48,6 +59,8 @@ _GATHER_S = 0.0005
 """For each connected follower, votes wait so long to share a write. So the writes per second do not grow with them."""
 _FIRST_BACKOFF_S = 0.05
 _MAX_BACKOFF_S = 1.0
+_MAX_SWAP_PAUSE_S = 20.0
+"""A member may be away for good, so the search for its address slows down to this."""
 _NUMBER_OCTETS = 8
 """The length of the request number with which a REQUEST or an ANSWER begins."""
 _STATUS_OK, _STATUS_ERROR = 0, 1
@@ -78,7 +91,15 @@ class Carrier(Protocol):
 class Links:
     """The transport of one validator over a carrier."""
 
-    def __init__(self, identity: Identity, carrier: Carrier, clock: Clock, limits: LinkLimits | None = None) -> None:
+    def __init__(
+        self,
+        identity: Identity,
+        carrier: Carrier,
+        clock: Clock,
+        limits: LinkLimits | None = None,
+        book: AddressBook | None = None,
+    ) -> None:
+        self._book = book or AddressBook(identity)
         self._identity, self._carrier, self._clock = identity, carrier, clock
         self._limits = limits or LinkLimits()
         founders = enumerate(identity.genesis.validators)
@@ -110,14 +131,16 @@ class Links:
         self._followers_allowance = Allowance(self._limits, self._now, self._limits.follower_shares)
         await self._carrier.listen(self._accept)
         self._started = True
+        self._follow_moves()
         self._background.start(self._watch_silence())
         for peer in self._peers.values():
             self._start_dialling(peer)
 
     def add_peer(self, member: Member) -> None:
         """Link with a member that joined after genesis, or switch to a known member's new link key."""
+        endpoint = self._book.address_of(member.address) or member.endpoint
         try:
-            self._carrier.admit(member.server, member.link_key, member.endpoint)
+            self._carrier.admit(member.server, member.link_key, endpoint)
         except EdgoraError as error:  # a quorum approved this member, so the node must keep running
             _log.error("no link with server %d is possible: %s", member.server, error.detail)
             return
@@ -143,6 +166,7 @@ class Links:
         return not peer.is_follower and (self._is_follower or peer.index < self._identity.index)
 
     def _start_dialling(self, peer: Peer) -> None:
+        self._background.start(self._swap_loop(peer))
         if self._dials(peer):
             for traffic in TrafficClass:
                 self._background.start(self._dial_loop(peer, traffic))
@@ -413,6 +437,37 @@ class Links:
                     self._followers.discard(peer.index)
                     peer.queue.clear(keep=0 if peer.is_follower else _OFFLINE_QUEUE_OCTETS)
 
+    # ---- addresses ---------------------------------------------------------------------------------------------------
+
+    async def _swap_loop(self, peer: Peer) -> None:
+        told, pause_s = 0, _MAX_BACKOFF_S
+        while True:
+            await asyncio.sleep(pause_s)
+            edition = self._book.edition
+            if (told == edition or self._is_follower) and all(self._peers[i].connections for i in self._members):
+                pause_s = _MAX_BACKOFF_S
+                continue
+            pause_s = min(2 * pause_s, _MAX_SWAP_PAUSE_S)
+            with contextlib.suppress(OSError, EOFError, UnicodeError, Refused):  # the peer's link says what is wrong
+                async with asyncio.timeout(SILENCE_S):
+                    with contextlib.closing(await self._carrier.dial(peer.index)) as stream:
+                        stream.write(self._handshake.hello_frame(SWAP))
+                        await self._swap(stream, peer)
+                        told = edition if stream.peer_key == peer.link_key else told
+
+    async def _swap(self, stream: Stream, peer: Peer) -> None:
+        stream.write(frame(Kind.HELLO, self._book.to_bytes()))
+        theirs = await read_first_frame(stream, MAX_BOOK_BYTES)
+        if not peer.is_follower:  # it knows only what members told it, and must not make us check signatures
+            await self._book.merge(theirs, {self._peers[index].address for index in self._members})
+            self._follow_moves()
+
+    def _follow_moves(self) -> None:
+        own = Peer(self._identity.index, self._identity.signing_key.address, self._identity.link_key.spki)
+        for peer in (own, *(self._peers[index] for index in self._members)):
+            if endpoint := self._book.address_of(peer.address):
+                self._carrier.admit(peer.index, peer.link_key, endpoint)
+
     # ---- handshake ---------------------------------------------------------------------------------------------------
 
     async def _client_handshake(self, stream: Stream, peer: Peer, traffic: TrafficClass) -> tuple[Peer, TrafficClass]:
@@ -432,6 +487,9 @@ class Links:
         peer = max(with_key, key=lambda peer: peer.address == signer, default=None)
         if peer is None or (peer.is_follower and peer.address != signer):
             raise ConnectionError("an unknown key")  # as TLS does; a follower then introduces itself
+        if hello.traffic == SWAP:
+            await self._swap(stream, peer)
+            raise EOFError  # such a connection carries nothing else
         is_ours_to_dial = not peer.is_follower and peer.index <= self._identity.index
         if is_ours_to_dial or hello.traffic not in tuple(TrafficClass):
             await refuse(stream, "this is not a link that a validator of higher index dials")
