@@ -29,7 +29,7 @@ x-trace: &trace # off unless asked for; the images then need EDGORA_EXTRAS=trace
   EDGORA_TRACE_ENDPOINT: ${EDGORA_TRACE_ENDPOINT:-http://127.0.0.1:4318}
 
 x-direct: &direct # the engine may hand its proxy to every container, and no proxy knows these names
-  no_proxy: node0,node1,node2,node3,chain,allocator,faults,${NO_PROXY:-}
+  no_proxy: node0,node1,node2,node3,chain,allocator,faults,.${COMPOSE_PROJECT_NAME}_default,${NO_PROXY:-}
 
 x-hub: &hub # those without a value are your shell's, if it has them
   HF_HOME: /models/hub
@@ -56,7 +56,7 @@ x-node: &node
     - --listen=0.0.0.0:8000
     - --rpc=http://chain:8545
     - --redis=redis://redis:6379/0
-  environment:
+  environment: &node-environment
     <<: [*trace, *direct]
     EDGORA_LIMITS__HISTORY_BYTES: ${EDGORA_LIMITS__HISTORY_BYTES:-2GiB}
     EDGORA_OWN_MODELS_DIR: /models/own # empty without the profile `vision` or `chat`
@@ -175,6 +175,19 @@ services:
     command: ["--index=${EDGORA_NODE3_INDEX:-3}"]
     volumes: ["genesis:/genesis:ro", "models:/models:ro", "environments:/environments:ro", "node3:/node"]
     ports: ["127.0.0.1:${EDGORA_NODE3_PORT:-8130}:8000"]
+
+  seller: # a server without a vote: docker compose up --detach --scale seller=3. Each stakes play money
+    <<: *node
+    scale: 0
+    entrypoint: [edgora, node, join, "http://node0:8000"]
+    command: [--home=/node, "--url=http://{host}.${COMPOSE_PROJECT_NAME}_default:8000", "--rpc=http://chain:8545", --yes]
+    environment:
+      <<: *node-environment
+      EDGORA_ADVERT__ASK: ${EDGORA_SELLER_ASK:-0.01} # below the validators', so that sellers get work
+      EDGORA_ENVIRONMENTS: none # native tasks go only to servers that a quorum has admitted
+    volumes: ["models:/models:ro", /node] # without a name, each has a volume of its own
+    depends_on:
+      node0: { condition: service_started }
 
   science: # runs native tasks for all four nodes: another user, with no key and no network
     <<: *hardened

@@ -109,6 +109,7 @@ OTHER_VARIABLES = {
 COMPOSE_VARIABLES = {
     "EDGORA_CHAT_MODEL": "Another language model for [chat](../chat.md), by its name on Hugging Face.",
     "EDGORA_SPEECH_MODEL": "Another Whisper, likewise.",
+    "EDGORA_SELLER_ASK": "Ask of the sellers that `--scale seller=N` adds, in gwei per Mfuel.",
     "EDGORA_NODE_MEMORY": "Memory limit of each node. A node sells what fits into it, and into a quarter of the host.",
     "EDGORA_NODE_ENVIRONMENTS": "sockets of the [environments](../functions.md) that the nodes offer",
     "EDGORA_NODE_APPROVALS": "environments that the nodes approve; `deploy/science.env` sets both",

@@ -37,7 +37,7 @@ def rendered(**values: Any) -> dict[tuple[str, str], dict[str, Any]]:
 
 @pytest.fixture(scope="module")
 def parts() -> dict[tuple[str, str], dict[str, Any]]:
-    return rendered()
+    return rendered(sellers={"replicas": 3, "secret": "wallet", "settings": {"EDGORA_ADVERT__CORES": 16}})
 
 
 def pods(parts: dict[tuple[str, str], dict[str, Any]]) -> dict[str, dict[str, Any]]:
@@ -58,6 +58,20 @@ def test_each_node_has_a_set_a_service_and_its_own_keys(parts: dict[tuple[str, s
     assert parts["PodDisruptionBudget", "edgora-nodes"]["spec"]["maxUnavailable"] == 1
 
 
+def test_sellers_have_names_of_their_own_and_reach_the_links_of_the_nodes(parts):
+    sellers, service = (parts[kind, "edgora-seller"]["spec"] for kind in ("StatefulSet", "Service"))
+    labels, (seller,) = sellers["template"]["metadata"]["labels"], sellers["template"]["spec"]["containers"]
+    assert (sellers["replicas"], service["clusterIP"]) == (3, "None")
+    assert service["selector"].items() <= labels.items()
+    assert f"--url=http://{{host}}.{sellers['serviceName']}:8000" in seller["args"]
+    _, links = parts["NetworkPolicy", "edgora-nodes"]["spec"]["ingress"]
+    assert any(source["podSelector"]["matchLabels"].items() <= labels.items() for source in links["from"])
+    node = pods(parts)["edgora-node0"]["spec"]["containers"][0]
+    assert [each for each in seller["env"] if each not in node["env"]] == [
+        {"name": "EDGORA_ADVERT__CORES", "value": "16"}
+    ]
+
+
 def test_the_command_line_takes_what_containers_are_given(parts: dict[tuple[str, str], dict[str, Any]]) -> None:
     seen = set()
     for pod in pods(parts).values():
@@ -69,7 +83,7 @@ def test_the_command_line_takes_what_containers_are_given(parts: dict[tuple[str,
                     name, command, words = context.command.resolve_command(context, words)
                     context = command.make_context(name, words, parent=context)
                 seen.add(context.command_path)
-    assert seen == {"edgora node run", "edgora allocators"}
+    assert seen == {"edgora node run", "edgora node join", "edgora allocators"}
 
 
 def test_no_container_may_do_more_than_it_must(parts: dict[tuple[str, str], dict[str, Any]]) -> None:

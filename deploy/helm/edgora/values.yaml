@@ -11,6 +11,12 @@ genesis:
 
 nodes: [0, 1, 2, 3] # the servers that run here; server i has its keys in the Secret RELEASE-node<i>
 
+sellers: # servers without a vote. What this file says of every node holds for them too
+  replicas: 0 # each pays a stake at its first start, and keeps its keys in its volume
+  secret: "" # a Secret of yours whose entry `key` is the key file of the wallet that pays the stakes and owns the earnings
+  url: "" # where validators reach a seller; {host} is its pod's name. Default: inside this namespace
+  settings: {} # those that differ from `settings`
+
 images: # a release's images.txt has their digests
   node: "" # default: edgora-node with the chart's appVersion
   allocator: "" # default: edgora-allocator with the chart's appVersion
@@ -46,6 +52,7 @@ ingress:
 
 resources:
   node: { requests: { cpu: 1, memory: 4Gi }, limits: { memory: 4Gi } } # a node sells what fits its limit; 4Gi holds the largest task
+  seller: {} # default: as for a node
   allocator: { requests: { cpu: 500m, memory: 512Mi }, limits: { memory: 2Gi } }
   redis: { requests: { cpu: 50m, memory: 32Mi }, limits: { memory: 96Mi } }
 

@@ -38,6 +38,7 @@ from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.encoding.codec import U16
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.application import Application
+from edgora.wire.ledger.members import Member
 from edgora.wire.text import parse_toml
 
 __all__ = ["ConsensusConfig", "main", "read_config", "run"]
@@ -81,6 +82,8 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The API process's `limits.history_bytes`, of which the block store gets its share."""
     delays_ms: tuple[float, ...] = ()
     """For experiments: an added one-way delay to each validator, by index."""
+    later_validators: tuple[Member, ...] = ()
+    """Further nodes from which a seller can get the ledger, in case that no founder is left. Bytes are in base64."""
 
 
 def read_config(path: Path) -> ConsensusConfig:
@@ -125,6 +128,9 @@ async def run(
     endpoints = [LinkEndpoint.parse(text, "endpoints") for text in config.endpoints]
     identity = Identity(genesis, config.index, signing_key, link_key)
     links: Transport = tls_links(identity, endpoints, clock, _parse_bind(config.bind))
+    for member in config.later_validators:
+        if member.server != config.index:
+            links.add_peer(member)
     if any(config.delays_ms):
         links = DelayedLinks(links, config.delays_ms)
     if config.lie_file:
@@ -151,7 +157,7 @@ async def run(
         except OSError as error:
             raise Refused(f"the node cannot start: {error}") from error
         cleanup.push_async_callback(socket.stop)
-        _log.info("validator %d of genesis %s is up at height %d", config.index, genesis.id.hex(), node.store.height())
+        _log.info("server %d of genesis %s is up at height %d", config.index, genesis.id.hex(), node.store.height())
         await wait_until_stopped(stop, node.failed())
 
 

@@ -12,6 +12,7 @@ from typing import Annotated
 import typer
 
 from edgora.cli.operate import faults
+from edgora.cli.operate.join import node_join
 from edgora.cli.operate.operations import retry_until_available
 from edgora.cli.options import LOCAL_RPC_URL, Json, RpcUrl, RunFolder
 from edgora.cli.output import CommandResult, announce_server, cli_command, console, print_json, progress
@@ -116,6 +117,9 @@ def node_run(
     url = read_endpoint(home).network_url if on_all_addresses else f"http://{listen}"
     announce_server(f"node {index}: {url}", {"node": index, "url": url}, as_json=as_json)
     raise typer.Exit(asyncio.run(run_children(children)))
+
+
+node_app.command("join")(node_join)
 
 
 def _advert_defaults(folder: Path, index: int, settings: Path | None) -> dict[str, str]:

@@ -29,7 +29,7 @@ _Home = Annotated[Path, typer.Option("--home", help="The node's own folder.")]
 _Folder = Annotated[
     Path | None,
     typer.Option(
-        "--folder", help="Folder with the genesis document. Default: fetch the document from the node of --home."
+        "--folder", help="Folder with the genesis document. Default: the document in --home, or that of its node."
     ),
 ]
 _OwnerKey = Annotated[
@@ -54,6 +54,8 @@ def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
 
     if folder is not None:
         return read_genesis(folder)
+    if (home / "genesis.bin").exists():  # a seller's, whose node may have stopped for good
+        return read_genesis(home)
     with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{read_endpoint(home).network_url}/v1/info", rest.Info)
     return Genesis.from_bytes(bytes.fromhex(info.genesis[2:]))  # without "0x"

@@ -26,6 +26,7 @@ from edgora.node.host.process import stop_on_signal
 from edgora.node.host.settings import read_settings, stated_settings
 from edgora.user_files import read_text
 from edgora.wire.errors import Refused
+from edgora.wire.ledger.members import Member
 
 __all__ = [
     "Child",
@@ -98,6 +99,8 @@ class LaunchConfig:
     """The one-way delay that the node keeps to each validator."""
     settings_file: Path | None = None
     """The operator's TOML file of settings. `environment` overrides it."""
+    later_validators: Sequence[Member] = ()
+    """Validators beside the founders, if the node should dial them before the ledger has named them."""
 
 
 def lie_file(home: Path) -> Path:
@@ -127,6 +130,8 @@ def node_children(plan: LaunchConfig) -> list[Child]:
         "bind": plan.link_bind,
         "observer": (plan.home / OBSERVER).exists(),
     }
+    if plan.later_validators:
+        config["later_validators"] = msgspec.to_builtins(plan.later_validators)
     if any(plan.delays_ms):
         config["delays_ms"] = list(plan.delays_ms)
     if plan.faults:

@@ -18,7 +18,26 @@ spec:
       from: # members elsewhere come from anywhere; here there are none
         - podSelector:
             matchLabels: {{ include "edgora.selector" (list $ "node") | nindent 14 }}
+        {{- if (.Values.sellers).replicas }}
+        - podSelector:
+            matchLabels: {{ include "edgora.selector" (list $ "seller") | nindent 14 }}
+        {{- end }}
       {{- end }}
+{{- if (.Values.sellers).replicas }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}-sellers
+  labels: {{ include "edgora.labels" (list $ "seller") | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{ include "edgora.selector" (list $ "seller") | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - { port: rest }
+{{- end }}
 {{- if .Values.allocators.enabled }}
 ---
 apiVersion: networking.k8s.io/v1

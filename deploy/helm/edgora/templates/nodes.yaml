@@ -1,18 +1,6 @@
-{{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" "8000" "prometheus.io/path" "/metrics" }}
-{{- with .Values.chain.rpc }}
-{{- $_ := set $annotations "checksum/chain" (sha256sum . | trunc 8) }}{{/* another URL replaces the pods */}}
-{{- end }}
-{{- range $key, $value := .Values.podAnnotations }}
-{{- $_ := set $annotations $key (include "edgora.text" $value) }}
-{{- end }}
 {{- $settings := deepCopy (.Values.settings | default dict) }}
 {{- if and (.Values.ingress).host (not (hasKey $settings "EDGORA_CLIENT_HEADER")) }}
 {{- $_ := set $settings "EDGORA_CLIENT_HEADER" "X-Forwarded-For" }}{{/* or all clients share one rate limit */}}
-{{- end }}
-{{- range list "EDGORA_CHAIN_RPC" "EDGORA_REDIS_URL" "EDGORA_DATA_DIR" "EDGORA_LISTEN_HOST" "EDGORA_LISTEN_PORT" "EDGORA_PUBLIC_URL" "EDGORA_NETWORK_URL" "EDGORA_INDEX" }}
-{{- if hasKey $settings . }}
-{{- fail (printf "settings.%s would have no effect, because the chart and the node's home decide it: remove it" .) }}
-{{- end }}
 {{- end }}
 {{- $links := list }}
 {{- range until (int .Values.genesis.members) }}
@@ -50,7 +38,7 @@ spec:
     metadata:
       labels: {{ include "edgora.labels" (list $ "node") | nindent 8 }}
         edgora/server: {{ . | quote }}
-      annotations: {{ toYaml $annotations | nindent 8 }}
+      annotations: {{ include "edgora.node.annotations" $ | nindent 8 }}
     spec: {{ include "edgora.pod" $ | nindent 6 }}
       terminationGracePeriodSeconds: 30 # both processes of a node end in order
       topologySpreadConstraints: # one machine that fails should take one node with it
@@ -90,41 +78,11 @@ spec:
             {{- if $.Values.allocators.enabled }}
             - --redis=redis://{{ $.Release.Name }}-redis:6379/0
             {{- end }}
-          {{- with $.Values.envFrom }}
-          envFrom: {{ toYaml . | nindent 12 }}
-          {{- end }}
-          env:
-            - name: ETH_RPC_URL
-              valueFrom:
-                secretKeyRef:
-                  name: {{ $.Values.chain.secret | default (printf "%s-chain-rpc" $.Release.Name) | quote }}
-                  key: rpc
-            {{- with $.Values.trace.endpoint }}
-            - { name: EDGORA_TRACE, value: otlp }
-            - { name: EDGORA_TRACE_ENDPOINT, value: {{ . | quote }} }
-            {{- end }}
-            {{- range $setting, $value := $settings }}
-            - { name: {{ $setting }}, value: {{ include "edgora.text" $value | replace "$" "$$" | quote }} }
-            {{- end }}
-            {{- with $.Values.env }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+          {{- include "edgora.node.env" (list $ $settings) | trim | nindent 10 }}
           ports:
             - { name: rest, containerPort: 8000 }
             - { name: links, containerPort: 7000 }
-          startupProbe: # a long ledger is read first
-            httpGet: { path: /healthz, port: rest }
-            periodSeconds: 5
-            failureThreshold: 120
-          livenessProbe:
-            httpGet: { path: /healthz, port: rest }
-            periodSeconds: 10
-            timeoutSeconds: 10
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: { path: /readyz, port: rest }
-            periodSeconds: 5
-            timeoutSeconds: 5
+          {{- include "edgora.node.probes" $ | nindent 10 }}
           resources: {{ toYaml $.Values.resources.node | nindent 12 }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
@@ -154,14 +112,7 @@ spec:
         {{- with $.Values.volumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-  volumeClaimTemplates:
-    - metadata: { name: home }
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with $.Values.storage.className }}
-        storageClassName: {{ . }}
-        {{- end }}
-        resources: { requests: { storage: {{ $.Values.storage.size }} } }
+  {{- include "edgora.node.claim" $ | nindent 2 }}
 {{- end }}
 ---
 apiVersion: policy/v1

@@ -10,7 +10,7 @@ from edgora.node.api.app import build_app, prepare_schemas
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.api.routes import bulk as bulk_routes
-from edgora.node.api.routes import channels, events, files, ledger, market, operations, tasks, tx
+from edgora.node.api.routes import channels, events, files, joining, ledger, market, operations, tasks, tx
 from edgora.node.api.routes import work as work_routes
 from edgora.node.chain.parts import ChainParts
 from edgora.node.data.parts import DataParts
@@ -69,6 +69,7 @@ def create_app(
         tx.router(services.gateway, rate_limits.txs),
         operations.router(services.health.ready, metrics_text, services.faucet, services.builds),
         operations.tolerance_router(services.roll_call),
+        joining.router(member, consensus, settings),
     )
     return build_app(
         version,

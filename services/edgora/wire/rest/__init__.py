@@ -80,6 +80,10 @@ work.py: the race for the right to publish a batch
 
     GET    /v1/work                       WorkPage; newest first
 
+joining.py: what a new seller needs
+
+    GET    /v1/joining                    Joining
+
 development.py: resources for development chains
 
     GET    /v1/positions                  PositionList (simulated devices, and what each paper's method did for them;
@@ -96,6 +100,7 @@ the OpenAPI document (tests/api/openapi.json).
 
 from edgora.wire.rest.development import FaucetOrder, FaucetReceipt, PaperPart, Position, PositionList, PositionReport
 from edgora.wire.rest.files import StoredFile
+from edgora.wire.rest.joining import Joining
 from edgora.wire.rest.ledger import (
     Block,
     BlockPage,
@@ -240,6 +245,7 @@ __all__ = [
     "Info",
     "InputUpload",
     "Installation",
+    "Joining",
     "JweEnvelope",
     "JweRecipient",
     "JweRecipientHeader",

@@ -1,0 +1,95 @@
+"""Sets up the home of a seller, a server without a vote, from what one node says of its consortium.
+
+<home>/genesis.bin     the genesis document. A later start refuses a node of another consortium
+<home>/joining.json    the node's last answer, with which the seller starts while that node is away
+"""
+
+import socket
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+import msgspec
+
+from edgora.adapters.disk.durable import write_file
+from edgora.adapters.net.loopback import free_port
+from edgora.crypto.links import anchor_pem
+from edgora.deploy.setup.addresses import LOOPBACK_LISTEN, check_link_address
+from edgora.deploy.setup.run_folder import read_genesis
+from edgora.own_hosts import is_loopback
+from edgora.user_files import SMALL_FILE_BYTES, read_file
+from edgora.wire import rest
+from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import Refused
+from edgora.wire.ledger.members import Member
+from edgora.wire.text import parse_json
+from edgora.wire.versions import check_version
+
+__all__ = ["Consortium", "check_answer", "default_url", "save_answer", "saved_answer"]
+
+_REST_PORT = LinkEndpoint.parse(LOOPBACK_LISTEN.api, "listen").port
+
+
+class Consortium(NamedTuple):
+    """The checked parts of a node's answer."""
+
+    genesis: Genesis
+    founders_links: list[str]
+    later_validators: list[Member]
+
+
+def check_answer(answer: rest.Joining, home: Path, genesis_id: str | None) -> Consortium:
+    """Raises Refused if the answer is malformed, or of another consortium than `genesis_id` or that of `home`."""
+    try:
+        genesis = Genesis.from_bytes(bytes.fromhex(answer.genesis[2:]))
+        members = {listed.server: _member(listed) for listed in answer.members}
+        founders = [members.pop(server).endpoint for server in range(len(genesis.validators))]
+    except (Refused, ValueError, KeyError, msgspec.ValidationError) as error:
+        detail = f"the node's description of its consortium is unusable: {error}"
+        raise Refused(detail, field="node", fix="name another node") from None
+    check_version(genesis.version)
+    found = f"the node belongs to the consortium 0x{genesis.id.hex()}"
+    if genesis_id is not None and genesis_id.lower().removeprefix("0x") != genesis.id.hex():
+        raise Refused(f"{found}, not to {genesis_id}", field="genesis_id", fix="check the node's URL")
+    if (home / "genesis.bin").exists() and (joined := read_genesis(home)).id != genesis.id:
+        raise Refused(f"{found}, and {home} to 0x{joined.id.hex()}", field="home", fix="take an empty folder")
+    return Consortium(genesis, founders, list(members.values()))
+
+
+def _member(listed: rest.Validator) -> Member:
+    address, link_key = bytes.fromhex(listed.address[2:]), bytes.fromhex(listed.link_key[2:])
+    check_link_address(listed.endpoint)
+    anchor_pem(link_key)  # refuses anything but a link key
+    return msgspec.convert((address, listed.server, link_key, listed.endpoint), Member)
+
+
+def save_answer(answer: rest.Joining, genesis: Genesis, home: Path) -> None:
+    home.mkdir(parents=True, exist_ok=True, mode=0o700)
+    write_file(home / "genesis.bin", encode(genesis))
+    write_file(home / "joining.json", msgspec.json.format(msgspec.json.encode(answer)))
+
+
+def saved_answer(home: Path) -> rest.Joining | None:
+    """Return the answer of the last start; None if there is none, or it is damaged."""
+    path = home / "joining.json"
+    try:
+        return parse_json(read_file(path, SMALL_FILE_BYTES, "home"), rest.Joining, str(path), "home")
+    except Refused:
+        return None
+
+
+def default_url(node_url: str) -> str:
+    """Return a URL with the address from which this machine reaches a node. Beside that node, any free port serves."""
+    host = urlsplit(node_url).hostname or ""
+    if is_loopback(host):
+        return f"http://127.0.0.1:{free_port()}"
+    try:
+        family, kind, _, _, address = socket.getaddrinfo(host, _REST_PORT, type=socket.SOCK_DGRAM)[0]
+        with socket.socket(family, kind) as probe:
+            probe.connect(address)  # this only chooses a route, and sends nothing
+            own = probe.getsockname()[0]
+    except OSError as error:
+        detail = f"this machine's address towards {host} is not known: {error.strerror}"
+        raise Refused(detail, field="url", fix=f"give it, as in --url http://NAME:{_REST_PORT}") from None
+    return f"http://[{own}]:{_REST_PORT}" if ":" in own else f"http://{own}:{_REST_PORT}"

@@ -1,0 +1,43 @@
+"""The route that `edgora node join` asks."""
+
+from fastapi import APIRouter
+
+from edgora.compute.generations import generation_of
+from edgora.node.api.middleware.problems import errors
+from edgora.node.host.settings import NodeSettings
+from edgora.node.view.member import Member
+from edgora.node.view.resources import hex_of
+from edgora.ports.consensus import Consensus
+from edgora.wire import rest
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import NotFound
+
+__all__ = ["router"]
+
+
+def router(member: Member, consensus: Consensus, settings: NodeSettings) -> APIRouter:
+    routes = APIRouter(prefix="/v1", tags=["operations"])
+    genesis = member.genesis
+
+    @routes.get("/joining", responses=errors(404, 503))
+    async def get_joining() -> rest.Joining:
+        """What a machine needs to join as a seller: the genesis document, and the addresses of the validators' links."""
+        addresses = (await consensus.status()).link_addresses
+        if not addresses:
+            raise NotFound("the nodes of this platform share one process, and take no sellers", fix="use `edgora up`")
+        term = member.follower.executor.members.term
+        keys = {server: (founder.address, founder.link_key) for server, founder in enumerate(genesis.validators)}
+        keys |= {later.server: (later.address, later.link_key) for later in (term.members if term else ())}
+        members = [
+            rest.Validator(server=server, address=hex_of(address), link_key=hex_of(key), endpoint=addresses[server])
+            for server, (address, key) in keys.items()
+            if server in addresses
+        ]
+        return rest.Joining(
+            genesis=hex_of(encode(genesis)),
+            members=members,
+            chain_block=settings.contract_block,
+            engine_generation=settings.engine_generation or generation_of(genesis.engine),
+        )
+
+    return routes
