@@ -148,6 +148,10 @@ class ContractChain(ABC):
         """Call any function of the contract in a transaction, by its Solidity name."""
         return await self._send(key, self.market, interface().call(function, *arguments), wei)
 
+    async def transfer(self, key: SigningKey, to: bytes, wei: int) -> Mined:
+        """Send ether to an address."""
+        return await self._send(key, to, b"", wei)
+
     async def _pay_out(self, key: SigningKey, function: str, *arguments: object) -> Mined:
         """Call a function that pays an address, with little gas beyond what a new account costs (EIP-8037)."""
         data = interface().call(function, *arguments)
