@@ -2,13 +2,14 @@
 
 import io
 import os
+import sys
 from pathlib import Path
 from typing import BinaryIO, Final, cast
 
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.text import decode_text, detect_encoding, format_bytes
 
-__all__ = ["SMALL_FILE_BYTES", "open_text", "read_file", "read_stream", "read_text"]
+__all__ = ["SMALL_FILE_BYTES", "denial_fix", "open_text", "read_file", "read_stream", "read_text"]
 
 SMALL_FILE_BYTES: Final = 2**20
 """The limit for keys, settings and documents of members. The largest of them, a genesis of 64 servers, has a tenth."""
@@ -25,7 +26,22 @@ def read_file(path: str | os.PathLike[str], limit: int, field: str) -> bytes:
             return file.read(size) + read_stream(file, str(path), limit, field, already=size)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
-        raise Refused(f"{path} cannot be read: {reason}", field=field, fix=_near_miss(Path(path))) from None
+        fix = denial_fix(Path(path)) if isinstance(error, PermissionError) else None
+        raise Refused(f"{path} cannot be read: {reason}", field=field, fix=fix or _near_miss(Path(path))) from None
+
+
+def denial_fix(path: Path, access: int = os.R_OK) -> str | None:
+    """Return a fix if this user is denied `path` because it, or a folder above it, belongs to another user."""
+    if sys.platform == "win32":
+        return None
+    nearest = next((place for place in (path, *path.absolute().parents) if os.path.exists(place)), None)  # noqa: PTH110 - Path.exists raises if it is denied
+    if nearest is None or os.access(nearest, access) or (uid := nearest.stat().st_uid) == os.geteuid():
+        return None
+    try:
+        owner = nearest.owner()
+    except KeyError:
+        owner = f"'#{uid}'"
+    return f"{nearest} belongs to {owner}: run this with `sudo -u {owner}`, or have its owner or mode changed"
 
 
 def read_stream(stream: BinaryIO, what: str, limit: int, field: str, already: int = 0) -> bytes:

@@ -28,6 +28,7 @@ from rich.table import Table
 from rich.text import Text
 
 from edgora.cli.options import Json
+from edgora.user_files import denial_fix
 from edgora.wire import extras
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 
@@ -221,6 +222,8 @@ def _bad_path(error: OSError, arguments: Mapping[str, object]) -> Refused:
     fix = f"name another path{next(settings, '')}" + (
         ", or free some disk space" if error.errno == errno.ENOSPC else ""
     )
+    if isinstance(error, PermissionError) and (denial := denial_fix(path, os.R_OK | os.W_OK)):
+        fix += f"; {denial}"
     return Refused(f"{error.filename}: {error.strerror}", fix=fix)
 
 

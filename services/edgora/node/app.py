@@ -35,6 +35,7 @@ from edgora.node.api_node import (
 )
 from edgora.node.consensus.link import SocketConsensus
 from edgora.node.data.records import NodeKeys
+from edgora.node.host.moves import read_moves
 from edgora.node.host.process import (
     read_file,
     read_genesis,
@@ -94,6 +95,7 @@ async def run_api(settings: NodeSettings) -> None:
         retired=tuple(
             read_sealing_key(path, "sealing_key_file") for path in retired_key_files(settings.sealing_key_file)
         ),
+        earlier_urls=read_moves(settings.signer_key_file.parent).earlier_urls,
     )
     stop = stop_on_signal()
     store = await _open_store(settings, genesis, stop)

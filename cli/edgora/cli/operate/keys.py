@@ -1,5 +1,7 @@
 """`edgora keys`: a member generates its node's keys on its own machine, and signs the genesis document."""
 
+import os
+import time
 from pathlib import Path
 from typing import Annotated
 
@@ -43,14 +45,18 @@ def keys_new(
     from edgora.deploy.setup.addresses import check_publishable
     from edgora.deploy.setup.founding import generate_member
     from edgora.deploy.setup.run_folder import Endpoint
+    from edgora.node.host.owners import as_owner_of, write_public
 
     check_publishable(url, public_url)
     if share is not None and (share.exists() or not share.parent.is_dir()):
         detail = f"{share} exists already" if share.exists() else f"{share.parent} is not a folder"
         raise Refused(detail, field="share", fix="name a new file in the folder that the members share")
-    member = generate_member(home, Endpoint(url, public_url or url), links)
+    if share is not None and not os.access(share.parent, os.W_OK):  # before there are keys, which block a retry
+        raise Refused(f"you may not write to {share.parent}", field="share", fix="have it opened to all members")
+    with as_owner_of(home):
+        member = generate_member(home, Endpoint(url, public_url or url), links)
     if share is not None:
-        share.write_bytes((home / "member.json").read_bytes())
+        write_public(share, (home / "member.json").read_bytes())
     document = {"signer": "0x" + member.signer.hex(), "document": str(home / "member.json")}
     return CommandResult(
         document, f"keys of 0x{member.signer.hex()} in {home}; hand out {share or home / 'member.json'}"
@@ -66,10 +72,41 @@ def keys_rotate(home: Annotated[Path, typer.Option("--home", help="The node's ow
     certificate. The old key is kept, because earlier tasks are encrypted with it.
     """
     from edgora.deploy.setup.run_folder import rotate_sealing_key
+    from edgora.node.host.owners import as_owner_of
 
-    key_id = rotate_sealing_key(home).public.kid
+    with as_owner_of(home):
+        key_id = rotate_sealing_key(home).public.kid
     return CommandResult(
         {"sealing_key": key_id, "home": str(home)}, f"new sealing key {key_id} in {home}; restart the node"
+    )
+
+
+@keys_app.command("move")
+@cli_command(needs_extra="node")
+def keys_move(
+    home: Annotated[Path, typer.Option("--home", help="The node's own folder.")],
+    url: Annotated[str, typer.Option("--url", help="New URL at which the other nodes reach this node's REST API.")],
+    links: Annotated[
+        str, typer.Option("--links", help="New host:port of its peer link. Default: it follows the host of --url.")
+    ] = "",
+    public_url: Annotated[
+        str, typer.Option("--public-url", help="New public URL. Default: --url, unless the two differed before.")
+    ] = "",
+) -> CommandResult:
+    """Give a node a new host name or new ports.
+
+    Restart the node afterwards. It tells the other nodes and the contract, and keeps its keys, stake and vote.
+    """
+    from edgora.deploy.setup.founding import move_member
+    from edgora.node.host.owners import as_owner_of
+
+    with as_owner_of(home):
+        endpoint, links = move_member(home, url, public_url, links, time.time_ns() // 1_000_000)
+    link_text = f"its link is at {links}" if links else "its link stays where it is, unless you give --links"
+    return CommandResult(
+        {"home": str(home), "url": url, "public_url": endpoint.public_url, "links": links or None},
+        f"servers reach the node at {url}, and users at {endpoint.public_url}; {link_text}",
+        "restart the node. If another wallet owns the server, that wallet must also run `edgora server meta`",
     )
 
 

@@ -10,6 +10,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from edgora.adapters.links.address_book import MAX_ADDRESS
 from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.consortium.member_document import MemberDocument
 from edgora.wire.errors import Refused
@@ -21,8 +22,10 @@ __all__ = [
     "check_link_address",
     "check_publishable",
     "check_reachable",
+    "check_stays_reachable",
     "default_link_address",
     "default_listen_addresses",
+    "moved_link_address",
 ]
 
 LINKS_PORT = 7000
@@ -45,6 +48,21 @@ def default_link_address(url: str) -> str:
     return f"[{host}]:{LINKS_PORT}" if ":" in host else f"{host}:{LINKS_PORT}"
 
 
+def moved_link_address(links: str, old_url: str, url: str) -> str:
+    """Return the link address of a node whose URL changes. It takes the new host if it was on the old one."""
+    new_host, _, _ = default_link_address(url).rpartition(":")
+    if links and (old := LinkEndpoint.parse(links, "links")).host.lower() == _host_and_port(old_url)[0]:
+        return f"{new_host}:{old.port}"
+    return links
+
+
+def check_stays_reachable(old_links: str, links: str) -> None:
+    """Raise Refused if a link that other hosts could dial would move to loopback."""
+    was_local, is_local = (_is_loopback(LinkEndpoint.parse(at, "links").host) for at in (old_links or links, links))
+    if is_local and not was_local:
+        raise Refused(f"other hosts cannot reach {links}", field="links", fix="give the name of this host")
+
+
 def check_publishable(*urls: str) -> None:
     """Raise Refused if a node's URL has a user, password or query: the ledger publishes it to everybody."""
     for url in urls:
@@ -55,6 +73,8 @@ def check_publishable(*urls: str) -> None:
 
 def check_link_address(links: str) -> None:
     """Raise Refused unless `links` is a valid host:port. An IPv6 address must be in brackets."""
+    if len(links) > MAX_ADDRESS:
+        raise Refused(f"{links[:40]}… has {len(links)} characters", field="links", fix=f"use at most {MAX_ADDRESS}")
     is_ipv6 = ":" in LinkEndpoint.parse(links, "links").host
     if is_ipv6 and not links.startswith("["):
         raise Refused(

@@ -24,9 +24,12 @@ from edgora.deploy.setup.addresses import (
     LOOPBACK_LISTEN,
     ListenAddresses,
     check_link_address,
+    check_publishable,
     check_reachable,
+    check_stays_reachable,
     default_link_address,
     default_listen_addresses,
+    moved_link_address,
 )
 from edgora.deploy.setup.run_folder import (
     Endpoint,
@@ -39,6 +42,8 @@ from edgora.deploy.setup.run_folder import (
     write_genesis,
     write_home,
 )
+from edgora.node.host.moves import MOVES_FILE, Moves, read_moves
+from edgora.node.host.owners import make_common_folder, write_public
 from edgora.user_files import SMALL_FILE_BYTES, read_file, read_stream, read_text
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.consortium.member_document import GenesisAgreement, MemberDocument
@@ -51,6 +56,7 @@ __all__ = [
     "copy_when_agreed",
     "found_consortium",
     "generate_member",
+    "move_member",
     "read_founders",
     "read_link_addresses",
     "read_listen_addresses",
@@ -95,8 +101,33 @@ def generate_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDo
 def _write_member(path: Path, member: MemberDocument, signature: bytes) -> None:
     fields = msgspec.structs.asdict(member) | {"signature": signature, "engine": founding_engine()}
     document = {name: "0x" + value.hex() if isinstance(value, bytes) else value for name, value in fields.items()}
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(msgspec.json.format(msgspec.json.encode(document)))
+    write_public(path, msgspec.json.format(msgspec.json.encode(document)))
+
+
+def move_member(home: Path, url: str, public_url: str, links: str, time_ms: int) -> tuple[Endpoint, str]:
+    """Give the node in `home` new addresses, which it announces from its next start. Return its URLs and link address.
+
+    Without `links`, the link keeps its port, and follows the URL's host if it shared it. Without `public_url`, that
+    follows `url` unless the two differed.
+    """
+    keys, old, moves = read_node_keys(home), read_endpoint(home), read_moves(home)
+    member = read_member(home / "member.json") if (home / "member.json").exists() else None
+    new = Endpoint(url, public_url or (url if old.public_url == old.network_url else old.public_url))
+    check_publishable(new.network_url, new.public_url)
+    default_link_address(new.public_url)  # validates the URL
+    old_links = moves.links if member is None else member.links
+    default_links = moved_link_address(old_links, old.network_url, url)
+    if links := links or default_links:
+        check_link_address(links)
+        check_stays_reachable(old_links, links)
+    earlier = tuple(dict.fromkeys([(old.network_url, old.public_url), *moves.earlier_urls]))
+    # endpoint.json comes last, so that the command can be repeated after a crash.
+    write_public(home / MOVES_FILE, msgspec.json.encode(Moves(links, max(time_ms, moves.time_ms + 1), earlier)))
+    if member is not None:
+        member = msgspec.structs.replace(member, links=links, network_url=url, public_url=new.public_url)
+        _write_member(home / "member.json", member, keys.signing.sign(member.signing_digest))
+    write_public(home / "endpoint.json", msgspec.json.encode(new))
+    return new, links
 
 
 def read_member(path: Path) -> MemberDocument:
@@ -157,11 +188,10 @@ def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path
         time_ms,
         engines=list(map(_engine_of, contents)),
     )
+    make_common_folder(_signature_path(folder, 0).parent)  # the founders may be different users
     write_deployer_key(homes, deployer)  # only after all checks: an existing key would block a retry
     for i, octets in enumerate(contents):
-        target = _document_path(folder, i)
-        target.parent.mkdir(parents=True, exist_ok=True)
-        target.write_bytes(octets)
+        write_public(_document_path(folder, i), octets)
     write_genesis(folder, scenario, genesis)
     return genesis
 
@@ -245,9 +275,12 @@ def sign_genesis(home: Path, folder: Path) -> int:
             field="folder",
             fix="have it made again from the document of this home",
         )
-    path = _signature_path(folder, index)
-    path.parent.mkdir(exist_ok=True)
-    path.write_text(keys.signing.sign(GenesisAgreement.signing_digest(genesis)).hex() + "\n")
+    path, signature = _signature_path(folder, index), keys.signing.sign(GenesisAgreement.signing_digest(genesis))
+    try:
+        write_public(path, f"{signature.hex()}\n".encode())
+    except PermissionError as error:
+        fix = f"have its owner run `install -d -m 1777 {path.parent}`, or sign a copy and hand over agreed/{path.name}"
+        raise Refused(f"{path} cannot be written: {error.strerror}", field="folder", fix=fix) from None
     return index
 
 
@@ -285,9 +318,7 @@ def copy_when_agreed(shared: Path, folder: Path) -> None:
         with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:  # so that a crash leaves no half of a copy
             copy = Path(scratch, "genesis")
             for path in paths:
-                target = copy / path.relative_to(shared)
-                target.parent.mkdir(exist_ok=True)
-                target.write_bytes(read_file(path, SMALL_FILE_BYTES, "from"))
+                write_public(copy / path.relative_to(shared), read_file(path, SMALL_FILE_BYTES, "from"))
             copy.rename(folder)
     except OSError as error:
         detail = f"{shared} cannot be copied to {folder}: {error.strerror}"

@@ -31,8 +31,9 @@ from edgora.deploy.scenario import NEW_CONTRACT, Scenario
 from edgora.deploy.setup.addresses import check_publishable
 from edgora.deploy.setup.stakes import required_stake_gwei
 from edgora.fsync import sync
+from edgora.node.host.owners import write_public
 from edgora.node.host.process import retired_key_files
-from edgora.user_files import SMALL_FILE_BYTES, read_file, read_text
+from edgora.user_files import SMALL_FILE_BYTES, denial_fix, read_file, read_text
 from edgora.wire.chain.coins import parse_address
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.consortium.genesis import (
@@ -81,7 +82,7 @@ _MAX_LISTED = 4
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """URLs of a node. Genesis holds the hash of its key document, which lists them, so they are fixed up front."""
+    """URLs of a node. Its key document lists them, so a change must be announced (`founding.move_member`)."""
 
     network_url: str
     """Where other nodes reach its REST API."""
@@ -259,8 +260,8 @@ def write_home(home: Path, keys: NodeKeys, endpoint: Endpoint) -> None:
     write_secret(home / "signer.key", keys.signing.secret.hex().encode())
     write_secret(home / "sealing.pem", keys.sealing.to_pem())
     write_secret(home / "link.key", keys.link.secret.hex().encode())
-    _write_public(home / "link.spki", keys.link.spki)
-    _write_public(home / "endpoint.json", msgspec.json.encode(endpoint))
+    write_public(home / "link.spki", keys.link.spki)
+    write_public(home / "endpoint.json", msgspec.json.encode(endpoint))
 
 
 def write_deployer_key(homes: Path, key: SigningKey) -> None:
@@ -271,15 +272,15 @@ def write_deployer_key(homes: Path, key: SigningKey) -> None:
 def write_genesis(folder: Path, scenario: Scenario, genesis: Genesis) -> None:
     """Write the public part of a setup."""
     write_scenario(folder, scenario)
-    _write_public(folder / "genesis.json", msgspec.json.format(msgspec.json.encode(_readable_genesis(genesis))))
-    _write_public(folder / "genesis.bin", encode(genesis))  # written last: it marks the folder as complete
+    write_public(folder / "genesis.json", msgspec.json.format(msgspec.json.encode(_readable_genesis(genesis))))
+    write_public(folder / "genesis.bin", encode(genesis))  # written last: it marks the folder as complete
 
 
 def read_genesis(folder: Path) -> Genesis:
     """Read the genesis document in `folder`. Raises Refused if there is none."""
     path = folder / "genesis.bin"
     if not os.path.lexists(path):
-        raise Refused(f"no genesis document at {path}", field="folder", fix="run `edgora genesis`")
+        raise Refused(f"no genesis document at {path}", field="folder", fix=denial_fix(path) or "run `edgora genesis`")
     return Genesis.from_bytes(read_file(path, SMALL_FILE_BYTES, "folder"))
 
 
@@ -294,8 +295,7 @@ def read_scenario(folder: Path) -> Scenario:
 def write_scenario(folder: Path, scenario: Scenario) -> None:
     """Write the scenario that the nodes of `folder` follow from their next start."""
     try:
-        _write_public(folder / "scenario.new", msgspec.json.format(msgspec.json.encode(scenario.public())))
-        (folder / "scenario.new").replace(folder / "scenario.json")
+        write_public(folder / "scenario.json", msgspec.json.format(msgspec.json.encode(scenario.public())))
     except OSError as error:
         raise Refused(f"{folder} cannot be written to: {error.strerror}", field="folder") from None
 
@@ -309,7 +309,7 @@ def read_node_keys(home: Path) -> NodeKeys:
             LinkKey.from_secret(_read_secret(home / "link.key")),
         )
     except (Refused, ValueError) as error:
-        fix = "`edgora keys new` draws keys into a folder of their own"
+        fix = denial_fix(home / "signer.key") or "`edgora keys new` draws keys into a folder of their own"
         raise Refused(f"the keys in {home} cannot be read: {error}", field="folder", fix=fix) from None
 
 
@@ -337,7 +337,7 @@ def read_deployer_key(homes: Path, genesis: Genesis) -> SigningKey:
     try:
         key = SigningKey(_read_secret(path))
     except (Refused, ValueError) as error:
-        raise Refused(f"{path} holds no key: {error}", field="homes") from None
+        raise Refused(f"{path} holds no key: {error}", field="homes", fix=denial_fix(path)) from None
     if key.address != genesis.deployer:
         raise Refused(
             f"{path} is the key of 0x{key.address.hex()}, genesis names 0x{genesis.deployer.hex()}", field="homes"
@@ -350,9 +350,8 @@ def read_endpoint(home: Path) -> Endpoint:
     try:
         return msgspec.json.decode(read_text(home / "endpoint.json", "home"), type=Endpoint)
     except (Refused, msgspec.DecodeError, RecursionError) as error:
-        raise Refused(
-            f"{home} is not a node's folder: {error}", field="home", fix="run `edgora genesis` first"
-        ) from None
+        fix = denial_fix(home / "endpoint.json") or "run `edgora genesis` first"
+        raise Refused(f"{home} is not a node's folder: {error}", field="home", fix=fix) from None
 
 
 def read_setup(folder: Path, homes: Path | None = None) -> Setup:
@@ -398,8 +397,3 @@ def write_secret(path: Path, data: bytes) -> None:
         out.write(data)
         out.flush()
         sync(out.fileno())
-
-
-def _write_public(path: Path, data: bytes) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(data)

@@ -6,6 +6,7 @@ when it runs again, and every node checks it at every start.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -159,6 +160,8 @@ def write_deployment(path: Path, deployment: Deployment) -> None:
     text = msgspec.json.format(msgspec.json.encode(deployment), indent=2)
     temporary = path.with_name(path.name + ".new")
     temporary.write_bytes(text + b"\n")
+    with suppress(OSError):  # a network drive may have no modes
+        temporary.chmod(0o644)  # the other founders read it, whatever our umask
     temporary.replace(path)
 
 

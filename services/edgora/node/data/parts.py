@@ -79,5 +79,6 @@ def _check_documents(documents: Sequence[ServerMetadata], member: Member) -> Non
             f"the key document of server {member.index} hashes to 0x{documents[0].hash.hex()}, certified is "
             f"0x{certified[0].hex()}",
             field="public_url",
-            fix="use the keys and URLs that the genesis document or the registration was made from",
+            fix="use the keys and URLs that the genesis document or the registration was made from; "
+            "then change the URLs with `edgora keys move`",
         )

@@ -52,6 +52,8 @@ class NodeKeys:
     faucet: SigningKey | None = None
     """The key from which the faucet pays deposits, on development chains only."""
     retired: tuple[SealingKey, ...] = ()
+    earlier_urls: tuple[tuple[str, str], ...] = ()
+    """The network and public URLs that the node had before it moved, newest first."""
 
     def check(self, genesis: Genesis, index: int) -> None:
         """Raise Refused if the genesis document names a different signer for server `index`."""
@@ -69,10 +71,11 @@ class NodeKeys:
     def documents(self, network_url: str, public_url: str) -> Sequence[ServerMetadata]:
         """Return a key document (URLs and public keys) for the current sealing key, then one for each retired key.
 
-        The ledger certifies the hash of one of them.
+        Those with earlier URLs follow. The ledger certifies the hash of one of them.
         """
         keys = (self.sealing, *self.retired)
-        return [ServerMetadata(network_url, public_url, key.public.spki, self.link_spki) for key in keys]
+        places = dict.fromkeys([(network_url, public_url), *self.earlier_urls])
+        return [ServerMetadata(*urls, key.public.spki, self.link_spki) for urls in places for key in keys]
 
 
 def context_of(genesis: Genesis, offer: Offer) -> Context:

@@ -23,6 +23,7 @@ import msgspec
 
 from edgora.adapters.disk.wal_files import DataDirectory
 from edgora.fsync import sync
+from edgora.node.host.owners import as_owner_of
 from edgora.wire.errors import Refused
 
 __all__ = ["OBSERVER", "export_node", "import_node"]
@@ -63,7 +64,8 @@ def export_node(home: Path, archive: Path | BinaryIO) -> int:
     """
     if not (home / "signer.key").exists():
         raise Refused(f"{home} is not a node's home: it has no signer.key", field="home")
-    lock = DataDirectory(home / "consensus")  # takes the lock, which fails while the node runs (rule 1)
+    with as_owner_of(home):
+        lock = DataDirectory(home / "consensus")  # takes the lock, which fails while the node runs (rule 1)
     try:
         files = _list_files(home)  # list the files first, because the archive may be created inside the home
         if isinstance(archive, Path):
@@ -114,7 +116,8 @@ def import_node(archive: Path | BinaryIO, home: Path, *, votes: bool = False) ->
         raise Refused(f"{home} is not an empty folder", field="home", fix="restore into an empty folder or a new one")
     try:
         home.mkdir(parents=True, exist_ok=True, mode=0o700)
-        (home / OBSERVER).write_text(_OBSERVER_TEXT)  # written first, so that a partly restored node cannot vote
+        with as_owner_of(home):  # written first, so that a partly restored node cannot vote
+            (home / OBSERVER).write_text(_OBSERVER_TEXT)
         manifest = _extract(archive, home)
         _verify(manifest, home, votes=votes)
         if votes:
@@ -129,10 +132,13 @@ def _extract(archive: Path | BinaryIO, home: Path) -> _Manifest:
     try:
         # "r|gz" reads without seeking, as a stream requires.
         with (
-            tarfile.open(archive, mode="r:gz")
-            if isinstance(archive, Path)
-            else tarfile.open(fileobj=archive, mode="r|gz")
-        ) as tar:
+            (
+                tarfile.open(archive, mode="r:gz")
+                if isinstance(archive, Path)
+                else tarfile.open(fileobj=archive, mode="r|gz")
+            ) as tar,
+            as_owner_of(home),
+        ):
             manifest_entry = tar.next()
             if manifest_entry is None or manifest_entry.name != _MANIFEST:
                 raise Refused("the archive is not a backup of a node", field="archive")
