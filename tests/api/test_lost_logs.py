@@ -10,7 +10,7 @@ import pytest
 from api.public_chain import KEPT_STATES, PAYER, PublicPlatform, public_platform
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.node.chain import review
-from edgora.wire.versions import NEWEST_VERSION
+from embedded import spin
 
 pytestmark = pytest.mark.slow
 UE, META = b"\x12" * 20, b"\x34" * 32
@@ -55,14 +55,16 @@ async def test_no_fact_is_lost_though_lists_are_empty_and_final_states_are_prune
         await platform.within(30, lambda: balance(platform, UE) == 7 and not platform.duty(0, "chain_facts").unseen)
 
 
-@pytest.mark.parametrize(("version", "settings"), [(1, ()), (NEWEST_VERSION, ("chain.regions=new",))])
-async def test_a_restart_brings_lost_facts_and_they_overwrite_no_newer_ones(
-    version: int, settings: tuple[str, ...]
-) -> None:
-    async with public_platform(*settings, version=version) as platform:
+async def test_a_restart_brings_lost_facts_under_the_first_rules_and_they_overwrite_no_newer_ones() -> None:
+    async with public_platform(version=1) as platform:
         contract, provider, market = platform.contract, platform.provider, platform.ledger.market
         own_meta = market.server(3).meta_hash
+        user = platform.user()
+        await contract.deposit_for(PAYER, user.wallet.address, 10**18)
+        await platform.within(30, lambda: balance(platform, user.wallet.address))
         async with lost_logs(platform):
+            task = (await user.compute(spin())).task
+            await platform.within(90, lambda: "is paid" in platform.duty(1, "settle").says)
             await asyncio.gather(
                 contract.deposit_for(PAYER, UE, 5),
                 contract.deposit_for(PAYER, PAYER.address, 9),
@@ -81,7 +83,8 @@ async def test_a_restart_brings_lost_facts_and_they_overwrite_no_newer_ones(
         await platform.within(60, lambda: market.account(PAYER.address))
         await platform.reboot(3, 1)
         await platform.within(90, lambda: "registration of server 4" in platform.duty(3, "chain_review").trouble)
-        assert balance(platform, UE) == 0
+        assert (balance(platform, UE), market.batch().record.lines) == (0, (task,))
+        assert "logs disagree" in (await platform.clients[3].get("/v1/status")).json()["pay_trouble"]
 
         provider.hides = lambda *_: False
         for index in (2, 1, 0):
@@ -90,7 +93,7 @@ async def test_a_restart_brings_lost_facts_and_they_overwrite_no_newer_ones(
         account = market.account(PAYER.address)
         assert (balance(platform, UE), account.balance, account.shortfall, account.exit_at_s) == (5, 0, 0, 0)
         assert (market.server(3).meta_hash, market.server(4).leaving, list(market.locks())) == (own_meta, True, [])
-        assert not platform.duty(3, "chain_review").trouble
+        assert (platform.state(task), platform.duty(3, "chain_review").trouble) == ("SETTLED", "")
 
 
 async def test_an_outage_loses_no_deposit_and_forced_ether_is_no_lasting_trouble(
@@ -98,7 +101,7 @@ async def test_an_outage_loses_no_deposit_and_forced_ether_is_no_lasting_trouble
 ) -> None:
     monkeypatch.setattr(review, "_SURPLUS_READINGS", 3)
     monkeypatch.setattr("edgora.node.chain.reader.MAX_SINGLE_BLOCKS", 8)
-    async with public_platform() as platform:
+    async with public_platform("chain.regions=new") as platform:
         contract, provider = platform.contract, platform.provider
         provider.hides = lambda query, log: "blockHash" not in query and UE.hex() in log["topics"][-1]
         provider.unknown_methods.add("eth_getBlockByNumber")

@@ -29,6 +29,7 @@ class Node:
 
     def __init__(self) -> None:
         self.head, self.final, self.oldest, self.fork = 294, 230, 0, ""
+        self.mix_hash = "0x"
         self.gap = PRUNED
         """The answer for blocks before `oldest`."""
         self.finality: Reply | None = None
@@ -51,6 +52,7 @@ class Node:
         if number < self.oldest:
             return self.gap
         hashes = {"hash": block_hash(number, self.fork), "parentHash": block_hash(number - 1, self.fork)}
+        hashes["mixHash"] = self.mix_hash
         return result({"number": hex(number), "timestamp": "0x0"} | hashes if number <= self.head else None)
 
     def _deposit(self, number: int) -> dict[str, Any]:
@@ -139,3 +141,26 @@ async def test_a_ledger_that_takes_no_facts_is_not_blamed_on_the_chain(node: Nod
     for _ in range(4):
         assert not await validator.try_poll()
     assert (validator.unseen, validator.says) == ("", "the ledger takes no facts: the consensus process is away")
+
+
+async def test_blocks_of_besus_qbft_are_final_at_once(node: Node) -> None:
+    node.head, node.finality = 290, error(-39001, "Unknown block")
+    node.mix_hash = "0x63746963616c2062797a616e74696e65206661756c7420746f6c6572616e6365"
+    assert await node.validator(285).try_poll()
+    assert node.attested() == [290]
+
+
+async def test_without_finality_and_without_empty_blocks_a_deposit_counts_after_three_minutes(node: Node) -> None:
+    node.head, node.finality, validator = 290, result(None), node.validator(285)
+    for now_ms, attested in ((0, []), (179_999, []), (180_000, [290])):
+        node.told.clock.now_ms = lambda now_ms=now_ms: now_ms
+        assert await validator.try_poll()
+        assert node.attested() == attested
+
+
+async def test_a_backend_that_lags_does_not_move_the_cursor_back(node: Node) -> None:
+    node.final, validator = 239, node.validator(220)
+    assert await validator.try_poll()
+    node.head, node.final = 235, 231
+    await validator.try_poll()
+    assert (validator.memory.last_read_block, validator.unseen) == (239, "")

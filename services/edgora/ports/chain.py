@@ -175,7 +175,8 @@ class Chain(Protocol):
     async def finalised_block(self) -> int | None:
         """The number of the newest finalised block; None if the chain says that it has none. Raises Unavailable.
 
-        An error that may pass is never None: the caller would trust blocks that can still be replaced.
+        An error that may pass is never None: the caller would trust blocks that can still be replaced. Call `latest`
+        first, whose header shows whether each block is final at once.
         """
         ...
 

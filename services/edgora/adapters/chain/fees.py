@@ -7,19 +7,23 @@ from contextlib import suppress
 from statistics import median_low
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from edgora.adapters.chain.json_rpc import Unclassified
 from edgora.adapters.chain.transactions import max_gas_price
-from edgora.wire.errors import Refused, Unavailable
+from edgora.ports.chain import FeeAboveCap
+from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
     from edgora.adapters.chain.provider import Provider
 
-__all__ = ["GasTerms", "configured_cap_gwei", "current_terms", "max_rollup_fee", "paid_fee"]
+__all__ = ["GasTerms", "configured_cap_gwei", "current_terms", "max_rollup_fee", "paid_fee", "usual_price"]
 
 _CAP_VARIABLE = "EDGORA_CHAIN_MOST_FEE_GWEI"
 _MIN_TIP_WEI = 10**6
 """The smallest tip that is offered. By default, geth's block producers accept no less."""
 _TIP_BLOCKS = 20
 """The usual tip is the median of the median tips of this many blocks."""
+_HISTORY_BLOCKS = 1_024
+"""The most blocks whose fees geth tells at once."""
 _ORACLES = (
     bytes.fromhex("420000000000000000000000000000000000000F"),  # the OP Stack's GasPriceOracle
     bytes.fromhex("5300000000000000000000000000000000000002"),  # Scroll's L1GasPriceOracle
@@ -55,9 +59,9 @@ class GasTerms(NamedTuple):
         return (self.base_fee or 0) + self.tip
 
     def fee_fields(self, cap_wei: int) -> dict[str, int]:
-        """Return a transaction's fee fields, with room for the base fee to double. Raises Unavailable above the cap."""
+        """Return a transaction's fee fields, with room for the base fee to double. Raises FeeAboveCap above the cap."""
         if self.price > cap_wei:
-            raise Unavailable(
+            raise FeeAboveCap(
                 f"gas costs {self.price / 1e9:.1f} gwei now, and we pay {cap_wei // 10**9} at most",
                 field=_CAP_VARIABLE,
                 fix=f"wait until gas is cheaper, or raise {_CAP_VARIABLE} where the transaction is sent",
@@ -86,6 +90,20 @@ async def current_terms(provider: "Provider") -> GasTerms:
         return GasTerms(next_base_fee, max(median_low(tips) if tips else 0, _MIN_TIP_WEI), gas_limit)
 
     return await provider.ask(read)
+
+
+async def usual_price(provider: "Provider") -> int:
+    """Return the price of gas now, or at the median base fee of the recent past if that is higher."""
+    terms = await current_terms(provider)
+
+    async def read() -> int:
+        history = await provider.w3.eth.fee_history(_HISTORY_BLOCKS, "latest", [])
+        return operator.index(median_low(history["baseFeePerGas"]))
+
+    if terms.base_fee:
+        with suppress(Refused, Unclassified):  # a provider without that method, or with a shorter history
+            return max(terms.price, await provider.ask(read) + terms.tip)
+    return terms.price
 
 
 async def max_rollup_fee(provider: "Provider", raw: bytes, gas: int) -> int:

@@ -40,6 +40,8 @@ _MAX_LOST_NONCES = 16
 """How often a transaction is signed anew because another program with the same key was faster."""
 _MAX_LOG_WINDOW = 10_000
 """The largest number of blocks in one eth_getLogs request."""
+_BFT_MIX_HASH = "0x" + b"ctical byzantine fault tolerance".hex()
+"""The mark in each header of QBFT and IBFT, as in Besu. Their blocks are final at once."""
 _EMPTY_ROOT = keccak(b"\x80")
 """The root of a storage without entries, which our contract never has."""
 _MEMORY_PROBE = "0x600160005260206000f3"
@@ -85,6 +87,7 @@ class RpcChain(ContractChain):
         self.sleep = sleep
         self.block_timeout_s = block_timeout_s
         self._chain_id: int | None = None
+        self._is_bft = False
         self._log_window = _MAX_LOG_WINDOW
         """The number of blocks in the next eth_getLogs request."""
         self.awaited_txs: set[tuple[bytes, int]] = set()
@@ -134,6 +137,8 @@ class RpcChain(ContractChain):
         return await self._block(hex(number))
 
     async def finalised_block(self) -> int | None:
+        if self._is_bft:
+            return (await self.latest()).number
         try:
             block = await self._block("finalized", tries=1)
         except EdgoraError as error:
@@ -151,6 +156,8 @@ class RpcChain(ContractChain):
                 return None
             if self._chain_id == DEVELOPMENT_CHAIN_ID and tag == "latest" and block["transactions"]:
                 self._last_block = None  # it was mined on demand, so the gap before it is no block interval
+            if tag == "latest":
+                self._is_bft = block.get("mixHash") == _BFT_MIX_HASH
             block_hash, parent = (bytes.fromhex(block[name][2:]) for name in ("hash", "parentHash"))
             return ChainBlock(_int(block["number"]), block_hash, _int(block["timestamp"]), parent)
 

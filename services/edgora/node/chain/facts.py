@@ -2,8 +2,8 @@
 
 Rule 1: facts are attested in chain order and in one lane (a numbered sequence of our transactions), once their block is
         deep enough. Deep enough means that `confirmations` blocks follow it. Without that setting the block must be
-        final, or 12 blocks deep if the chain has never reported finality. On a development chain the block must have
-        been seen two seconds ago and still be canonical, by when the chain has saved it. Only deposits do not wait
+        final. If the chain has never reported finality, it must be 12 blocks deep or have stood for three minutes. On a
+        development chain it must have stood for two seconds, by when the chain has saved it. Only deposits do not wait
         there if the faucet or another validator announces them: a user waits for those, and a lost one is retracted
         (rule 5).
 Rule 2: the read cursor advances only after the attestations have their receipts. A fact that the ledger already has
@@ -15,6 +15,8 @@ Rule 4: nothing is attested if the chain is not the one that the ledger knows (`
 Rule 5: facts that a chain rollback has undone are retracted once the replacing blocks are deep enough.
 Rule 6: a list of logs is checked against the contract's state: that of new blocks before the cursor passes them
         (`node.chain.reader`), and that of old ones afterwards (`node.chain.review`).
+Rule 7: providers charge for each call. While nobody waits for a real chain, it is polled seldom, and its blocks are left
+        unread for a while if the contract's storage stays the same.
 """
 
 import asyncio
@@ -35,13 +37,27 @@ from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt
 from edgora.wire.market.transactions import ChainFact, Code, Deposited, Head, code_name
 
-__all__ = ["BLOCKS_PER_QUERY", "BLOCK_S", "LOGS_DISAGREE", "LOGS_FIX", "ChainFacts"]
+__all__ = [
+    "BLOCKS_PER_QUERY",
+    "BLOCK_S",
+    "DEFAULT_CONFIRMATIONS",
+    "LOGS_DISAGREE",
+    "LOGS_FIX",
+    "MAX_CONFIRM_S",
+    "ChainFacts",
+]
 
 _log = logging.getLogger("edgora.duty.chain")
 CONFIRM_AGE_MS = 2_000
 """On a development chain, how long after we first see a block its facts are attested."""
 DEFAULT_CONFIRMATIONS = 12
 """The default number of confirmations on a chain that does not report finality."""
+MAX_CONFIRM_S = 180
+"""There, a block that has stood so long counts too. A chain without empty blocks may never make twelve more."""
+IDLE_POLL_MS = 20_000
+"""The polling interval while nobody waits for the chain."""
+IDLE_READ_MS = 300_000
+"""The interval at which blocks are read although the contract has not changed."""
 BLOCK_S = 2.0
 """The polling interval, equal to a development chain's block interval. A slower chain is polled twice per block."""
 MAX_BACKOFF_S = 15.0
@@ -89,7 +105,7 @@ class ChainFacts:
         self._failures = 0
         """The number of polls in a row that the chain has failed."""
         self._first_seen: dict[int, tuple[bytes, int]] = {}
-        """For each block number, the block's hash and when we first saw it. Used on development chains only."""
+        """For each block number, the block's hash and when we first saw it. Unused where blocks become final."""
         self._head_requested_ms = 0
         """When a task last asked for a Head."""
         self._wake = asyncio.Event()
@@ -104,8 +120,19 @@ class ChainFacts:
         """Set when blocks behind the cursor may have facts that the ledger lacks."""
         self.is_catching_up = False
         """Whether more than one query's blocks are deep enough and unread."""
-        self.lag_s = CONFIRM_AGE_MS // 1000
+        self._depth = 0
+        """The number of blocks that were not deep enough at the last reading."""
+        self._next_read_ms = 0
+        """Until then, an unchanged contract needs no reading."""
+
+    @property
+    def lag_s(self) -> int:
         """How long a fact is on the chain before it is attested."""
+        if self._confirms_by_age:
+            return CONFIRM_AGE_MS // 1000
+        if self._confirmations is None and not self.memory.has_finality:
+            return min(DEFAULT_CONFIRMATIONS * self._chain.block_ms // 1000 or MAX_CONFIRM_S, MAX_CONFIRM_S)
+        return self._depth * self._chain.block_ms // 1000
 
     async def look(self) -> None:
         """Wake the duty to file a Head now, because a task is waiting until the validators see the chain."""
@@ -133,8 +160,26 @@ class ChainFacts:
         delay_s = BLOCK_S
         while True:
             self._wake.clear()
-            delay_s = self._poll_delay_s() if await self.try_poll() else min(2 * delay_s, MAX_BACKOFF_S)
+            has_worked = await self.try_poll()
+            idle_until_ms = self._member.clock.now_ms() + IDLE_POLL_MS
+            delay_s = self._poll_delay_s() if has_worked else min(2 * delay_s, MAX_BACKOFF_S)
             await wait_at_most(delay_s, self._wake.wait())
+            while has_worked and self._member.clock.now_ms() < idle_until_ms and not self._is_awaited():
+                await wait_at_most(BLOCK_S, self._wake.wait())
+
+    def _is_awaited(self) -> bool:
+        """Whether somebody may be waiting for news of the chain (rule 7). This makes no call."""
+        member = self._member
+        if self._is_development or self._wake.is_set() or self.latest is None:
+            return True
+        is_registered = (own := member.own_record) is not None and own.registered
+        is_paying = member.market.execution.state.batch is not None
+        return (
+            not is_registered
+            or is_paying
+            or self._reader.has_change(self.memory.last_read_block)
+            or self._is_head_due()
+        )
 
     async def try_poll(self) -> bool:
         """Poll once, and return whether that worked. If not, `says` has the cause, and so has `unseen` if it lasts."""
@@ -169,6 +214,13 @@ class ChainFacts:
         latest = await self._chain.latest()
         if not self._is_development:  # there each poll has a block or two to read, so roots would save nothing
             await self._reader.watch(latest, self.memory.last_read_block)
+        now = self._member.clock.now_ms()
+        if now < self._next_read_ms and self._reader.is_unchanged(self.memory.last_read_block, latest):
+            self.latest = latest
+            await self._file_head_if_due(latest)
+            self.says = self._describe(latest)
+            return
+        self._next_read_ms = 0
         await self.memory.check_chain(self._chain, latest)
         if self.memory.lost_fact_block:
             await self._retract(latest)
@@ -179,13 +231,18 @@ class ChainFacts:
         self.latest = latest
         await self._file_head_if_due(latest)
         await self._attest_new_facts(latest, expects_deposit=expects_deposit)
-        self.says = f"attested up to chain block {self.memory.last_read_block} of {latest.number}"
+        self._next_read_ms, self.says = now + IDLE_READ_MS, self._describe(latest)
+
+    def _describe(self, latest: ChainBlock) -> str:
+        says = f"attested up to chain block {self.memory.last_read_block} of {latest.number}"
         age_s = self._member.clock.now_ms() // 1000 - latest.time_s
-        is_idle = self._member.genesis.chain_id in DEV_CHAINS  # such a chain makes blocks only for transactions
-        if not is_idle and age_s > STALLED_S + 10 * self._chain.block_ms // 1000:
-            self.says += f"; the chain has made no block for {age_s} s, and tasks wait until it does"
-        if missing := self.memory.fact_log.lost_deposits_message:
-            self.says += f"; {missing}"
+        if not self._is_development:  # such a chain makes blocks only for transactions
+            if age_s > STALLED_S + 10 * self._chain.block_ms // 1000:
+                says += f"; the chain has made no block for {age_s} s: it has stalled, or makes no empty blocks"
+            if not self._reader.has_roots:
+                says += "; the provider does not answer eth_getProof, so each block costs a request"
+        missing = self.memory.fact_log.lost_deposits_message
+        return f"{says}; {missing}" if missing else says
 
     def _poll_delay_s(self) -> float:
         """Return the seconds until the next poll: the usual interval, or less if a block gets old enough sooner."""
@@ -197,17 +254,20 @@ class ChainFacts:
 
     # ---- Head
 
-    async def _file_head_if_due(self, latest: ChainBlock) -> None:
-        """File a Head if rule 3 asks for one."""
+    def _is_head_due(self) -> bool:
+        """Whether rule 3 asks for a Head."""
         member = self._member
         if member.market.execution.validator_index(member.index) is None:
-            return  # it would be refused, and so be due again at every poll
+            return False  # it would be refused, and so be due again at every poll
         now = member.ledger_ms()
         task_waits = self._member.clock.now_ms() - self._head_requested_ms < TASK_WAIT_MS
         heads = member.market.heads()
         own_head_ms = heads[member.index].filed_ms if member.index in heads else 0
         urgent = task_waits and not member.follower.chain_seen(now) and now - own_head_ms >= MIN_HEAD_GAP_MS
-        if urgent or head_due(member.market, member.index, now, posted_ms=self._head_requested_ms):
+        return urgent or head_due(member.market, member.index, now, posted_ms=self._head_requested_ms)
+
+    async def _file_head_if_due(self, latest: ChainBlock) -> None:
+        if self._is_head_due():
             # A Head is no event of the chain, so its two indices are placeholders.
             fact = ChainFact(latest.hash, tx_index=0, log_index=0, fact=Head(latest.number, latest.time_s))
             await self._file(fact)
@@ -249,8 +309,7 @@ class ChainFacts:
     async def _attest_new_facts(self, latest: ChainBlock, *, expects_deposit: bool) -> None:
         """Attest the facts of all unread blocks that are now deep enough."""
         confirmed = await self._deep_enough(latest)
-        if not self._confirms_by_age:
-            self.lag_s = max(0, latest.number - confirmed) * self._chain.block_ms // 1000
+        self._depth = max(0, latest.number - confirmed)
         while self.memory.last_read_block < confirmed:
             last = min(self.memory.last_read_block + BLOCKS_PER_QUERY, confirmed)
             self.is_catching_up = last < confirmed
@@ -305,7 +364,7 @@ class ChainFacts:
     async def _deep_enough(self, latest: ChainBlock) -> int:
         """Return the number of the highest block whose facts may be attested now."""
         if self._confirms_by_age:
-            return await self._old_enough(latest)
+            return await self._old_enough(latest, CONFIRM_AGE_MS)
         if self._confirmations is not None:
             return latest.number - self._confirmations
         final = await self._chain.finalised_block()
@@ -315,17 +374,17 @@ class ChainFacts:
         if self.memory.has_finality:  # geth names no finalised block for a while after it has started
             fix = "wait for its consensus client; if it will never report finality again, set EDGORA_CONFIRMATIONS"
             raise Unavailable("the Ethereum node names no finalised block, as it did before", fix=fix)
-        return latest.number - DEFAULT_CONFIRMATIONS
+        return max(latest.number - DEFAULT_CONFIRMATIONS, await self._old_enough(latest, 1000 * MAX_CONFIRM_S))
 
-    async def _old_enough(self, latest: ChainBlock) -> int:
-        """Return the number of the highest block that we saw at least CONFIRM_AGE_MS ago and is still canonical."""
+    async def _old_enough(self, latest: ChainBlock, age_ms: int) -> int:
+        """Return the number of the highest block that we saw at least `age_ms` ago and is still canonical."""
         now = self._member.clock.now_ms()
         self._first_seen = {n: seen for n, seen in self._first_seen.items() if n > self.memory.last_read_block}
         earlier_hash, _ = self._first_seen.get(latest.number, (None, 0))
         if latest.number > self.memory.last_read_block and earlier_hash != latest.hash:
             self._first_seen[latest.number] = (latest.hash, now)
-        old_blocks = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= CONFIRM_AGE_MS)
-        confirmed = self.memory.last_read_block
+        old_blocks = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= age_ms)
+        confirmed = 0
         known_hashes = {latest.number: latest.hash, latest.number - 1: latest.parent}  # known without a query
         for number in reversed(old_blocks):
             seen_hash, _ = self._first_seen[number]

@@ -2,6 +2,7 @@
 
 import asyncio
 
+from edgora.node.host.settings import DEV_CHAINS
 from edgora.node.view.member import Member
 from edgora.ports.chain import Chain
 from edgora.wire.chain.coins import format_money
@@ -14,7 +15,8 @@ _MIN_GAS = 10_000_000
 AMPLE_GAS = 3 * _MIN_GAS
 """The gas that an operator is asked to provide for."""
 _POLL_S = 60.0
-"""Providers charge for each call."""
+_CALM_POLL_S = 300.0
+"""The interval on a real chain while the account has enough. Providers charge for each call."""
 
 
 class GasMoney:
@@ -34,7 +36,8 @@ class GasMoney:
                 await self._check()
             except EdgoraError as error:
                 self.says = f"the balance could not be read: {error.detail}"
-            await asyncio.sleep(_POLL_S)
+            is_calm = not self.trouble and self._member.genesis.chain_id not in DEV_CHAINS
+            await asyncio.sleep(_CALM_POLL_S if is_calm else _POLL_S)
 
     async def _check(self) -> None:
         member, address = self._member, self._member.signer.address

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from edgora.node.chain.rollback import FactLog, Rollback, kept_block, still_has
 from edgora.ports.chain import Chain, ChainBlock, FoundFact
 from edgora.ports.journal import Journal
+from edgora.wire.errors import Unavailable
 
 __all__ = ["ChainMemory"]
 
@@ -25,6 +26,8 @@ _FACT_KEY = "chain.fact"
 """The journal key of the newest block with an attested fact."""
 _FINALITY_KEY = "chain.finality"
 """The journal key that is set once the chain has named a finalised block."""
+_LAGGING_CHECKS = 2
+"""So often a shorter chain is taken for a backend that lags. After that, all since the last fact is read again."""
 
 
 class _BlockRef(NamedTuple):
@@ -61,6 +64,8 @@ class ChainMemory:
         self.fact_log = FactLog(journal, self._before_deployment.number, self._last_fact)
         self._head_hash = b""
         """The hash of the chain's newest block at the last `check_chain`."""
+        self._misses = 0
+        """The number of checks in a row that did not find the last block that was read."""
         self.has_finality = journal.get(_FINALITY_KEY) is not None
         """Whether this chain is known to finalise blocks."""
         self.trouble = ""
@@ -125,8 +130,15 @@ class ChainMemory:
         self.lost_fact_block = 0
         self.trouble, self.fix = await self._diagnose(chain, latest)
         if not self.trouble and not await self._is_on_chain(chain, self._last_read):
+            self._misses += 1
+            block = await kept_block(chain, self._last_read.number)
+            may_lag = not self._tolerates_rollback and (block is None or block.hash == self._last_read.hash)
+            if may_lag and self._misses <= _LAGGING_CHECKS:
+                self._head_hash = b""
+                raise Unavailable(f"the provider lacks block {self._last_read.number}, which it had before")
             # Only blocks without facts were lost, but their replacements may have some.
             self._last_read = self._not_before_deployment(self._last_fact)
+        self._misses = 0
         self._head_hash = latest.hash  # last, so that a check that an error has cut short is repeated
 
     async def _diagnose(self, chain: Chain, latest: ChainBlock) -> tuple[str, str]:

@@ -42,13 +42,14 @@ class ChainParts:
         self.registration = Registration(member, chain, document_hash, settings.code_hash)
         self.facts = ChainFacts(member, chain, journal, settings.confirmations, settings.contract_block)
         member.follower.listen(self.facts.observe_block)
+        self.review = ChainReview(member, chain, journal, self.facts, settings.contract_block)
         self.settle = Settle(member, chain, Proofs(member.follower), self.facts)
         min_exit_wei = 0 if development else MIN_DEPOSIT_WEI  # gas is free on a development chain
         self.exits = ExitRelay(chain, member.signer, min_exit_wei, member.clock_s)
         self.duties: list[Duty] = [
             self.registration,
             self.facts,
-            ChainReview(member, chain, journal, self.facts, settings.contract_block),
+            self.review,
             self.settle,
             GasMeter(member, chain, Proofs(member.follower), self.facts, self.settle),
             EvidenceDuty(member, consensus, chain),

@@ -24,7 +24,7 @@ from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.archive import CACHED_RECORDS
 from edgora.node.view.member import Member, wait_at_most
 from edgora.node.view.proofs import Proofs
-from edgora.ports.chain import Chain
+from edgora.ports.chain import Chain, FeeAboveCap
 from edgora.ports.tracing import Stage
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.errors import EdgoraError, NotFound, RuleRefused, TooLarge, Unavailable, Unknown
@@ -75,6 +75,8 @@ class Settle:
         self._gas_price = 0
         """The last known gas price in wei."""
         self._gas_queried_ms = 0
+        self._above_cap = ""
+        """Why the last attempt to settle was too expensive, then "; " and the cure. Empty if it was not."""
 
     async def run(self) -> None:
         """File settlements, pay batches and refund locks, until cancelled."""
@@ -82,7 +84,7 @@ class Settle:
             self._alarm.clear()
             duty = settlement_duty(self._member.market)
             if duty is None:
-                self.says = "no batch waits"
+                self.says, self._above_cap = "no batch waits", ""
                 self._turns.clear()
             elif duty.certify:
                 await self._certify(duty)
@@ -92,7 +94,7 @@ class Settle:
             await wait_at_most(POLL_S, self._alarm.wait())
 
     async def _certify(self, duty: SettlementDuty) -> None:
-        batch_id = duty.payload.batch_id
+        batch_id, self._above_cap = duty.payload.batch_id, ""
         self.says = f"batch {batch_id} is frozen and waits for its SETTLEMENT"
         if not self._turns.is_our_turn((duty.payload.batch_hash, "frozen"), duty.first):
             return
@@ -104,7 +106,7 @@ class Settle:
         if self._chain_facts.memory.trouble:  # the chain was rolled back
             self.says = f"batch {record.id} is not paid: {self._chain_facts.memory.trouble}"
             return
-        self.says = f"batch {record.id} is certified and waits for the chain"
+        self.says = self._above_cap or f"batch {record.id} is certified and waits for the chain"
         if self._last_paid_id == record.id:
             self.says = f"batch {record.id} is paid, which the ledger learns when that block is deep enough"
         now = member.clock.now_ms()
@@ -127,7 +129,7 @@ class Settle:
     async def _send(self, record: BatchRecord, tasks: Sequence[bytes], proof: ReceiptProof, now: int) -> None:
         """Call `settle` on the contract to pay a batch."""
         member = self._member
-        self._sent_ms[record.id] = now
+        self._sent_ms[record.id], self._above_cap = now, ""
         try:
             mined = await self._chain.settle(member.signer, record.id, record.task_root, record.payload, proof)
         except RuleRefused as error:
@@ -140,6 +142,8 @@ class Settle:
             _log.warning("settle refused", extra={"batch": record.id, "detail": error.detail})
         except Unknown as error:
             _log.warning("settle outcome unknown", extra={"batch": record.id, "detail": error.detail})
+        except FeeAboveCap as error:
+            self.says = self._above_cap = f"fees are above this node's cap: {error.detail}; {error.fix}"
         except Unavailable as error:
             del self._sent_ms[record.id]
             self.says = f"the chain is unreachable: {error.detail}"

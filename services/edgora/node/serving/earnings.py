@@ -178,6 +178,8 @@ class Earnings:
 
     def pay_trouble(self) -> str:
         """Return why finished work is not paid, or "". Batches are paid in order, so one stuck batch stops all pay."""
+        if self._chain.review.trouble:
+            return self._chain.review.trouble
         member, now = self._member, self._member.ledger_ms()
         params, batch = member.market.params, member.market.execution.state.batch
         lag_ms = 1000 * self._chain.facts.lag_s
