@@ -27,6 +27,7 @@ from edgora.wire.urls import with_scheme
 if TYPE_CHECKING:
     from edgora.adapters.chain.rpc_chain import RpcChain
     from edgora.deploy.scenario import Scenario
+    from edgora.deploy.setup.chain_terms import ChainMeasure
     from edgora.deploy.setup.funds import Need
     from edgora.wire.consortium.genesis import Genesis
 
@@ -97,9 +98,11 @@ def genesis(
 ) -> CommandResult:
     """Create the genesis document of a new consortium.
 
-    Without MEMBER files, this also generates all keys, and a second run changes nothing. With a chain, it lists which
-    address needs how much ether.
+    Without MEMBER files, this also generates all keys, and a second run changes nothing. With a chain, it derives the
+    price of gas and the waits for batches and finality, prints what a task will cost, and lists which address needs how
+    much ether.
     """
+    from edgora.deploy.setup.chain_terms import describe_terms, terms_of
     from edgora.deploy.setup.funds import describe_needs
     from edgora.deploy.setup.run_folder import Endpoint, describe_differences, ensure_setup
 
@@ -108,15 +111,16 @@ def genesis(
             if value:
                 raise Refused(f"--{option} is in each member's document already", field=option, fix="leave it out")
         overrides = [*(settings or []), f"consortium.nodes={len(members)}"]
-        return _genesis_from_members(members, folder, homes, _load_for_chain(scenario, overrides, rpc), rpc, sign)
+        config, measure = _load_for_chain(scenario, overrides, rpc)
+        return _genesis_from_members(members, folder, homes, config, measure, rpc, sign)
     if sign is not None:
         raise Refused(f"--sign is {sign}, and there are no MEMBER files", field="sign", fix="leave it out")
-    config = _load_for_chain(scenario, settings or [], rpc)
+    config, measure = _load_for_chain(scenario, settings or [], rpc, folder)
     network_urls = _node_urls("network-url", network_url, config)
     public_urls = _node_urls("public-url", public_url, config)
     endpoints = [Endpoint(*pair) for pair in zip(network_urls, public_urls, strict=True)]
     setup = ensure_setup(config, endpoints, folder, time.time_ns() // 1_000_000, homes)
-    needs = check_and_list_needs(rpc, setup.genesis)
+    needs, terms = check_and_list_needs(rpc, setup.genesis), terms_of(setup.genesis, measure)
     document = {
         "genesis_id": "0x" + setup.genesis.id.hex(),
         "market_address": "0x" + setup.genesis.market_address.hex(),
@@ -124,16 +128,24 @@ def genesis(
         "folder": str(folder),
         "chain_id": setup.genesis.chain_id,
         "needs": needs,
+        "terms": terms,
     }
     differences = describe_differences(setup, config)
     note = f"; it goes on with the scenario that it was made from: {differences}" if differences else ""
     summary = f"consortium {document['genesis_id']} of {len(setup.nodes)} nodes in {folder}{note}"
-    return CommandResult(document, summary, *describe_needs(needs))
+    return CommandResult(document, summary, *describe_terms(terms), *describe_needs(needs))
 
 
 def _genesis_from_members(
-    members: list[Path], folder: Path, homes: Path | None, scenario: "Scenario", rpc: str, home: Path | None
+    members: list[Path],
+    folder: Path,
+    homes: Path | None,
+    scenario: "Scenario",
+    measure: "ChainMeasure | None",
+    rpc: str,
+    home: Path | None,
 ) -> CommandResult:
+    from edgora.deploy.setup.chain_terms import describe_terms, terms_of
     from edgora.deploy.setup.founding import found_consortium, read_member, sign_genesis
     from edgora.deploy.setup.funds import describe_needs
 
@@ -150,19 +162,29 @@ def _genesis_from_members(
     if home is not None:
         sign_genesis(home, folder)
     genesis_id, needs = "0x" + founded.id.hex(), check_and_list_needs(rpc, founded)
+    terms = terms_of(founded, measure)
     return CommandResult(
-        {"genesis_id": genesis_id, "folder": str(folder), "chain_id": founded.chain_id, "needs": needs},
+        {"genesis_id": genesis_id, "folder": str(folder), "chain_id": founded.chain_id, "needs": needs, "terms": terms},
         f"consortium {genesis_id} of {len(members)} members in {folder}; each of them signs it: edgora keys sign",
         f"it is for chain {founded.chain_id}" + ("" if rpc else "; no chain was asked, since --rpc is not given"),
+        *describe_terms(terms),
         *describe_needs(needs),
     )
 
 
-def _load_for_chain(file: Path | None, settings: list[str], rpc: str) -> "Scenario":
-    """Load a scenario, with the id of the chain at `rpc` if that is given. Raises Refused if they do not fit."""
+def _load_for_chain(
+    file: Path | None, settings: list[str], rpc: str, folder: Path | None = None
+) -> "tuple[Scenario, ChainMeasure | None]":
+    """Load a scenario, fitted to the chain at `rpc` if that is given. Raises Refused if they do not fit.
+
+    If `folder` has a document already, what was derived for it stays: the chain's prices have moved since.
+    """
     from edgora.adapters.chain.chain_deploy import check_evm_version
     from edgora.deploy.scenario import load
+    from edgora.deploy.setup.chain_terms import fitted_settings, kept_settings, measure_chain
+    from edgora.deploy.setup.run_folder import read_scenario
     from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID, required_stake_gwei
+    from edgora.node.host.settings import DEV_CHAINS
 
     async def read_id(chain: "RpcChain") -> int:
         await check_evm_version(chain)
@@ -177,7 +199,17 @@ def _load_for_chain(file: Path | None, settings: list[str], rpc: str) -> "Scenar
             raise Refused(detail, field="chain.chain_id", fix="leave it out, or give that chain's URL as --rpc")
         settings = [*settings, f"chain.chain_id={chain_id}"]
     required_stake_gwei(load(file, ["chain.kind=rpc", *settings]))  # refuses terms that are only fit for play money
-    return load(file, settings)
+    stated = load(file, settings)
+    if stated.chain.chain_id in DEV_CHAINS:
+        return stated, None
+    measure = _on_chain(rpc, bytes(20), measure_chain) if rpc else None
+    states_delay = any(setting.replace(" ", "").lower().startswith("chain.unbond_delay_s=") for setting in settings)
+    derived = []
+    if folder is not None and (folder / "genesis.bin").exists():
+        derived = kept_settings(stated, read_scenario(folder))
+    elif measure is not None:
+        derived = fitted_settings(stated, measure, states_unbond_delay=states_delay)
+    return load(file, [*derived, *settings]), measure
 
 
 def check_and_list_needs(rpc: str, founded: "Genesis") -> "list[Need]":
