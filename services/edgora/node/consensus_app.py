@@ -13,6 +13,7 @@ from pathlib import Path
 
 import msgspec
 
+from edgora.adapters.links.address_book import AddressBook
 from edgora.adapters.links.delayed import DelayedLinks
 from edgora.adapters.links.tls_links import tls_links
 from edgora.adapters.links.transport import Identity
@@ -22,6 +23,7 @@ from edgora.ledger.storage.wal import SEGMENT_OCTETS
 from edgora.market.machine import Market
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.node.consensus.link import ConsensusSocket
+from edgora.node.host.moves import read_moves
 from edgora.node.host.process import (
     read_file,
     read_genesis,
@@ -127,7 +129,10 @@ async def run(
         clock = SkewedClock(lie_file)
     endpoints = [LinkEndpoint.parse(text, "endpoints") for text in config.endpoints]
     identity = Identity(genesis, config.index, signing_key, link_key)
-    links: Transport = tls_links(identity, endpoints, clock, _parse_bind(config.bind))
+    book = AddressBook(identity, Path(config.data_dir, "addresses.bin"))
+    if (moves := read_moves(Path(config.signer_key_file).parent)).links:
+        book.announce(moves.links, moves.time_ms)
+    links: Transport = tls_links(identity, endpoints, clock, _parse_bind(config.bind), book=book)
     for member in config.later_validators:
         if member.server != config.index:
             links.add_peer(member)

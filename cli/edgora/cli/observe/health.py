@@ -1,6 +1,7 @@
 """`edgora doctor` checks whether this machine can run a node. `edgora status` shows the state of running nodes."""
 
 import asyncio
+import os
 from pathlib import Path
 from typing import Annotated
 
@@ -34,7 +35,11 @@ def doctor(
     ] = Path(),
     slots: Annotated[int, typer.Option(help="Number of parallel tasks in the speed test; 0 skips the test.")] = 2,
     home: Annotated[
-        Path | None, typer.Option("--home", help="The node's own folder, whose disk is measured. Default: --folder.")
+        Path | None,
+        typer.Option(
+            "--home",
+            help="The node's own folder, whose disk is measured, and whose node is checked if it has run. Default: --folder.",
+        ),
     ] = None,
 ) -> CommandResult:
     """Check whether this machine is ready to run a node.
@@ -42,15 +47,20 @@ def doctor(
     Checks ports, disk, clocks, chain and WASM engine, and measures the speed that a node here can advertise.
     A running node fails the check if it does not sell or is not paid.
     """
-    from edgora.deploy.operate.doctor import examine
+    from edgora.deploy.operate.doctor import examine, find_validators
     from edgora.deploy.setup.founding import read_founders
-    from edgora.deploy.setup.run_folder import read_genesis, read_scenario
+    from edgora.deploy.setup.run_folder import read_endpoint, read_genesis, read_scenario
 
     has_genesis = (folder / "genesis.bin").exists()
     engine = read_genesis(folder).engine if has_genesis else None
-    members = read_founders(folder) if has_genesis and not node else []
+    founders = read_founders(folder) if has_genesis and not node else []
+    has_run = home is not None and not node and os.access(home / "consensus.toml", os.F_OK)
+    own_url = read_endpoint(home).public_url if home is not None and has_run else ""
+    members = [(founder.public_url, founder.links) for founder in founders]
+    members = members and asyncio.run(find_validators(members, own_url))
+    urls = node or list(filter(None, dict.fromkeys([*(url for url, _ in members), own_url])))
     scenario = read_scenario(folder) if (folder / "scenario.json").exists() else None
-    checks_deployment = bool(node or rpc or members)
+    checks_deployment = bool(urls or rpc)
     default_ports = () if checks_deployment else _LOCAL_PORTS  # a running deployment may rightly occupy them
     top_speed = max(scenario.server(i).speed or 0 for i in range(scenario.consortium.nodes)) if scenario else 0
     with progress.status("examining"):
@@ -58,8 +68,8 @@ def doctor(
             examine(
                 ports=default_ports if port is None else port,
                 folder=home or folder,
-                nodes=node or [member.public_url for member in members],
-                links=[member.links for member in members],
+                nodes=urls,
+                links=[link for _, link in members if link],
                 chain_rpc=rpc,
                 slots=slots,
                 genesis_engine=engine,

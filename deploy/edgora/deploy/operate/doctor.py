@@ -1,6 +1,7 @@
 """Checks whether this machine can run a node, and whether running nodes sell and are paid. Changes nothing."""
 
 import asyncio
+import os
 import shutil
 import statistics
 import tempfile
@@ -9,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
+from typing import TypeVar
 
 import httpx2
 import msgspec
@@ -26,15 +28,18 @@ from edgora.fsync import sync
 from edgora.node.host.machine import this_machine
 from edgora.node.host.settings import DEV_CHAINS
 from edgora.outbound.clients import async_http_client, describe
+from edgora.user_files import denial_fix
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.errors import EdgoraError
+from edgora.wire.market.transactions import MAX_SERVERS
 from edgora.wire.problems import error_from_response
 from edgora.wire.tasks.classes import short_name
 from edgora.wire.urls import redact, shown_url
 
-__all__ = ["Finding", "examine"]
+__all__ = ["Finding", "examine", "find_validators"]
 
+T = TypeVar("T")
 _MAX_SKEW_MS = 1_000
 """A clock offset this large between a node and this machine is an error."""
 _MIN_FREE_BYTES = 2 * 1024**3
@@ -68,7 +73,10 @@ def _check_port(port: int) -> Finding:
 
 def _check_disk(folder: Path) -> Finding:
     """Check the disk of `folder`, or of its nearest existing parent."""
-    folder = next(path for path in (folder, *folder.absolute().parents) if path.is_dir())
+    folder = next(path for path in (folder, *folder.absolute().parents) if os.path.isdir(path))  # noqa: PTH112 - Path.is_dir raises if it is denied
+    if not os.access(folder, os.W_OK | os.X_OK):
+        fix = denial_fix(folder, os.W_OK | os.X_OK) or "name the node's own folder with --home"
+        return Finding("disk", "warn", f"not measured: you may not write to {folder}", fix)
     free = shutil.disk_usage(folder).free
     times = []
     with tempfile.TemporaryFile(dir=folder) as file:
@@ -192,10 +200,10 @@ async def _check_chain(url: str) -> Finding:
 
 async def _check_link(address: str) -> Finding:
     """Check that this machine can connect to a validator's link port."""
-    endpoint = LinkEndpoint.parse(address, "links")
     try:
+        endpoint = LinkEndpoint.parse(address, "links")
         (await connect(endpoint.host, endpoint.port)).close()
-    except ConnectionError as error:
+    except (ConnectionError, UnicodeError, EdgoraError) as error:
         return Finding(f"links {address}", "bad", str(error), "start its node, or open the port to the other servers")
     return Finding(f"links {address}", "ok", "the port is open to this machine")
 
@@ -263,6 +271,31 @@ async def _check_native_classes(http: httpx2.AsyncClient, url: str) -> list[Find
         Finding(f"classes of {name}", "warn", sentence, fix)
         for name, sentence, fix in shortfalls(servers, info.validators)
     ]
+
+
+async def find_validators(founders: Sequence[tuple[str, str]], own_url: str = "") -> list[tuple[str, str]]:
+    """Return the public URL and link address of today's validators, as our node or else a founder knows them.
+
+    Founders may have moved or left since their documents gave `founders`. Those fill in for what no node says.
+    """
+    async with async_http_client(timeout=3.0) as http:
+
+        async def get(url: str, kind: type[T]) -> T:
+            return msgspec.json.decode((await http.get(url)).content, type=kind)
+
+        for url in filter(None, dict.fromkeys([own_url, *(url for url, _ in founders)])):
+            try:
+                members = (await get(f"{url}/v1/joining", rest.Joining)).members
+                servers = (await get(f"{url}/v1/servers", rest.ServerList)).items
+                voters = (await get(f"{url}/v1/status", rest.Status)).voters[:MAX_SERVERS]
+            except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError, UnicodeDecodeError):
+                continue
+            urls, links = ({i: founder[part] for i, founder in enumerate(founders)} for part in (0, 1))
+            urls |= {server.id: server.keys.public_url for server in servers if server.keys}
+            links |= {member.server: member.endpoint for member in members}
+            if voters:
+                return [(urls.get(voter.index, ""), links.get(voter.index, "")) for voter in voters]
+    return list(founders)
 
 
 async def examine(
