@@ -6,10 +6,12 @@ from collections.abc import Iterator
 from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
 from api.test_tolerance import edgora
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.simulated.echo_runner import EchoRunner
+from edgora.market.model.records import Absence, Ban, Conviction
 from edgora.node.duties.adverts import Adverts
 from edgora.node.host.settings import AdvertSettings
 from edgora.node.host.supply import Supply
@@ -146,3 +148,31 @@ def test_finality_that_takes_longer_than_the_margin(platform: Virtual) -> None:
     platform.simulated.settings["confirmations"] = 65
     restart(platform, 0)
     assert "780 s to make a block final, too long for market.margin_ms = 160000" in failure(platform, "pay")
+
+
+def test_a_live_server_whose_runs_never_end(platform: Virtual) -> None:
+    restart(platform, SELLER, ask="0.001", cores=2)
+    platform.runners[SELLER].run = lambda *_, **__: asyncio.Event().wait()
+    with platform.client() as edge:
+        for _ in range(3):
+            assert not failure(platform, "sales", SELLER)
+            edge.compute(spin())
+    assert "it has failed 3 times in a row" in failure(platform, "sales", SELLER)
+
+
+def test_what_the_ledger_holds_against_a_server() -> None:
+    with Virtual(version=4, runner=lambda _: EchoRunner()) as platform:
+        platform.sleep(5)
+        state, now = platform.simulated.nodes[0].follower.market.execution.state, platform.simulated.clock.now_ms()
+        for source in (1, 2):
+            assert not failure(platform, "sales")
+            state.bans.put((source, 0), Ban(now + 60_000))
+        assert "banned from the tasks of servers 1, 2" in failure(platform, "sales")
+        state.unreached.put(0, Absence(((1, now), (2, now))))
+        assert "no answer at http://node0.test" in failure(platform, "sales")
+        with mock.patch("edgora.market.tasks.debts.owes", return_value=True):
+            assert "owes its auditors" in failure(platform, "sales")
+        state.put_server(replace(state.servers[0], leaving=True))
+        assert not failure(platform, "sales"), "its owner has chosen to leave"
+        state.convictions.put(state.servers[0].signer, Conviction(0, 1))
+        assert "convicted" in failure(platform, "sales")

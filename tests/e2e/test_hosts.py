@@ -1,10 +1,14 @@
-"""docs/operating.md is executed as it stands, on hosts with networks of their own between which packets are late and get lost."""
+"""docs/operating.md is executed as it stands, on hosts with networks of their own between which packets are late and get lost.
+
+Each host has a Unix user of its own, and every other one has a umask that shares nothing.
+"""
 
 import os
 import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -26,6 +30,10 @@ pytestmark = [
 
 PAGE = (Path(__file__).parents[2] / "docs/operating.md").read_text()
 HOSTS = ("north", "east", "south", "west", "fifth", "phone", "chain")
+NEW_NAMES = {"harbour": "north"}
+"""Such a host has the disk and the user of the other one."""
+FIRST_USER = 61_000
+OUR_FOLDERS = ("EDGORA_HOME", "XDG_CACHE_HOME", "TMPDIR")
 
 
 class Hosts:
@@ -40,17 +48,28 @@ class Hosts:
             (folder / name).mkdir()
         for program in (Path(sys.executable).with_name("edgora"), anvil, cast):
             (folder / "bin" / Path(program).name).symlink_to(program)
-        for name in HOSTS:
+        for user, name in enumerate(HOSTS, FIRST_USER):
             (folder / name / "shared").symlink_to(folder / "drive")
+            os.chown(folder / name, user, user)
+        for name, earlier in NEW_NAMES.items():
+            (folder / name).symlink_to(folder / earlier)
+        shutil.copytree(RuntimeFolder().path, folder / "runtimes")  # the hosts reach no registry
+        subprocess.run(("chmod", "-R", "a+rX", folder), check=True)
+        (folder / "drive").chmod(0o1777)
 
     def start(self, host: str, script: str) -> "subprocess.Popen[bytes]":
         """Run a script on a host. Each question is answered with yes."""
         folder = self.folder / host
         environment = {**os.environ, "HOME": str(folder), "PATH": f"{self.folder / 'bin'}:{os.environ['PATH']}"}
-        environment["EDGORA_RUNTIMES_DIR"] = str(RuntimeFolder().path)  # the hosts reach no registry
-        command = (*self._internet.on(f"{host}.example"), "bash", "-c", 'yes | bash -euxc "$0"', script)
+        environment["EDGORA_RUNTIMES_DIR"] = str(self.folder / "runtimes")
+        environment = {name: value for name, value in environment.items() if name not in OUR_FOLDERS}
+        user = folder.stat().st_uid
+        as_user = ("setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups")
+        command = (*self._internet.on(f"{host}.example"), *as_user, "bash", "-c", 'yes | bash -euxc "$0"', script)
         with (folder / "log").open("ab") as log:
-            return subprocess.Popen(command, cwd=folder, env=environment, stdout=log, stderr=log)
+            return subprocess.Popen(
+                command, cwd=folder, env=environment, stdout=log, stderr=log, umask=0o022 if user % 2 else 0o077
+            )
 
     def run(self, host: str, script: str) -> None:
         status = self.start(host, script).wait()
@@ -78,10 +97,14 @@ class Hosts:
 
 
 @pytest.fixture
-def hosts(tmp_path: Path) -> Iterator[Hosts]:
-    names = [f"{name}.example" for name in HOSTS]
-    with Internet(names, delay_ms=40, loss=0.01, only_v6=["west.example"]) as internet:
-        yield Hosts(tmp_path, internet)
+def hosts() -> Iterator[Hosts]:
+    names = [f"{name}.example" for name in (*HOSTS, *NEW_NAMES)]
+    # Other users cannot enter pytest's folders.
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        Internet(names, delay_ms=40, loss=0.01, only_v6=["west.example"]) as internet,
+    ):
+        yield Hosts(Path(folder), internet)
 
 
 QUICK = "--set market.batch_ms=2000 --set consensus.checkpoint_every=8"
@@ -120,3 +143,10 @@ def test_four_operators_begin_a_consortium_and_replace_a_host(hosts: Hosts) -> N
     hosts.run(user, f"until {members} | grep 'epoch 1:'; do sleep 1; done")
     hosts.lose("south")  # now nothing is ordered without the new server's vote
     hosts.run(user, again)
+
+    hosts.lose("north")  # all others dial it, and nothing is ordered until they have found it
+    hosts.start_next()
+    report = f"({check.strip()} --json || true) | tr -d ' \\n'"
+    for name in ("linksharbour.example:7000", "salesofhttp://harbour.example:8100"):
+        hosts.run("fifth", f"""until {report} | grep '"{name}","verdict":"ok"'; do sleep 1; done""")
+    hosts.run(user, again.replace("east.example", "harbour.example"))
