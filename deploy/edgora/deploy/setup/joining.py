@@ -16,6 +16,7 @@ from edgora.adapters.net.loopback import free_port
 from edgora.crypto.links import anchor_pem
 from edgora.deploy.setup.addresses import LOOPBACK_LISTEN, check_link_address
 from edgora.deploy.setup.run_folder import read_genesis
+from edgora.node.host.settings import read_settings
 from edgora.own_hosts import is_loopback
 from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire import rest
@@ -45,6 +46,7 @@ def check_answer(answer: rest.Joining, home: Path, genesis_id: str | None) -> Co
         genesis = Genesis.from_bytes(bytes.fromhex(answer.genesis[2:]))
         members = {listed.server: _member(listed) for listed in answer.members}
         founders = [members.pop(server).endpoint for server in range(len(genesis.validators))]
+        read_settings(contract_block=answer.chain_block, engine_generation=answer.engine_generation)
     except (Refused, ValueError, KeyError, msgspec.ValidationError) as error:
         detail = f"the node's description of its consortium is unusable: {error}"
         raise Refused(detail, field="node", fix="name another node") from None

@@ -287,6 +287,7 @@ class FakeConsensus:
             self.steps,
             self.checkpoints,
             self.evidence,
+            linked=tuple(filter(ledger.reaches, ledger.handlers)),
         )
 
     async def heights(self) -> AsyncIterator[int]:

@@ -357,8 +357,10 @@ class Links:
                 documents = await self._receiver.own_documents()
                 with contextlib.closing(await self._carrier.dial(peer.index, anonymous=True)) as stream:
                     await introduce(stream, self._identity.genesis.id, self._identity.index, documents)
-        except EdgoraError as error:
+        except Refused as error:
             return error.detail
+        except Unavailable:
+            pass  # our own API process is still starting
         except (OSError, EOFError):
             return "it hangs up during the handshake: releases up to 0.4.0 link only with validators"
         return ""

@@ -120,6 +120,8 @@ class ChainFacts:
         """Set when blocks behind the cursor may have facts that the ledger lacks."""
         self.is_catching_up = False
         """Whether more than one query's blocks are deep enough and unread."""
+        self._has_skipped_facts = False
+        """Whether this server has read facts while it had no vote. Some may still need it once it has one."""
         self._depth = 0
         """The number of blocks that were not deep enough at the last reading."""
         self._next_read_ms = 0
@@ -211,6 +213,9 @@ class ChainFacts:
     async def poll_once(self) -> None:
         """Poll the chain once and attest new facts. Raises Unavailable if the chain is unreachable."""
         expects_deposit, self._expects_deposit = self._expects_deposit, False
+        if self._has_skipped_facts and self._member.market.execution.validator_index(self._member.index) is not None:
+            self._has_skipped_facts = False
+            self.review_wanted.set()
         latest = await self._chain.latest()
         if not self._is_development:  # there each poll has a block or two to read, so roots would save nothing
             await self._reader.watch(latest, self.memory.last_read_block)
@@ -348,6 +353,9 @@ class ChainFacts:
 
     async def attest(self, facts: Sequence[ChainFact]) -> list[int]:
         """Attest, in this order, those facts that the ledger does not have from us. Return the receipts' codes."""
+        if self._member.market.execution.validator_index(self._member.index) is None:
+            self._has_skipped_facts |= bool(facts)
+            return []  # the ledger would refuse each, from each seller
         facts = [fact for fact in facts if not self._member.market.has_fact(fact, self._member.index)]
         codes: list[int] = []
         for first in range(0, len(facts), MAX_IN_FLIGHT):

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Sequence
 
 from edgora.crypto.keys import SealingPublicKey, parse_public_key
+from edgora.market.model.records import Server
 from edgora.node.data.peers import Peers
 from edgora.node.view.follower import Follower
 from edgora.wire.consortium.key_document import ServerMetadata
@@ -84,10 +85,16 @@ class Directory:
         async with asyncio.TaskGroup() as fetches:
             while True:
                 for server in self._follower.market.servers():
-                    if server.id not in {self._own_id, *self._fetching} and self.get(server.id) is None:
+                    if server.id not in {self._own_id, *self._fetching} and self._is_wanted(server):
                         self._fetching.add(server.id)
                         fetches.create_task(self._try_fetch(server.id))
                 await asyncio.sleep(RETRY_S)
+
+    def _is_wanted(self, server: Server) -> bool:
+        """Sellers call each other through validators, so they do not keep asking for one that has gone."""
+        execution = self._follower.market.execution
+        is_direct = any(execution.validator_index(end) is not None for end in (self._own_id, server.id))
+        return self.get(server.id) is None and (is_direct or execution.is_live(server))
 
     async def _try_fetch(self, server: int) -> None:
         try:

@@ -8,7 +8,7 @@ Rule 3: `Held`, this server's statement that it has a copy of a result, is signe
 
 import asyncio
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 import msgspec
@@ -69,6 +69,7 @@ class PeerAnswers:
         """Says how far one of this server's runs is, or raises NotFound. Set by the runs, which are built later."""
         self.take_pushed: Callable[[int, peer.PushInput], None] = lambda _server, _push: None
         self.take_attestation: Callable[[int, peer.Attestation], None] = lambda _server, _attestation: None
+        self.file_head: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
         self._shared_keys = BoundedMap[bytes, SharedKey](CACHED_KEYS)
         """The keys shared with other servers, by the digest of the other server's RSA key."""
         self._incoming_results = BoundedMap[tuple[bytes, int], bytearray](MAX_INCOMING)
@@ -93,10 +94,8 @@ class PeerAnswers:
                 return peer.Description(
                     encode(self._directory.own_document()), self._directory.position_mm(self._member.index)
                 )
-            case peer.GetDocuments():
-                return peer.Documents(self._documents)
-            case peer.CallBack():
-                return peer.CalledBack(self._call_backs is not None and await self._call_backs.reaches(caller))
+            case peer.GetDocuments() | peer.CallBack() | peer.WantHead():
+                return await self._answer_follower(caller, request)
             case peer.GetModule():
                 return await self._serve_module(request)
             case peer.GetInput() | peer.GetInputShared():
@@ -120,6 +119,18 @@ class PeerAnswers:
                     raise Unavailable("this server has no replica")
                 status = await self._consensus.status()
                 return peer.Prepared(max(status.committed_height, status.prepared_height))
+
+    async def _answer_follower(
+        self, caller: int, request: peer.GetDocuments | peer.CallBack | peer.WantHead
+    ) -> peer.Answer:
+        match request:
+            case peer.GetDocuments():
+                return peer.Documents(self._documents)
+            case peer.CallBack():
+                return peer.CalledBack(self._call_backs is not None and await self._call_backs.reaches(caller))
+            case peer.WantHead():
+                await self.file_head()
+                return peer.Chunk(0, b"")
 
     async def _wait_until(self, condition: Callable[[], bool], refusal: str) -> None:
         """Wait until `condition` returns True. Raises Refused with the message `refusal` after AUTHORIZATION_WAIT_S."""

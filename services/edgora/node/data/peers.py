@@ -133,6 +133,9 @@ class Peers:
         """Ask a validator whether this node answers at its URL."""
         return (await self._call(server, peer.CallBack(), peer.CalledBack)).reached
 
+    async def want_head(self, server: int) -> None:
+        await self._call(server, peer.WantHead(), peer.Chunk)
+
     async def progress(self, server: int, offer_id: bytes) -> peer.Progress:
         return await self._call(server, peer.GetProgress(offer_id), peer.Progress)
 

@@ -46,7 +46,8 @@ class OwnReach:
             elif answers.count(True) > faulty:
                 self._note(None)
             elif self._trouble and (voter := next((voter for voter in status.voters if voter.problem), None)):
-                self._note(f"there is no link to validator {voter.index}; {voter.problem}")
+                address = status.link_addresses.get(voter.index, "its address")
+                self._note(f"there is no link to validator {voter.index} at {address}: {voter.problem}")
             await asyncio.sleep(_PAUSE_S if self._trouble else _CONFIRMED_PAUSE_S)
         self._trouble = None
         await asyncio.Event().wait()  # a member never becomes a follower

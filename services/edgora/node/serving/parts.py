@@ -15,6 +15,7 @@ from edgora.node.runs.runs import Runs
 from edgora.node.serving.development import Faucet
 from edgora.node.serving.earnings import Earnings
 from edgora.node.serving.gateway import Gateway
+from edgora.node.serving.head_requests import HeadRequests
 from edgora.node.serving.health import Health
 from edgora.node.serving.progress import Progresses
 from edgora.node.serving.roll_call import RollCall
@@ -49,7 +50,9 @@ class Services:
         self.runs = runs
         self.builds = next((duty for duty in duties if isinstance(duty, Builds)), None)
         self.gateway = Gateway(member.genesis, follower, consensus, tx_limits)
-        self.submissions = Submissions(member, self.gateway, chain.facts, self.queries, shedder)
+        data.peer_answers.file_head = chain.facts.look
+        heads = HeadRequests(member, chain.facts, data.peers)
+        self.submissions = Submissions(member, self.gateway, heads, self.queries, shedder)
         self.health = Health(member, consensus, duties, lambda: runs.running, earnings)
         self.roll_call = RollCall(self.health, data.directory, data.peer_api)
         self.streams = EventStreams(follower, limits.streams)

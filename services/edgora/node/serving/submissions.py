@@ -157,8 +157,10 @@ class Submissions:
         try:
             async with asyncio.timeout(timeout_ms / 1000) as timer:
                 while self._check_prediction(tx, tx_hash, may_wait=by_voucher) != LedgerCode.OK:
+                    height = self._member.follower.height
                     await self._chain_watch.look()
-                    await self._member.follower.wait_for_block()
+                    if self._member.follower.height == height:
+                        await self._member.follower.wait_for_block()
         except TimeoutError:
             raise Unknown(
                 "the validators have not seen the chain in time; the task was not ordered",

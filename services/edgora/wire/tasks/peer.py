@@ -38,6 +38,7 @@ __all__ = [
     "Refusal",
     "Request",
     "ResultAnswer",
+    "WantHead",
 ]
 
 CHUNK = 1024 * 1024
@@ -132,8 +133,12 @@ class CallBack(msgspec.Struct, frozen=True, array_like=True, tag=18, forbid_unkn
     """A follower asks a validator to try its REST port. Answered by CalledBack."""
 
 
+class WantHead(msgspec.Struct, frozen=True, array_like=True, tag=19, forbid_unknown_fields=True):
+    """A follower has a task that waits for the validators to report the chain's head. Answered by an empty Chunk."""
+
+
 _Push = Attestation | PushInput
-_OfFollower = GetDocuments | CallBack
+_OfFollower = GetDocuments | CallBack | WantHead
 Request = (
     _Push
     | _OfFollower

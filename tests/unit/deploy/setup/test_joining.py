@@ -1,0 +1,69 @@
+"""A new seller checks what a node tells it before it pays anything, and passes it on to its processes."""
+
+import dataclasses
+
+import pytest
+from msgspec.structs import replace
+
+from consortium import Consortium
+from edgora.crypto.links import LinkKey
+from edgora.deploy.launch.supervise import LaunchConfig, node_children
+from edgora.deploy.setup.joining import check_answer, save_answer, saved_answer
+from edgora.deploy.setup.run_folder import Endpoint, NodeKeys, write_home
+from edgora.node.consensus_app import read_config
+from edgora.wire import rest
+from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import Refused
+
+GENESIS = Consortium().genesis
+MEMBERS = [
+    rest.Validator(
+        server=i, address=f"0x{i:040x}", link_key=f"0x{LinkKey.derived(str(i)).spki.hex()}", endpoint=f"n{i}:7000"
+    )
+    for i in (0, 1, 2, 3, 9)
+]
+
+
+def answer(genesis=GENESIS, members=MEMBERS, **of_last):
+    members = [*members[:-1], dataclasses.replace(members[-1], **of_last)]
+    return rest.Joining(genesis=f"0x{encode(genesis).hex()}", members=members, chain_block=1, engine_generation=2)
+
+
+def test_a_seller_dials_the_founders_and_the_later_validators_of_a_saved_answer(tmp_path):
+    save_answer(answer(), GENESIS, tmp_path)
+    _, links, later = check_answer(saved_answer(tmp_path), tmp_path, f"0x{GENESIS.id.hex().upper()}")
+    write_home(tmp_path, NodeKeys.generate(), Endpoint("http://s:8100", "http://s:8100"))
+    where = {"link_bind": "127.0.0.1:0", "listen": ":8100", "chain_rpc": ""}
+    node_children(LaunchConfig(home=tmp_path, genesis=tmp_path, index=10, links=links, later_validators=later, **where))
+    config = read_config(tmp_path / "consensus.toml")
+    assert config.endpoints == ("n0:7000", "n1:7000", "n2:7000", "n3:7000")
+    assert [(m.server, m.endpoint, m.link_key) for m in config.later_validators] == [
+        (9, "n9:7000", LinkKey.derived("9").spki)
+    ]
+
+
+@pytest.mark.parametrize(
+    "told",
+    [
+        answer(members=MEMBERS[1:]),
+        answer(endpoint="no port"),
+        answer(link_key="0x00"),
+        answer(address="0x00"),
+        answer(server=2**16),
+        answer(genesis="text"),
+        dataclasses.replace(answer(), chain_block=-1),
+        dataclasses.replace(answer(), engine_generation=99),
+    ],
+)
+def test_a_malformed_answer_is_refused(told, tmp_path):
+    with pytest.raises(Refused, match="unusable"):
+        check_answer(told, tmp_path, None)
+
+
+def test_another_consortium_than_the_named_or_the_joined_one_is_refused(tmp_path):
+    other = answer(replace(GENESIS, min_stake_gwei=10**9))
+    with pytest.raises(Refused, match=f"not to 0x{GENESIS.id.hex()}"):
+        check_answer(other, tmp_path, f"0x{GENESIS.id.hex()}")
+    save_answer(answer(), GENESIS, tmp_path)
+    with pytest.raises(Refused, match=f"{tmp_path} to 0x{GENESIS.id.hex()}"):
+        check_answer(other, tmp_path, None)
