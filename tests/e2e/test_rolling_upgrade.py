@@ -9,6 +9,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from e2e.local_platform import EDGORA
 from e2e.node_by_node import NODES, THIS, Installation, Load, founded
 from e2e.stack import ROOT, run
 from edgora.adapters.chain.anvil_chain import find_anvil
+from edgora.adapters.net.loopback import free_port
 from edgora.client import Program
 from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.kernels.images import photo
@@ -80,6 +82,10 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
         for number, installation in ((0, THIS), (1, earlier[FIFTH]), (2, THIS), (3, THIS), (1, THIS)):
             await consortium.stop(number)
             await load.goes_on()
+            if (number, installation) == (1, THIS):  # it is ready only once 2 or 3 has found its new link
+                plan, link = consortium.plans[1], f"127.0.0.1:{free_port()}"
+                THIS.run("keys", "move", f"--home={plan.home}", f"--url={consortium.urls[1]}", f"--links={link}")
+                consortium.plans = [replace(p, link_bind=link) if p is plan else p for p in consortium.plans]
             await consortium.start({number: installation})
             await load.goes_on(paid=number == 0)  # when nodes of four releases settle together
             if number == 0:
