@@ -28,7 +28,6 @@ from rich.table import Table
 from rich.text import Text
 
 from edgora.cli.options import Json
-from edgora.user_files import denial_fix
 from edgora.wire import extras
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 
@@ -206,6 +205,8 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
 
 def _bad_path(error: OSError, arguments: Mapping[str, object]) -> Refused:
     """Name the path that cannot be used, and the option or variable that moves it."""
+    from edgora.user_files import denial_fix
+
     if error.filename is None:
         return Refused(f"{error.strerror}", fix="free some disk space, or name another path")
     path = Path(str(error.filename)).absolute()
