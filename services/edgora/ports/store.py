@@ -5,9 +5,11 @@ uses one database transaction per block. There may be any number of readers, inc
 """
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from edgora.ledger.effects import SnapshotImage
+from edgora.wire.errors import Broken
 from edgora.wire.ledger.application import Writes
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt
 
@@ -19,6 +21,7 @@ __all__ = [
     "Changes",
     "StoredBlock",
     "StoredEvent",
+    "Unrepairable",
     "history_shares",
 ]
 
@@ -31,6 +34,17 @@ HISTORY_BYTES = 2 * 2**30
 def history_shares(history_bytes: int) -> tuple[int, int]:
     """Return the bytes for the block store and for the archive. Both then reach about equally far back."""
     return history_bytes * 3 // 4, history_bytes // 4
+
+
+class Unrepairable(Broken):
+    """The log of votes or the block store is damaged. Restarting does not help."""
+
+    def __init__(self, path: Path, cause: object) -> None:
+        super().__init__(
+            f"{path} is damaged, and cannot be rebuilt: {cause}",
+            fix=f"move {path.parent} away and start the node again. It fetches the ledger from the others and sells, "
+            "but a validator votes no more, so have it replaced (docs/operating.md)",
+        )
 
 
 class StoredBlock(NamedTuple):

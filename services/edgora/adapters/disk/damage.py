@@ -14,7 +14,7 @@ from typing import Any
 from edgora.adapters.disk.sqlite_files import open_unchecked
 from edgora.wire.errors import Broken
 
-__all__ = ["DamageGuard", "Unrepairable", "is_damage", "readable_rows", "rebuild_if_damaged"]
+__all__ = ["DamageGuard", "is_damage", "readable_rows", "rebuild_if_damaged"]
 
 _log = logging.getLogger(__name__)
 _CHECKED_BYTES = 64 * 2**20
@@ -22,17 +22,6 @@ _CHECKED_BYTES = 64 * 2**20
 _SINGLE_STEPS = 4_096
 """So many unreadable rows in a row are skipped one by one. Then the steps double."""
 _MAX_ROWID = 2**63 - 1
-
-
-class Unrepairable(Broken):
-    """The log of votes or the block store is damaged. Restarting does not help."""
-
-    def __init__(self, path: Path, cause: object) -> None:
-        super().__init__(
-            f"{path} is damaged, and cannot be rebuilt: {cause}",
-            fix=f"move {path.parent} away and start the node again. It fetches the ledger from the others and sells, "
-            "but a validator votes no more, so have it replaced (docs/operating.md)",
-        )
 
 
 def is_damage(error: BaseException | None) -> bool:

@@ -23,12 +23,20 @@ from typing import Any, Self
 import msgspec
 
 from edgora.adapters.disk.block_pruning import BlockPruning
-from edgora.adapters.disk.damage import Unrepairable, is_damage
+from edgora.adapters.disk.damage import is_damage
 from edgora.adapters.disk.sqlite_files import open_database
 from edgora.fsync import sync
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.storage.snapshot import decode_snapshot, encode_snapshot
-from edgora.ports.store import EVENTS_PER_BLOCK, HISTORY_BYTES, Changes, StoredBlock, StoredEvent, history_shares
+from edgora.ports.store import (
+    EVENTS_PER_BLOCK,
+    HISTORY_BYTES,
+    Changes,
+    StoredBlock,
+    StoredEvent,
+    Unrepairable,
+    history_shares,
+)
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Broken

@@ -13,10 +13,10 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from edgora.adapters.disk.damage import Unrepairable
 from edgora.adapters.disk.durable import preallocate, sync_directory, write_file
 from edgora.fsync import sync
 from edgora.ledger.storage.wal import SEGMENT_OCTETS, Write, scan
+from edgora.ports.store import Unrepairable
 from edgora.wire.errors import Broken, Conflict
 from edgora.wire.ledger.pbft import WalRecord
 

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from edgora import user_files
-from edgora.adapters.disk.damage import Unrepairable
 from edgora.compute.runtimes.children.system import allow_many_files, forbid_core_dumps
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.node.host.gc_tuning import short_gc_pauses
+from edgora.ports.store import Unrepairable
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import EdgoraError, Refused
 
