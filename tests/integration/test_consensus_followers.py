@@ -57,7 +57,7 @@ class Followed(Cluster):
 
             async def answer(caller, request, own=index):
                 if request == encode(GetDocuments()):
-                    return encode(Documents((self.documents[own],)))
+                    return encode(Documents((encode(self.documents[own]),)))
                 return b"%d answers %d: %s" % (own, caller, request)
 
             self.nodes[index].consensus.serve(answer)

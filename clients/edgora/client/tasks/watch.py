@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
-from edgora.client.account.session import Session, leave_if_cut_off
+from edgora.client.account.session import Session, connect, leave_if_cut_off
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, decode_reply, get, weak_quorum_size
 from edgora.client.network.steps import Flow, Http, NextEvent, Now, Pause, Reply, Tell, Unreachable, WriteJournal
@@ -97,11 +97,15 @@ def timeout_error(state: rest.Task, patience_ms: int) -> Unknown:
     return Unknown(f"task {state.id} is {state.state} after {patience_ms} ms: {state.why}", field="task")
 
 
-def finish(session: Session, task: bytes, patience_ms: int = 600_000) -> Flow[rest.Task]:
+def finish(session: Session, task: bytes, patience_ms: int | None = None) -> Flow[rest.Task]:
     """Wait until the task is paid (SETTLED) or REFUNDED, and return its final state.
 
-    Raises Unknown if that takes longer than `patience_ms`.
+    Raises Unknown if that takes longer than `patience_ms`. By default that is ten minutes, or as long as this
+    consortium's batch and chain may take.
     """
+    if patience_ms is None:
+        params = (yield from connect(session)).genesis.market
+        patience_ms = max(600_000, params.batch_ms + params.margin_ms)
     state = yield from watch(session, task, _FINAL_STATES, patience_ms)
     yield WriteJournal(task, state.state.lower(), {"amount": state.amount})
     return state

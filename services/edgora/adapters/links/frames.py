@@ -11,12 +11,12 @@ up, or gossip), and these control frames:
 
 import struct
 from collections import deque
-from collections.abc import Callable
 from enum import IntEnum
 
 import msgspec
 
 from edgora.crypto.links import SignedStatement
+from edgora.pacer import Pacer
 from edgora.wire.encoding.codec import B32, U8, U64
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.pbft import MAX_FRAME, TrafficClass
@@ -152,21 +152,3 @@ class LinkLimits(msgspec.Struct, frozen=True):
     """Bytes per second from one follower to the replica, which is about 300 transactions. `sync` limits its calls."""
     follower_shares: int = 4
     """All followers together get the rates of so many."""
-
-
-class Pacer:
-    """A token bucket for bytes, with a burst of one second. `now` is a monotonic clock in seconds."""
-
-    def __init__(self, per_second: int, now: Callable[[], float]) -> None:
-        self._rate = per_second
-        self._now = now
-        self._tokens = float(per_second)
-        self._refilled_at = now()
-
-    def take(self, octets: int) -> float:
-        """Charge `octets` to the bucket. Return how many seconds to pause before reading on."""
-        now = self._now()
-        refill = (now - self._refilled_at) * self._rate
-        self._tokens = min(float(self._rate), self._tokens + refill) - octets  # negative while in debt
-        self._refilled_at = now
-        return max(0.0, -self._tokens / self._rate)

@@ -12,7 +12,7 @@ import asyncio
 import logging
 
 from edgora.node.view.member import Member
-from edgora.ports.chain import Chain
+from edgora.ports.chain import Chain, FeeAboveCap
 from edgora.wire.errors import Broken, Refused, Unavailable
 
 __all__ = ["Registration"]
@@ -61,6 +61,8 @@ class Registration:
         try:
             is_deployed = await self.check()
             done = is_deployed and await self._ensure_registered()
+        except FeeAboveCap as error:
+            self.says = f"fees are above this node's cap: {error.detail}; {error.fix}"
         except Unavailable as error:
             self.says = f"the chain is unreachable: {error.detail}"
         except Refused as error:

@@ -8,7 +8,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 
-from edgora.adapters.links.frames import Pacer
+from edgora.pacer import Pacer
 
 __all__ = ["FollowerTime"]
 

@@ -127,7 +127,8 @@ class LocalConsensus:
         self._driver.fetch_documents = self._fetch_documents
 
     async def _fetch_documents(self) -> Sequence[ServerMetadata]:
-        return decode(await self._driver.asked(self._index, encode(GetDocuments())), Documents).documents
+        answer = decode(await self._driver.asked(self._index, encode(GetDocuments())), Documents)
+        return [decode(document, ServerMetadata) for document in answer.documents]
 
     async def close(self) -> None:
         """Do nothing. The `ConsensusNode` that owns the driver stops it."""

@@ -63,7 +63,7 @@ class PeerAnswers:
         documents: Sequence[ServerMetadata] = (),
     ) -> None:
         """Without `consensus`, this server answers no linear read. `documents` are its key documents."""
-        self._consensus, self._call_backs, self._documents = consensus, call_backs, tuple(documents)
+        self._consensus, self._call_backs, self._documents = consensus, call_backs, tuple(map(encode, documents))
         self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
         self.progress_of: Callable[[bytes], peer.Progress] = _no_progress
         """Says how far one of this server's runs is, or raises NotFound. Set by the runs, which are built later."""

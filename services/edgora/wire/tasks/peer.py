@@ -8,7 +8,6 @@ server checks access against its own ledger state (`market.duties`).
 
 import msgspec
 
-from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48
 
 __all__ = [
@@ -216,8 +215,8 @@ class Prepared(msgspec.Struct, frozen=True, array_like=True, tag=7, forbid_unkno
 
 
 class Documents(msgspec.Struct, frozen=True, array_like=True, tag=8, forbid_unknown_fields=True):
-    documents: tuple[ServerMetadata, ...]
-    """The server's key documents, newest first."""
+    documents: tuple[bytes, ...]
+    """The server's encoded key documents, newest first."""
 
 
 class CalledBack(msgspec.Struct, frozen=True, array_like=True, tag=9, forbid_unknown_fields=True):

@@ -169,7 +169,7 @@ def test_the_base_target_is_set_anew_after_64_rounds(world):
         opened(world), number=work_rounds.RETARGET_ROUNDS, spent_ms=work_rounds.RETARGET_ROUNDS * 500
     )
     state.drain()
-    send(world, 0, tries(world, 0), after_ms=10_000)
+    assert send(world, 0, tries(world, 0), after_ms=30_000) == ("OK", ())  # time for the tries that this genesis needs
     batch(world)
     after = opened(world)
     assert after.number == work_rounds.RETARGET_ROUNDS + 1
