@@ -225,7 +225,7 @@ services:
   board: # the live page; it holds no key, and all it shows comes from the nodes' public REST
     <<: *hardened
     image: ${EDGORA_NODE_IMAGE:-edgora-node}
-    command: [board, --inside, --model=classify, --listen=0.0.0.0:8080, "--scenario=${EDGORA_SCENARIO:-compose}", "--faults=${EDGORA_FAULTS_URL:-}", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
+    command: [board, --inside, --model=classify, --listen=0.0.0.0:8080, "--chain-rpc=http://127.0.0.1:${EDGORA_CHAIN_PORT:-8545}", "--scenario=${EDGORA_SCENARIO:-compose}", "--faults=${EDGORA_FAULTS_URL:-}", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
     ports: ["127.0.0.1:${EDGORA_BOARD_PORT:-8080}:8080"]
     environment: { <<: *direct, EDGORA_MODEL_CACHE: /models/converted }
     volumes: ["models:/models:ro"]

@@ -421,6 +421,7 @@ async def test_openapi_names_every_route(platform: Platform) -> None:
         "/v1/servers/{id}",
         "/v1/tolerance",
         "/v1/joining",
+        "/v1/dev/coins",
         "/v1/work",
         "/v1/accounts/{address}",
         "/v1/accounts/{address}/exit",

@@ -20,6 +20,7 @@ from edgora.client.kernels import to_kernel_input
 from edgora.kernels.bundled import verify_output
 from edgora.kernels.images import Raster, photo
 from embedded import ECHO, binary
+from waiting import until
 
 pytestmark = pytest.mark.browser
 
@@ -148,6 +149,42 @@ def test_without_money_a_wallet_makes_the_deposit(own_platform: BoardPlatform, p
     key.chmod(0o600)
     with own_platform.client(Wallet.load(key)) as ue:
         assert int(ue.account().free) > 0
+
+
+_NEW_WALLET = """(account) => {
+  const urls = {};
+  let chainId = "0x1";
+  window.ethereum = { urls, async request({ method, params }) {
+    if (method === "eth_requestAccounts") return [account];
+    if (method === "eth_chainId") return chainId;
+    if (method === "wallet_addEthereumChain") [urls[params[0].chainId]] = params[0].rpcUrls;
+    else if (method !== "wallet_switchEthereumChain") return window.callChain(urls[chainId], method, params);
+    else if (params[0].chainId in urls) chainId = params[0].chainId;
+    else throw { code: 4902, message: "Unrecognized chain ID" };
+    return null;
+  } };
+}"""
+"""It knows only Ethereum, and reaches another chain at the URL that the page gives it."""
+
+
+def test_an_empty_wallet_learns_the_local_chain_and_deposits(own_platform: BoardPlatform, page: Page) -> None:
+    def call_chain(url: str, method: str, params: list[Any]) -> Any:
+        asked = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
+        return httpx2.post(url, json=asked, headers={"Origin": "chrome-extension://" + "a" * 32}).json()["result"]
+
+    account, chain = "0x" + "Ab" * 20, own_platform.cluster.chain.url
+    call_chain(chain, "anvil_impersonateAccount", [account])
+    page.expose_function("callChain", call_chain)
+    page.goto(f"{own_platform.url}/#/try")
+    page.locator(".account summary").click()
+    page.evaluate(_NEW_WALLET, account)
+    page.get_by_role("button", name="Add the chain to a wallet").click()
+    assert until(lambda: page.evaluate("window.ethereum.urls")) == {"0x7a69": chain}
+
+    page.evaluate(_NEW_WALLET, account)  # a deposit adds the chain by itself
+    page.locator(".account").get_by_role("button", name="from a wallet").click()
+    expect(page.locator(".account summary")).to_contain_text("0.01 ether of play money")
+    assert int(call_chain(chain, "eth_getTransactionCount", [account, "latest"]), 16) == 1
 
 
 def test_a_module_of_ones_own_is_computed(own_platform: BoardPlatform, page: Page, tmp_path: Path) -> None:

@@ -63,6 +63,14 @@ async def test_the_chain_admits_no_page_and_keeps_its_state(tmp_path) -> None:
             tool.send(f'{{"jsonrpc":"2.0","id":1,"method":"anvil_setBalance","params":["{account}","0xa1b2c3"]}}')
             assert "error" not in tool.recv()
         with httpx2.Client() as http:  # a picture has no Origin, so a page can get a connection
+            http.get(anvil.url)
+            assert http.post(anvil.url, json=CHAIN_ID, headers={"Origin": PAGE}).status_code == 403
+            for wallet in "chrome-extension://" + "a" * 32, "moz-extension://0b8e3c52-6f0d-4d6e-9c57-2f6c1f7a9d10":
+                asked = http.options(anvil.url, headers={"Origin": wallet, "Access-Control-Request-Method": "POST"})
+                answer = http.post(anvil.url, json=CHAIN_ID, headers={"Origin": wallet})
+                assert answer.json()["result"] == "0x7a69"
+                assert [each.headers["access-control-allow-origin"] for each in (asked, answer)] == [wallet] * 2
+                assert http.post(anvil.url, json=CHAIN_ID, headers={"Origin": f"{PAGE}/{wallet}"}).status_code == 403
             assert http.post(anvil.url, json=CHAIN_ID).json()["result"] == "0x7a69"
             asked = http.options(anvil.url, headers={"Origin": PAGE, "Access-Control-Request-Method": "POST"})
             assert "access-control-allow-origin" not in asked.headers

@@ -134,6 +134,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             "models": shelf.listing(),
             "phones": phone_link,
             "rivals": settings.rivals,
+            "chain_rpc": settings.chain_rpc,
         }
         return Response(
             msgspec.json.encode(document), media_type="application/json", headers={"Cache-Control": "no-store"}
@@ -220,6 +221,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--inside", action="store_true", help="the node URLs are internal to the deployment")
     parser.add_argument("--faults", default="", help="base URL of the fault sidecar; enables the fault panel")
     parser.add_argument("--model", action="append", default=[], help="classify, detect, embed, or a model's folder")
+    parser.add_argument("--chain-rpc", default="", help="URL of the chain that the page offers to add to a wallet")
     parser.add_argument("--phones", default="", help="URL at which phones open the page; shown as a QR code")
     parser.add_argument(
         "--certificate", type=Path, help="PEM file with key and certificate; enables TLS and a node proxy for phones"
@@ -237,6 +239,7 @@ def main(arguments: list[str] | None = None) -> int:
             phones_url=options.phones,
             certificate=options.certificate,
             models=tuple(options.model),
+            chain_rpc=options.chain_rpc,
         )
         run_board(settings)
     except EdgoraError as error:

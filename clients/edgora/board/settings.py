@@ -79,11 +79,16 @@ class BoardSettings:
     """What Try it offers first: classify, detect or embed for their default models, or folders of ready models."""
     rivals: tuple[Rival, ...] = ()
     """The scenario's own policy, and then others, for the market's view."""
+    chain_rpc: str = ""
+    """The chain's URL for visitors' wallets. All visitors see it. If empty, the page cannot add the chain to a wallet."""
 
     def __post_init__(self) -> None:
         if not self.nodes:
             raise Refused("the board needs a node to ask", field="node", fix="give --node http://127.0.0.1:8100")
         for url in self.nodes:
             origin_of(url)  # raises Refused for a malformed URL
+        if self.chain_rpc and not re.fullmatch(r"https?://[^\s@/][^\s@]*", self.chain_rpc):
+            detail = f"{shown_url(self.chain_rpc)!r} is not a URL that every visitor may see"
+            raise Refused(detail, field="chain_rpc", fix="give it as http://127.0.0.1:8545, without a password")
         if not 0 <= self.port <= 65_535:
             raise Refused(f"{self.port} is not a port", field="listen", fix="give --listen 127.0.0.1:8080")

@@ -155,6 +155,8 @@ test("a browser's wallet makes the deposit", async () => {
   const after = await ue.deposit(12_345n, wallet);
   assert.equal(after.free + after.reserved + after.spent, before.free + before.reserved + before.spent + 12_345n);
   await assert.rejects(ue.deposit(10n ** 20n, wallet), { field: "balance", code: "bad_request" });
+  const elsewhere = { request: async (call) => (call.method === "eth_getCode" ? "0x" : wallet.request(call)) };
+  await assert.rejects(ue.deposit(1n, elsewhere), /has no contract/);
   const vague = {
     request: async (call) => {
       const answer = await wallet.request(call);

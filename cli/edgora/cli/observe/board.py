@@ -38,6 +38,9 @@ def board(
         ),
     ] = None,
     as_json: Json = False,
+    chain_rpc: Annotated[
+        str, typer.Option(help="URL of the chain that the page offers to add to a wallet. Every visitor sees it.")
+    ] = "",
 ) -> None:
     """Serve a web page that shows a running platform, until Ctrl-C.
 
@@ -49,7 +52,14 @@ def board(
     host, port = parse_listen_address(listen)
     nodes = tuple(node or LOCAL_NODES[:1])
     settings = BoardSettings(
-        nodes=nodes, inside=inside, host=host, port=port, scenario=scenario, faults=faults, models=tuple(model or ())
+        nodes=nodes,
+        inside=inside,
+        host=host,
+        port=port,
+        scenario=scenario,
+        faults=faults,
+        models=tuple(model or ()),
+        chain_rpc=chain_rpc,
     )
     [page, *_] = board_origins(host, port)
     announce_server(f"board: {page}; Ctrl-C ends it", {"board": page}, as_json=as_json)

@@ -104,7 +104,9 @@ def finish(session: Session, task: bytes, patience_ms: int | None = None) -> Flo
     consortium's batch and chain may take.
     """
     if patience_ms is None:
-        params = (yield from connect(session)).genesis.market
+        if session.trust is None:
+            yield from connect(session)
+        params = session.known()[0].genesis.market
         patience_ms = max(600_000, params.batch_ms + params.margin_ms)
     state = yield from watch(session, task, _FINAL_STATES, patience_ms)
     yield WriteJournal(task, state.state.lower(), {"amount": state.amount})

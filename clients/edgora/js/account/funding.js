@@ -89,6 +89,9 @@ async function depositFromWallet(session, wei, wallet, report) {
     if (BigInt(await wallet.request({ method: "eth_chainId" })) !== genesis.chainId) {
       await wallet.request({ method: "wallet_switchEthereumChain", params: [{ chainId }] });
     }
+    // Many development chains share one id, and ether that is sent to an address without code is lost.
+    const readCode = async () => wallet.request({ method: "eth_getCode", params: [hex0x(contract), "latest"] });
+    if (await readCode().catch(() => "unknown") === "0x") throw new Error(`its chain has no contract at ${hex0x(contract)}`);
     // The ABI pads the address to 32 bytes.
     const data = hex0x(concat(DEPOSIT_FOR_SELECTOR, new Uint8Array(12), session.wallet.address));
     const value = `0x${wei.toString(16)}`;

@@ -309,7 +309,8 @@ class Cluster:
             board = build_board(settings, BoardNodes(settings))
             page = await WebServer.start(port, board, lifespan="on", host=self._phone_address, certificate=certificate)
             self._cleanup.push_async_callback(page.stop, at_once=True)  # the phones' event streams never end
-        settings = replace(common, port=port, phones_url=self.phones_url)
+        own_chain = "" if self.scenario.chain.kind == "rpc" else self.chain.url  # a provider's URL may have a secret
+        settings = replace(common, port=port, phones_url=self.phones_url, chain_rpc=own_chain or "")
         fault_panel = () if self.faults is None else fault_routes(self.faults)
         page = await WebServer.start(port, build_board(settings, BoardNodes(settings), fault_panel), lifespan="on")
         self._cleanup.push_async_callback(page.stop, at_once=True)

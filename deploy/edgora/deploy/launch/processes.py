@@ -366,6 +366,8 @@ def run_platform(
         board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in node_urls)]
         board_args += [f"--model={model}" for model in ready_models(setup.scenario.models)]
         local_args = [*board_args, "--listen", f"127.0.0.1:{board_port}", "--phones", phones]
+        if not _external_chain_url(setup.scenario):  # a provider's URL may have a secret
+            local_args.append(f"--chain-rpc={services.chain_url}")
         parts = {
             **services.child_factories,
             "the board": _single_process(Child("board", "edgora.board.app", local_args)),

@@ -12,7 +12,7 @@ from edgora.simulation.market.actors import Consortium, DevChain
 from edgora.wire.chain.settlement import Exit, decode_payload, payload_gas
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import RuleRefused, Unavailable
+from edgora.wire.errors import Refused, RuleRefused, Unavailable
 from edgora.wire.ledger.pbft import SignedVote
 from edgora.wire.market.transactions import BatchSettled, ChainFact, ServerMetaChanged, ServerRegistered, ServerSlashed
 
@@ -135,6 +135,9 @@ class FakeChain:
     async def wait_for_pending(self, sender: bytes) -> int:
         self._up()
         return 0  # every transaction is mined at once, and none has a nonce
+
+    async def transfer(self, key: SigningKey, to: bytes, wei: int) -> Mined:
+        raise Refused("a simulated chain has no wallets", field="address")
 
     async def deposit_for(self, key: SigningKey, ue: bytes, wei: int, nonce: int | None = None) -> Mined:
         self._up()

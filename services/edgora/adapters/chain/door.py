@@ -1,12 +1,14 @@
-"""The port of a local platform's chain, which admits no web page.
+"""The port of a local platform's chain, which admits wallets and tools, but no web page.
 
-anvil looks at neither `Host` nor the `Origin` of a WebSocket, and lets every caller make money or reset the chain. So it
-listens where no page finds it, and the door passes on the connections of everybody else. A browser keeps a connection
-for one name and opens a new one for each WebSocket, so the first request tells enough.
+A development chain does not look at `Host` or `Origin`, and lets every caller make money or reset it. So it
+listens where no page finds it, and the door passes on the connections of everybody else. It reads only a connection's
+first request. A browser could send a page's request next, so its connections end after one answer, unless they are the
+WebSockets of extensions.
 
 In containers the door is a service of its own: `python -m edgora.adapters.chain.door PORT CHAINS_HOST`.
 """
 
+import re
 import secrets
 import signal
 import socket
@@ -21,6 +23,12 @@ __all__ = ["Door", "hidden_address"]
 
 _HOSTS = OwnHosts("chain", "call 127.0.0.1")
 _CHUNK_BYTES = _MAX_HEAD_BYTES = 64 * 1024
+_EXTENSION = re.compile(rb"(chrome|moz|safari-web)-extension://[0-9A-Za-z-]{1,64}")
+"""The origin of a browser's extension, which no page can have."""
+_PREFLIGHT = (
+    b"HTTP/1.1 204 No Content\r\nAccess-Control-Allow-Origin: %b\r\nAccess-Control-Allow-Headers: *\r\n"
+    b"Connection: close\r\n\r\n"
+)
 
 
 def hidden_address() -> str:
@@ -55,22 +63,48 @@ class Door:
 
     def _serve(self, caller: socket.socket) -> None:
         with caller, suppress(OSError):
-            received = b""
-            while b"\r\n\r\n" not in received:
-                if len(received) > _MAX_HEAD_BYTES or not (more := caller.recv(_CHUNK_BYTES)):
-                    return
-                received += more
-            lines = (line.partition(b":") for line in received.partition(b"\r\n\r\n")[0].split(b"\r\n")[1:])
+            request = _Message(caller)
+            origin = b",".join(value for name, value in request.headers if name == b"origin")
+            extension = origin if _EXTENSION.fullmatch(origin) else b""
             try:
-                _HOSTS.check([(name.lower(), value.strip()) for name, _, value in lines], only_reads=False)
+                _HOSTS.check(request.headers, only_reads=bool(extension))  # of an extension, only `Host` is checked
             except Forbidden as error:
                 _refuse(caller, error)
                 return
+            if extension and request.first_line.startswith(b"OPTIONS "):
+                caller.sendall(_PREFLIGHT % extension)
+                return
+            # Browsers name an origin with every POST, and use a WebSocket's connection for nothing else.
+            is_lasting = b"upgrade" in dict(request.headers) or (request.first_line.startswith(b"POST ") and not origin)
             with socket.create_connection(self._target) as chain:
-                chain.sendall(received)
+                chain.sendall(request.received if is_lasting else request.as_last())
                 threading.Thread(target=_copy, args=(caller, chain), daemon=True).start()
+                if not is_lasting:
+                    caller.sendall(_Message(chain).as_last(reader=extension))
                 _copy(chain, caller)
                 caller.shutdown(socket.SHUT_RD)  # ends the other thread
+
+
+class _Message:
+    """The head of an HTTP request or answer, with what has arrived of its body."""
+
+    def __init__(self, source: socket.socket) -> None:
+        self.received = b""
+        while b"\r\n\r\n" not in self.received:
+            if len(self.received) > _MAX_HEAD_BYTES or not (more := source.recv(_CHUNK_BYTES)):
+                raise ConnectionError("no HTTP")
+            self.received += more
+        head, _, self._body = self.received.partition(b"\r\n\r\n")
+        self.first_line, *lines = head.split(b"\r\n")
+        self.headers = [(name.lower(), value.strip()) for name, _, value in (line.partition(b":") for line in lines)]
+
+    def as_last(self, reader: bytes = b"") -> bytes:
+        """Return the message as the last of its connection. Only the origin `reader` may read it."""
+        kept = [
+            b"%b: %b" % pair for pair in self.headers if not pair[0].startswith((b"connection", b"access-control-"))
+        ]
+        allowed = [b"access-control-allow-origin: " + reader] if reader else []
+        return b"\r\n".join([self.first_line, *kept, *allowed, b"connection: close", b"", self._body])
 
 
 def _refuse(caller: socket.socket, error: Forbidden) -> None:

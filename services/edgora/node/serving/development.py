@@ -46,11 +46,22 @@ class Faucet:
         self._journal = journal
         self._payments = BoundedMap[bytes, asyncio.Task[Mined | None]](_REMEMBERED_ORDERS)
 
-    async def give(self, order: rest.FaucetOrder, order_id: str = "") -> rest.FaucetReceipt:
-        """Make a deposit for an address, and return once it is mined. An order with an id is paid only once."""
+    def _checked(self, order: rest.FaucetOrder) -> tuple[int, bytes]:
         wei, address = int(order.wei), unhex(order.address, "address")
         if not 0 < wei <= self._max_wei:
             raise Refused(f"wei {wei} is not within 1..{self._max_wei}", field="wei", fix="ask several times for more")
+        return wei, address
+
+    async def top_up(self, order: rest.FaucetOrder) -> None:
+        """Send an address what it lacks of so much ether."""
+        wei, address = self._checked(order)
+        self._rate_limit.take(key="all")
+        if (lacking := wei - await self._chain.balance(address)) > 0:
+            await self._chain.transfer(self._key, address, lacking)
+
+    async def give(self, order: rest.FaucetOrder, order_id: str = "") -> rest.FaucetReceipt:
+        """Make a deposit for an address, and return once it is mined. An order with an id is paid only once."""
+        wei, address = self._checked(order)
         if order_id:
             name = keccak(address + f"{wei} {order_id}".encode())
             payment = self._payments.get(name)

@@ -90,6 +90,7 @@ development.py: resources for development chains
                                           empty on production chains)
     PUT    /v1/dev/positions              PositionReport -> PositionList (development chains only)
     POST   /v1/dev/faucet?id=             FaucetOrder -> FaucetReceipt (development chains only)
+    POST   /v1/dev/coins                  FaucetOrder (204; development chains only)
 
 shapes.py has the shared types: hex, wei, envelopes, offers, problems, reasons. offers.py converts offers and terms.
 cors.py says which requests a web page may send.

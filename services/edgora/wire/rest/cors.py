@@ -11,7 +11,7 @@ __all__ = ["is_open_to_browsers", "is_ue_write_path"]
 _READ_PATH = re.compile("(/[A-Za-z0-9_-]+)+")
 _WRITE_PATH = re.compile(
     "/(inputs/[^/]+|modules/[^/]+|files/[^/]+(/chunks/[^/]+)?"
-    "|tasks|tasks/[^/]+/(cancel|dispute|refute)|accounts/[^/]+/(exit|move|withdraw)|dev/faucet)"
+    "|tasks|tasks/[^/]+/(cancel|dispute|refute)|accounts/[^/]+/(exit|move|withdraw)|dev/faucet|dev/coins)"
 )
 
 

@@ -73,6 +73,13 @@ def router(
             )
         return await faucet.give(order, id)
 
+    @routes.post("/v1/dev/coins", status_code=204, responses=errors(404, 413, 504))
+    async def top_up_wallet(order: rest.FaucetOrder) -> None:
+        """Fill a wallet up to so much play money, with which it can deposit by itself. On development chains only."""
+        if faucet is None:
+            raise NotFound("this is not a development chain", fix="send ether from another wallet")
+        await faucet.top_up(order)
+
     @routes.post("/v1/dev/runtimes/{name}", responses=errors(404))
     async def install_runtime(name: str) -> rest.Installation:
         """Have the node of a local platform install a runtime. Ask again to see how far it is."""

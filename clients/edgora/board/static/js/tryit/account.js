@@ -1,6 +1,7 @@
 // The visitor's key and balance: save or restore the key, use it in a terminal, deposit from a wallet, and withdraw.
 
 import { copyableCommand, copyableHex, download, formatMoney, h, setChildren, setText, timeElement } from "../dom.js";
+import { addChain } from "./browser-wallet.js";
 import { errorText } from "./rpc.js";
 
 const DEPOSIT_WEI = 10n ** 16n;
@@ -22,7 +23,8 @@ export class AccountPanel {
       h("div", { class: "slip-actions" },
         h("button", { type: "button", onclick: () => this.#saveKey() }, "Save the key"),
         h("span", { class: "pick" }, this.keyInput, h("label", { for: "try-key", class: "button" }, "Use a saved key")),
-        this.isDevelopment ? null : h("button", { type: "button", onclick: () => this.deposit(DEPOSIT_WEI) }, `Deposit ${amount} from a wallet`),
+        platform.config.chain_rpc ? h("button", { type: "button", onclick: () => this.#addChain(platform) }, "Add the chain to a wallet") : null,
+        h("button", { type: "button", onclick: () => this.deposit(DEPOSIT_WEI) }, `Deposit ${amount} from a wallet`),
         this.exitButton),
       this.exitNote,
       this.errorLine, h("p", {}, "In a terminal the same key works:"), copyableCommand("chmod 600 ue.key; edgora submit photo.png --key ue.key"));
@@ -52,10 +54,21 @@ export class AccountPanel {
     return this.#callWorker("deposit", wei);
   }
 
-  async #callWorker(method, ...args) {
+  #addChain(platform) {
+    return this.#attempt(async () => {
+      await this.client.ready;
+      await addChain(platform, await this.client.call("chainId"));
+    });
+  }
+
+  #callWorker(method, ...args) {
+    return this.#attempt(() => this.client.call(method, ...args));
+  }
+
+  async #attempt(step) {
     setText(this.errorLine, "");
     try {
-      await this.client.call(method, ...args);
+      await step();
       await this.refresh();
       return true;
     } catch (error) {

@@ -3,6 +3,7 @@
 
 import { capitalize } from "../dom.js";
 import { sleep } from "../platform.js";
+import { askWallet } from "./browser-wallet.js";
 import { connectRpc } from "./rpc.js";
 
 const DOWNLOAD_POLL_MS = 500;
@@ -24,10 +25,7 @@ class ClientProxy {
         for (const listener of this.#listeners) listener(submission);
       },
       text: (turn, text) => { this.textListeners.get(turn)?.(text); },
-      wallet: (request) => {
-        if (!window.ethereum) throw new Error("this browser has no wallet");
-        return window.ethereum.request(request);
-      },
+      wallet: (request) => askWallet(platform, request),
     });
     // Resolves to {address, development, checks} once a node has answered. `development` means that a faucet funds the
     // key, and `checks` describes each check of a result.

@@ -4,7 +4,7 @@
 export const errorText = (error) => [error.message, error.fix].filter(Boolean).join(": ");
 
 // Convert a client error to a plain object that postMessage can send. `passing` marks a transient failure.
-const serializeError = (error) => ({ detail: error.detail ?? error.message, fix: error.fix ?? null, field: error.field ?? null, passing: error.passing ?? false });
+const serializeError = (error) => ({ detail: error.detail ?? error.message, fix: error.fix ?? null, field: error.field ?? null, passing: error.passing ?? false, code: error.code });
 
 // Answer calls that arrive on `port`, a Worker or a worker's global scope, with the functions in `handlers`. Return a
 // function that calls the other side: `call("quote", job)` resolves to the result of the other side's `quote(job)`, or

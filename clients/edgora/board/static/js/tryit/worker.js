@@ -49,6 +49,7 @@ const callPage = connectRpc(self, {
     await connectWith({ key });
   },
   balance: () => ue.balance(),
+  chainId: () => `0x${ue.session.trust.genesis.chainId.toString(16)}`,
   deposit: (wei) => ue.deposit(wei, { request: (call) => callPage("wallet", call) }),
   exitStatus: () => ue.standing(),
   requestExit: () => ue.leave(),
