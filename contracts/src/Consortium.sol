@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity 0.8.37;
 
-import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
 import {SSTORE2} from "solady/src/utils/SSTORE2.sol";
 
 import {LedgerProof} from "./LedgerProof.sol";
@@ -11,7 +10,7 @@ import {IConsortium} from "./interfaces/IConsortium.sol";
 /// @title The validator set of each epoch, the server registry, and the servers' stakes.
 /// @notice The contract has no owner, no admin and no pause switch. The validator set changes only through a header
 /// that the current set certified.
-abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
+abstract contract Consortium is IConsortium, Terms {
     // ---- constants
 
     uint256 private constant _MIN_VALIDATORS = 4;
@@ -87,7 +86,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
     }
 
     /// @inheritdoc IConsortium
-    function withdrawStake(uint16 id) external nonReentrant {
+    function withdrawStake(uint16 id) external {
         Server storage s = _ownedBySender(id);
         uint256 when = s.unbondAt;
         if (when == 0 || _placeOn(_head.page, s.signer) != 0) revert ConsortiumStakeLocked();
@@ -109,7 +108,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
         bytes calldata sigA,
         bytes32 hashB,
         bytes calldata sigB
-    ) external nonReentrant {
+    ) external {
         if (hashA == hashB || (phase != LedgerProof.PREPARE && phase != LedgerProof.COMMIT)) revert ConsortiumNoFault();
         address signer = LedgerProof.recover(_voteDigest(phase, epoch, view_, height, hashA), sigA);
         if (
@@ -215,7 +214,8 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
         return (h.page, h.epoch, h.batchId);
     }
 
-    /// @dev Sends ether and forwards all gas. Callers must update state first and be nonReentrant.
+    /// @dev Sends ether and forwards all gas. This must be the last step of a call, after every write and event.
+    /// A receiver that calls back then finds what a later transaction would find, so no reentrancy guard is needed.
     function _send(address to, uint256 amount) internal {
         // slither-disable-next-line arbitrary-send-eth : every caller pays what it has just taken off that party's state.
         (bool sent,) = to.call{value: amount}("");

@@ -77,7 +77,7 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
     }
 
     /// @inheritdoc ITaskMarket
-    function refund(address ue, bytes32 offer) external nonReentrant {
+    function refund(address ue, bytes32 offer) external {
         bytes32 key = lockKey(ue, offer);
         Lock storage lock = _lock[key];
         (uint256 amount, uint256 deadline) = (lock.amount, lock.deadline);
@@ -104,7 +104,7 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
     }
 
     /// @inheritdoc ITaskMarket
-    function finishExit(address ue) external nonReentrant {
+    function finishExit(address ue) external {
         Account storage a = _account[ue];
         uint256 when = a.exitAt;
         if (when == 0 || block.timestamp < when) revert TaskMarketTooEarly(when);
@@ -116,7 +116,7 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
     }
 
     /// @inheritdoc ITaskMarket
-    function withdraw(uint16 id, address to) external nonReentrant {
+    function withdraw(uint16 id, address to) external {
         _ownedBySender(id);
         Earned storage e = _earned[id];
         uint256 balance = e.balance;

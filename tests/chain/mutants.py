@@ -155,9 +155,9 @@ MUTANTS = {
     ),
     "exit nonce stays": Edit(MARKET, "a.exitNonce += 1;", ""),
     "exit of another": Edit(MARKET, "signer == address(0) || signer != ue", "signer == address(0)"),
-    "refund without a guard": Edit(
+    "refund before the lock is emptied": Edit(
         MARKET,
-        "function refund(address ue, bytes32 offer) external nonReentrant {\n        bytes32 key = lockKey(ue, offer);",
+        "function refund(address ue, bytes32 offer) external {\n        bytes32 key = lockKey(ue, offer);",
         "function refund(address ue, bytes32 offer) external {\n        bytes32 key = lockKey(ue, offer);\n        _send(ue, _lock[key].amount);\n        if (_lock[key].amount == 0) return;",
     ),
     "region without its validators' hash": Edit(REGIONS, "keccak256(validators)\n", "bytes32(0)\n"),

@@ -475,12 +475,12 @@ def test_anvil_that_cannot_start_says_why(tmp_path: Path, closed_port: int) -> N
         start_anvil(binary=tmp_path / "missing")
 
 
-async def test_a_chain_with_rules_older_than_cancun_is_refused_before_anything_is_paid() -> None:
+async def test_a_chain_with_rules_older_than_shanghai_is_refused_before_anything_is_paid() -> None:
     if find_anvil() is None:
         pytest.skip("no anvil")
-    with start_anvil(arguments=("--hardfork", "shanghai")) as old:
+    with start_anvil(arguments=("--hardfork", "paris")) as old:
         chain = RpcChain(old.url, market_address(DEPLOYER.address))
-        with pytest.raises(Refused, match="lacks transient storage"):
+        with pytest.raises(Refused, match="lacks the instruction PUSH0"):
             await deploy_settlement(chain, DEPLOYER, *SETTINGS)
         assert (await chain.latest()).number == 0
         await chain.close()

@@ -7,7 +7,8 @@ depends on its parameters. `expected_code` fills in the immutables, and a node c
 This package imports only `wire`, and talks to no chain. A new contract gets an entry in `build` and a loader here.
 
 build       compiles the Solidity sources
-artifacts/  one JSON file for each compiled contract
+sources     tells whether an artifact is stale
+artifacts/  one JSON file for each compiled contract; released.json has the code that earlier releases deployed
 gas.json    the gas table that `edgora.gas.measure` produces
 """
 
@@ -32,6 +33,7 @@ __all__ = [
     "initcode",
     "paper_trading",
     "regions",
+    "released",
     "settlement",
 ]
 
@@ -88,6 +90,13 @@ def regions() -> Artifact:
 def paper_trading() -> Artifact:
     """A plain implementation of the BaaS paper's two functions. It is only a gas baseline (contracts.md 10)."""
     return _read("PaperTrading")
+
+
+def released(name: str) -> list[Artifact]:
+    """The versions of a contract that earlier releases deployed. They have only what is needed to recognise them."""
+    versions = json.loads(files(__name__).joinpath("artifacts", "released.json").read_text("utf-8"))
+    omitted = {"abi": [], "bytecode": "", "storage": []}
+    return [Artifact.from_json(json.dumps(omitted | version)) for version in versions if version["name"] == name]
 
 
 @cache

@@ -7,43 +7,21 @@ identical bytes. The build works only in a source checkout.
 
 import argparse
 import os
-import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
-from edgora.contracts import Artifact
+from edgora.contracts import Artifact, paper_trading, regions, settlement
+from edgora.contracts.sources import ARTIFACTS, ROOT, SETTINGS, SOLC_VERSION, SOURCES, imported_sources, sources_hash
 from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import Refused
 
-__all__ = ["SOLC_VERSION", "artifact_text", "compile_sources", "find_solc", "main", "read_sources"]
+__all__ = ["SOLC_VERSION", "artifact_text", "compile_sources", "find_solc", "main", "read_sources", "rebuild"]
 
-SOLC_VERSION = "0.8.37"
-_ROOT = Path(__file__).resolve().parents[2]  # contracts/ in the checkout
-_NODE_MODULES = _ROOT.parent / "node_modules"
-_ARTIFACTS = Path(__file__).resolve().parent / "artifacts"
-_IMPORT = re.compile(r'^import [^"]*"([^"]+)";', re.MULTILINE)
-
-SETTINGS: Mapping[str, object] = {
-    "optimizer": {"enabled": True, "runs": 200},
-    "viaIR": True,
-    "evmVersion": "cancun",
-    "metadata": {"bytecodeHash": "none", "appendCBOR": False},
-    "outputSelection": {
-        "*": {
-            "": ["ast"],
-            "*": [
-                "abi",
-                "evm.bytecode.object",
-                "evm.deployedBytecode.object",
-                "evm.deployedBytecode.immutableReferences",
-                "storageLayout",
-            ],
-        }
-    },
-}
+_NODE_MODULES = ROOT.parent / "node_modules"
 
 
 def find_solc() -> Path:
@@ -56,7 +34,7 @@ def find_solc() -> Path:
         return Path(configured)
     if SOLC_VERSION in {str(version) for version in solcx.get_installed_solc_versions()}:
         return Path(solcx.install.get_executable(SOLC_VERSION))
-    npm_wrapper = _ROOT / "tools" / "solc"
+    npm_wrapper = ROOT / "tools" / "solc"
     if (_NODE_MODULES / "solc").is_dir() and npm_wrapper.exists():
         return npm_wrapper
     try:
@@ -69,24 +47,15 @@ def find_solc() -> Path:
 
 def read_sources() -> dict[str, str]:
     """Return the text of each source by its solc source name: all of src/ and the library files that it imports."""
-    sources = {
-        path.relative_to(_ROOT).as_posix(): path.read_text("utf-8") for path in sorted(_ROOT.glob("src/**/*.sol"))
-    }
-    if not sources:
-        raise RuntimeError(f"no sources under {_ROOT}: the artifacts are built in a source checkout")
-    pending = list(sources)
-    while pending:
-        name = pending.pop()
-        for target in _IMPORT.findall(sources[name]):
-            resolved = os.path.normpath(Path(name).parent / target) if target.startswith(".") else target
-            if resolved not in sources:
-                sources[resolved] = (_NODE_MODULES / resolved).read_text("utf-8")
-                pending.append(resolved)
-    return dict(sorted(sources.items()))
+    names = [path.relative_to(ROOT).as_posix() for path in ROOT.glob("src/**/*.sol")]
+    if not names:
+        raise RuntimeError(f"no sources under {ROOT}: the artifacts are built in a source checkout")
+    return imported_sources(names, _NODE_MODULES)
 
 
 def compile_sources(sources: Mapping[str, str], settings: Mapping[str, object] = SETTINGS) -> dict[str, Any]:
     """Compile `sources` and return solc's standard JSON output. Raises RuntimeError with solc's message on failure."""
+    solc = find_solc()  # it says what to install if the import would fail
     import solcx
 
     request = {
@@ -95,9 +64,9 @@ def compile_sources(sources: Mapping[str, str], settings: Mapping[str, object] =
         "settings": dict(settings),
     }
     try:
-        output: dict[str, Any] = solcx.compile_standard(request, solc_binary=find_solc())
+        output: dict[str, Any] = solcx.compile_standard(request, solc_binary=solc)
     except solcx.exceptions.SolcError as error:
-        raise RuntimeError(str(error)) from error
+        raise RuntimeError(error.message) from error
     return output
 
 
@@ -142,7 +111,9 @@ def _immutable_names(output: Mapping[str, Any]) -> dict[str, str]:
     return names
 
 
-def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol", name: str = "Settlement") -> str:
+def artifact_text(
+    output: Mapping[str, Any], source: str = "src/Settlement.sol", name: str = "Settlement", built_from: str = ""
+) -> str:
     """Return one contract's artifact as it is committed: indented JSON with sorted keys."""
     compiled = output["contracts"][source][name]
     runtime = compiled["evm"]["deployedBytecode"]
@@ -150,7 +121,7 @@ def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol",
     code = runtime["object"]
     fields = {
         "name": name,
-        "compiler": f"solc {SOLC_VERSION}, via-IR, optimizer runs 200, cancun, no metadata",
+        "compiler": f"solc {SOLC_VERSION}, via-IR, optimizer runs 200, shanghai, no metadata",
         "abi": compiled["abi"],
         "bytecode": compiled["evm"]["bytecode"]["object"],
         "runtime": code,
@@ -159,21 +130,29 @@ def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol",
             names[ast_id]: sorted(reference["start"] for reference in references)
             for ast_id, references in sorted(runtime["immutableReferences"].items(), key=lambda item: names[item[0]])
         },
+        "sourcesHash": built_from,
         "storage": _storage_rows(compiled["storageLayout"]),
     }
     return msgspec.json.format(msgspec.json.encode(fields, order="deterministic"), indent=1).decode() + "\n"
 
 
-def build() -> dict[str, str]:
-    """Compile all contracts, and return the text of each artifact by file name."""
-    baseline_source = "bench/PaperTrading.sol"  # a paper's contract, built only to compare gas costs
-    baseline = compile_sources({baseline_source: (_ROOT / baseline_source).read_text("utf-8")})
-    compiled = compile_sources(read_sources())
-    return {
-        "Settlement.json": artifact_text(compiled),
-        "Regions.json": artifact_text(compiled, "src/Regions.sol", "Regions"),
-        "PaperTrading.json": artifact_text(baseline, baseline_source, "PaperTrading"),
-    }
+def build(names: Collection[str] = tuple(SOURCES)) -> dict[str, str]:
+    """Compile these contracts, by default all, and return the text of each artifact by file name."""
+    hashes = {name: sources_hash(name) for name in names}  # first, so that an edit meanwhile leaves them stale
+    compiled = compile_sources(imported_sources([SOURCES[name] for name in names], _NODE_MODULES))
+    return {f"{name}.json": artifact_text(compiled, SOURCES[name], name, hashes[name]) for name in names}
+
+
+def rebuild(names: Collection[str]) -> None:
+    """Compile these contracts and write their artifacts. Raises Refused, with solc's message if it has one."""
+    try:
+        for file, text in build(names).items():
+            (ARTIFACTS / file).write_text(text, "utf-8")
+    except (RuntimeError, OSError) as error:
+        detail = f"the artifacts of {', '.join(names)} are stale, and cannot be built: {error}"
+        raise Refused(detail, field="contracts", fix="correct that, and run `make gas`") from None
+    for loader in (settlement, regions, paper_trading):
+        loader.cache_clear()
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -183,7 +162,7 @@ def main(arguments: list[str] | None = None) -> int:
     check = parser.parse_args(arguments).check
     differing = 0
     for name, text in build().items():
-        path = _ARTIFACTS / name
+        path = ARTIFACTS / name
         Artifact.from_json(text)  # raises if the artifact could not be loaded
         if path.exists() and path.read_text("utf-8") == text:
             continue

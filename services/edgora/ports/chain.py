@@ -181,7 +181,11 @@ class Chain(Protocol):
         ...
 
     async def has_transient_storage(self) -> bool:
-        """Whether the chain follows the rules of the Cancun fork or later, which the contract needs."""
+        """Whether the chain follows the rules of the Cancun fork or later."""
+        ...
+
+    async def has_push0(self) -> bool:
+        """Whether the chain follows the rules of the Shanghai fork or later, which the contract needs."""
         ...
 
     async def balance(self, address: bytes) -> int:
@@ -241,6 +245,10 @@ class Chain(Protocol):
 
     async def wait_for_pending(self, sender: bytes) -> int:
         """Wait until the sender has no pending transaction, and return its next nonce. Raises Unknown on timeout."""
+        ...
+
+    async def transfer(self, key: SigningKey, to: bytes, wei: int) -> Mined:
+        """Send ether to an address."""
         ...
 
     async def deposit_for(self, key: SigningKey, ue: bytes, wei: int, nonce: int | None = None) -> Mined: ...

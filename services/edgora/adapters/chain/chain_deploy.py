@@ -12,7 +12,8 @@ from pathlib import Path
 import msgspec
 
 from edgora.adapters.chain.json_rpc import NonceTaken
-from edgora.contracts import ContractParameters, expected_code, initcode
+from edgora.contracts import ContractParameters, expected_code, initcode, released
+from edgora.contracts.sources import require_fresh
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain
 from edgora.user_files import read_text
@@ -95,9 +96,14 @@ async def deploy_settlement(
     chain_id = await chain.chain_id()
     address = market_address(deployer_key.address)
     code_hash = keccak(expected_code(parameters, chain_id, deployer_key.address))
+    found = await chain.code_hash(address)
+    for earlier in released("Settlement") if found else ():
+        if (earlier_hash := keccak(expected_code(parameters, chain_id, deployer_key.address, earlier))) == found:
+            code_hash = earlier_hash
     deployment = describe_deployment(parameters, chain_id, address, code_hash)
     block = None
-    if await chain.code_hash(address) is None:
+    if found is None:
+        require_fresh("Settlement")
         await check_evm_version(chain)
         block = await deploy_first(chain, deployer_key, initcode(parameters))
     await check_deployment(chain, deployment)
@@ -126,11 +132,11 @@ async def deploy_first(chain: Chain, key: SigningKey, code: bytes) -> int | None
 
 async def check_evm_version(chain: Chain) -> None:
     """Raise Refused if the chain's EVM version is too old for the contract."""
-    if not await chain.has_transient_storage():
+    if not await chain.has_push0():
         raise Refused(
-            "the chain follows rules older than Cancun: it lacks transient storage, which the contract needs",
+            "the chain follows rules older than Shanghai: it lacks the instruction PUSH0, which the contract needs",
             field="rpc",
-            fix="take a chain with the rules of Cancun or later; for a development chain, `anvil --hardfork cancun`",
+            fix="take a chain with the rules of Shanghai or later, such as anvil or ganache 7.9.2 on their defaults",
         )
 
 

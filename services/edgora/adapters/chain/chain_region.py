@@ -15,7 +15,8 @@ from edgora.adapters.chain.chain_deploy import (
     describe_deployment,
 )
 from edgora.adapters.chain.json_rpc import NonceTaken
-from edgora.contracts import regions
+from edgora.contracts import Artifact, regions, released
+from edgora.contracts.sources import require_fresh
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain
 from edgora.wire.chain.region import ContractParameters, region_address, region_code
@@ -34,9 +35,6 @@ async def ensure_region(chain: Chain, key: SigningKey, shared: bytes, parameters
     contract rejects the parameters.
     """
     address = region_address(shared, parameters)
-    # For a region, `Chain.code_hash` covers the proxy's code and then the shared contract's.
-    code_hash = keccak(region_code(shared, parameters) + regions().runtime)
-    deployment = describe_deployment(parameters, await chain.chain_id(), address, code_hash)
     block = None
     if await chain.code_hash(address) is None:
         await chain.wait_for_pending(key.address)  # an interrupted run may have left its transaction pending
@@ -47,14 +45,24 @@ async def ensure_region(chain: Chain, key: SigningKey, shared: bytes, parameters
             if await chain.code_hash(address) is None:
                 raise
             # Another sender has just created the same region.
+    # For a region, `Chain.code_hash` covers the proxy's code and then the shared contract's.
+    version = _version_with(await chain.code_hash(shared)) or regions()
+    code_hash = keccak(region_code(shared, parameters) + version.runtime)
+    deployment = describe_deployment(parameters, await chain.chain_id(), address, code_hash)
     await check_deployment(chain, deployment)
     return msgspec.structs.replace(deployment, block=block or await chain.creation_block(address))
+
+
+def _version_with(code_hash: bytes | None) -> Artifact | None:
+    """Return the shared contract that has this hash, of this release or an earlier one."""
+    return next((known for known in (regions(), *released("Regions")) if known.runtime_hash == code_hash), None)
 
 
 async def _ensure_shared_contract(chain: Chain, key: SigningKey, shared: bytes) -> None:
     """Deploy the shared contract if it is missing and `key` can create it at `shared`. Then check its code hash."""
     code_hash = await chain.code_hash(shared)
     if code_hash is None and shared == market_address(key.address):  # where the key's first transaction deploys
+        require_fresh("Regions")
         await check_evm_version(chain)
         await deploy_first(chain, key, regions().bytecode)
         code_hash = await chain.code_hash(shared)
@@ -64,7 +72,7 @@ async def _ensure_shared_contract(chain: Chain, key: SigningKey, shared: bytes) 
             field="chain.regions",
             fix="deploy the consortium that brings it first, or give the URL of the chain that it is on",
         )
-    if code_hash != regions().runtime_hash:
+    if _version_with(code_hash) is None:
         raise Conflict(
             f"the contract at 0x{shared.hex()} has code hash 0x{code_hash.hex()} instead of "
             f"0x{regions().runtime_hash.hex()}: another contract, or that of another release",

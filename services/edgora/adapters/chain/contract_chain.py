@@ -114,6 +114,9 @@ class ContractChain(ABC):
         del block
         return None
 
+    async def has_push0(self) -> bool:
+        return True
+
     async def has_transient_storage(self) -> bool:
         return True
 

@@ -46,6 +46,8 @@ _EMPTY_ROOT = keccak(b"\x80")
 """The root of a storage without entries, which our contract never has."""
 _MEMORY_PROBE = "0x600160005260206000f3"
 """EVM code that returns 1 and uses only memory."""
+_PUSH0_PROBE = "0x60015f5260205ff3"
+"""EVM code that returns 1 by way of PUSH0."""
 _TRANSIENT_PROBE = "0x600160005d60005c60005260206000f3"
 """EVM code that returns 1 by way of transient storage."""
 
@@ -182,6 +184,12 @@ class RpcChain(ContractChain):
         return await self._number(lambda: self._eth.get_balance(address, "latest" if block is None else block))
 
     async def has_transient_storage(self) -> bool:
+        return await self._supports(_TRANSIENT_PROBE)
+
+    async def has_push0(self) -> bool:
+        return await self._supports(_PUSH0_PROBE)
+
+    async def _supports(self, probe: str) -> bool:
         async def can_run(code: str) -> bool:
             try:
                 return (await self._data(lambda: self._eth.call({"data": code}, "latest"))).endswith(b"\1")
@@ -190,7 +198,7 @@ class RpcChain(ContractChain):
 
         with suppress(Unclassified):  # some providers refuse a call without `to`, each in its own words
             # If neither probe runs, the Ethereum node refuses such calls altogether, and support is assumed.
-            return await can_run(_TRANSIENT_PROBE) or not await can_run(_MEMORY_PROBE)
+            return await can_run(probe) or not await can_run(_MEMORY_PROBE)
         return True
 
     async def next_nonce(self, address: bytes, tag: str) -> int:

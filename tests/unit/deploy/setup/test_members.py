@@ -230,8 +230,8 @@ def test_the_chain_gives_its_id_and_the_listed_ether_is_enough(machines: list[Pa
 @needs_anvil
 def test_nothing_is_written_signed_or_sent_for_a_chain_that_does_not_fit(machines: list[Path]) -> None:
     documents, folders = founding(machines)
-    with start_anvil(arguments=("--chain-id", "1337", "--hardfork", "shanghai")) as chain:
-        assert "older than Cancun" in refusal("genesis", *documents, *folders, "--rpc", chain.url)
+    with start_anvil(arguments=("--chain-id", "1337", "--hardfork", "paris")) as chain:
+        assert "older than Shanghai" in refusal("genesis", *documents, *folders, "--rpc", chain.url)
         make_genesis(machines)
         for verb in (("deploy", *folders), ("keys", "sign", "--home", machines[0] / "home", *folders[:2])):
             assert "has id 1337, and the genesis document names 31337" in refusal(*verb, "--rpc", chain.url)
