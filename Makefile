@@ -100,11 +100,12 @@ test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the ver
 	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py --ignore tests/unit/client/functions/test_science.py
 
 $(VENV)/.tools: $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(HARDHAT)
+	$(BIN)/python -c 'from edgora.adapters.chain.ganache_chain import ensure_ganache; ensure_ganache(print)'
 	$(BIN)/edgora runtime install onnx
 	-$(BIN)/edgora runtime install science
 	@touch $@
 
-test-slow: $(VENV)/.tools ## the rest of those two tiers; installs torch, Ray and Hardhat, and downloads models
+test-slow: $(VENV)/.tools ## the rest of those two tiers; installs torch, Ray, Hardhat and ganache, and downloads models
 	$(PYTEST) $(WORKERS) 3 -m 'not realtime and slow $(IN_CI)'
 
 test-realtime: $(VENV)/.tools ## platforms in real time: processes, Chromium, containers. Run nothing beside it
@@ -258,7 +259,7 @@ sim-fresh: $(VENV)/.dev ## a few fault schedules whose seeds follow from the com
 	$(BIN)/edgora sim --jobs 1 --seeds $$first..$$((first + 9)) --members $$first..$$((first + 1)) --scenarios $$first..$$((first + 19)) \
 	  || { [ $$? = 1 ] && echo "FINDING in a fresh schedule. It may be older than this commit: repeat it with the command above."; }
 
-gas: $(VENV)/.dev node_modules/.ready ## gas per function, measured on anvil
+gas: $(VENV)/.dev node_modules/.ready ## gas per function, measured on anvil; compiles what has changed
 	$(BIN)/edgora gas
 
 clean: ## everything that make made

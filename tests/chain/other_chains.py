@@ -7,6 +7,7 @@ import pytest
 
 from chain.hardhat import HARDHAT, hardhat_node
 from edgora.adapters.chain.anvil_chain import start_anvil
+from edgora.adapters.chain.ganache_chain import start_ganache
 
 _ANVIL_ARGUMENTS = {
     "osaka": ("--hardfork", "osaka", "--enable-tx-gas-limit"),
@@ -14,7 +15,8 @@ _ANVIL_ARGUMENTS = {
     "no_base_fee": ("--block-base-fee-per-gas", "0", "--gas-price", "0", "--disable-min-priority-fee"),
 }
 OTHER_CHAINS = [
-    pytest.param(name, marks=pytest.mark.slow) for name in (*_ANVIL_ARGUMENTS, *(["amsterdam"] * HARDHAT.exists()))
+    pytest.param(name, marks=pytest.mark.slow)
+    for name in (*_ANVIL_ARGUMENTS, "ganache", *(["amsterdam"] * HARDHAT.exists()))
 ]
 """Parameters for a fixture."""
 
@@ -25,6 +27,9 @@ def other_chain(name: str) -> Iterator[str]:
     if name == "amsterdam":
         with hardhat_node() as url:
             yield url
+    elif name == "ganache":
+        with start_ganache() as ganache:
+            yield ganache.url
     else:
         with start_anvil(arguments=_ANVIL_ARGUMENTS[name]) as anvil:
             yield anvil.url

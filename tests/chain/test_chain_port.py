@@ -122,7 +122,7 @@ async def bench(
     chain = RpcChain(url, market)
     snapshot = await chain.rpc("evm_snapshot")
     for key in FUNDED:
-        await chain.rpc("hardhat_setBalance", "0x" + key.address.hex(), hex(MONEY))
+        await chain.set_balance(key.address, MONEY)
     yield Bench(chain, None)
     await chain.rpc("evm_revert", snapshot)
     await chain.close()

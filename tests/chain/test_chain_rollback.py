@@ -24,7 +24,7 @@ class Told:
     def __init__(self) -> None:
         self.facts: list[ChainFact] = []
         self.index = 0
-        self.genesis = SimpleNamespace(chain_id=1)
+        self.genesis = SimpleNamespace(chain_id=1, is_development=False)
         self.clock = SimpleNamespace(now_ms=lambda: 0)
         self.market = SimpleNamespace(has_fact=lambda fact, _: fact in self.facts)
 

@@ -10,12 +10,13 @@ from typing import Annotated
 import typer
 
 from edgora.wire.errors import Refused
-from edgora.wire.urls import LOCAL_NODES, base_url, with_scheme
+from edgora.wire.urls import LOCAL_NODES, base_url, shown_url, with_scheme
 
 __all__ = [
     "LOCAL_NODES",
     "LOCAL_RPC_URL",
     "TIMEOUT_S",
+    "ChainProgram",
     "GenesisId",
     "Json",
     "KeyFile",
@@ -33,6 +34,7 @@ __all__ = [
     "nodes_or_local",
     "parse_pairs",
     "parse_range",
+    "with_chain",
 ]
 
 Json = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
@@ -81,6 +83,10 @@ Workers = Annotated[
         "(Ray on this machine), or ray://HOST:PORT (a Ray cluster).",
     ),
 ]
+ChainProgram = Annotated[
+    str | None,
+    typer.Option("--chain", metavar="anvil|ganache", help="The development chain to start. It sets chain.kind."),
+]
 Lan = Annotated[bool, typer.Option("--lan", help="Let phones on the local network use the platform; prints a QR code.")]
 LanAddress = Annotated[
     str | None,
@@ -91,6 +97,19 @@ LanAddress = Annotated[
 RunFolder = Annotated[
     Path, typer.Option("--folder", help="Run folder with the genesis document, scenario and public keys.")
 ]
+
+
+def with_chain(settings: list[str] | None, chain: str | None) -> list[str]:
+    """Return the `--set` overrides, with the one that `--chain` stands for."""
+    if chain is None:
+        return settings or []
+    if chain not in {"anvil", "ganache"}:
+        fix = "give anvil or ganache; for a running chain, --set chain.kind=rpc --set chain.rpc_url=URL"
+        raise Refused(f"--chain is {shown_url(chain) if '://' in chain else chain}", field="chain", fix=fix)
+    for key in (setting.partition("=")[0].strip() for setting in settings or []):
+        if key in {"chain.kind", "chain.rpc_url"}:
+            raise Refused(f"--chain is {chain}, and --set gives {key} too", field="chain", fix="leave one out")
+    return [*(settings or []), f"chain.kind={chain}"]
 
 
 def lan_address(lan: bool, address: str | None) -> str | None:

@@ -20,8 +20,10 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from edgora.crypto.sign import SigningKey
+from edgora.wire.chain.development import DEVELOPMENT_CHAIN_ID, GANACHE_CHAIN_ID
 from edgora.wire.chain.region import ContractParameters
-from edgora.wire.errors import Unavailable
+from edgora.wire.consortium.genesis import Genesis
+from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.blocks import ReceiptProof
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.pbft import SignedVote
@@ -42,10 +44,8 @@ __all__ = [
     "Mined",
     "ServerView",
     "TotalsView",
+    "check_development",
 ]
-
-DEVELOPMENT_CHAIN_ID = 31337
-"""The chain id of anvil and of Hardhat's node. They mine each transaction at once, and may make no other blocks."""
 
 
 class HistoryExpired(Unavailable):
@@ -182,6 +182,10 @@ class Chain(Protocol):
 
     async def has_transient_storage(self) -> bool:
         """Whether the chain follows the rules of the Cancun fork or later."""
+        ...
+
+    async def is_development(self) -> bool:
+        """Whether the chain answers as a development chain. This is the provider's word; see `Genesis.is_development`."""
         ...
 
     async def has_push0(self) -> bool:
@@ -328,3 +332,13 @@ class Chain(Protocol):
         ...
 
     async def close(self) -> None: ...
+
+
+async def check_development(chain: Chain, genesis: Genesis) -> None:
+    """Raise Refused if the document was made for ganache, and this is a real chain with the same id."""
+    if genesis.chain_id == GANACHE_CHAIN_ID and genesis.is_development and not await chain.is_development():
+        raise Refused(
+            f"the genesis document is for play money on ganache, and this chain with id {genesis.chain_id} is no ganache",
+            field="rpc",
+            fix="give ganache's URL, or make a new document for this chain with `edgora genesis --rpc URL`",
+        )

@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from edgora.cli.options import Lan, LanAddress, ScenarioFile, ScenarioOverrides, lan_address
+from edgora.cli.options import ChainProgram, Lan, LanAddress, ScenarioFile, ScenarioOverrides, lan_address, with_chain
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.wire.errors import Refused
 
@@ -53,6 +53,7 @@ def demo(
         int | None,
         typer.Option("--repeats", min=1, max=1_000, help="With --paper: seeds in virtual time. Default: 10."),
     ] = None,
+    chain: ChainProgram = None,
 ) -> CommandResult:
     """Run a complete platform in this process.
 
@@ -64,6 +65,7 @@ def demo(
     from edgora.deploy.scenario import load
 
     papers.add_cwd_to_path()  # a scenario may name a policy in the user's own module
+    settings = with_chain(settings, chain)
     lan_host = lan_address(lan, address)
     if lan and not serve:
         raise Refused("--lan needs --serve", field="lan")

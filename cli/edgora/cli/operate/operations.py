@@ -11,6 +11,7 @@ import typer
 
 from edgora.cli.options import (
     LOCAL_RPC_URL,
+    ChainProgram,
     Json,
     Lan,
     LanAddress,
@@ -19,6 +20,7 @@ from edgora.cli.options import (
     ScenarioFile,
     ScenarioOverrides,
     lan_address,
+    with_chain,
 )
 from edgora.cli.output import CommandResult, announce_server, cli_command, progress
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
@@ -181,10 +183,11 @@ def _load_for_chain(
     """
     from edgora.adapters.chain.chain_deploy import check_evm_version
     from edgora.deploy.scenario import load
+    from edgora.deploy.setup.chain import fitted_to_ganache
     from edgora.deploy.setup.chain_terms import fitted_settings, kept_settings, measure_chain
     from edgora.deploy.setup.run_folder import read_scenario
     from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID, required_stake_gwei
-    from edgora.node.host.settings import DEV_CHAINS
+    from edgora.wire.chain.development import is_for_development
 
     async def read_id(chain: "RpcChain") -> int:
         await check_evm_version(chain)
@@ -198,9 +201,11 @@ def _load_for_chain(
             detail = f"chain.chain_id is {stated_id}, and the chain has id {chain_id}"
             raise Refused(detail, field="chain.chain_id", fix="leave it out, or give that chain's URL as --rpc")
         settings = [*settings, f"chain.chain_id={chain_id}"]
+        fitted = asyncio.run(fitted_to_ganache(load(file, settings), with_scheme(rpc)))
+        settings.append(f"consortium.id={fitted.consortium.id}")
     required_stake_gwei(load(file, ["chain.kind=rpc", *settings]))  # refuses terms that are only fit for play money
     stated = load(file, settings)
-    if stated.chain.chain_id in DEV_CHAINS:
+    if is_for_development(stated.chain.chain_id, stated.consortium.id):
         return stated, None
     measure = _on_chain(rpc, bytes(20), measure_chain) if rpc else None
     states_delay = any(setting.replace(" ", "").lower().startswith("chain.unbond_delay_s=") for setting in settings)
@@ -216,11 +221,10 @@ def check_and_list_needs(rpc: str, founded: "Genesis") -> "list[Need]":
     """Return who lacks ether; nobody if `rpc` is empty. Raises Refused if the chain does not fit the document."""
     from edgora.deploy.setup.chain import check_chain
     from edgora.deploy.setup.funds import read_needs
-    from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID
 
     async def read(chain: "RpcChain") -> "list[Need]":
         await check_chain(chain, founded)
-        is_funded_by_deploy = founded.chain_id == DEVELOPMENT_CHAIN_ID
+        is_funded_by_deploy = founded.is_development
         return [] if is_funded_by_deploy else await read_needs(chain, founded)
 
     return _on_chain(rpc, founded.market_address, read) if rpc else []
@@ -270,7 +274,6 @@ def deploy(folder: RunFolder = Path("run"), homes: Homes = None, rpc: RpcUrl = L
     from edgora.deploy.setup import chain as chain_setup
     from edgora.deploy.setup.funds import describe_needs, read_needs
     from edgora.deploy.setup.run_folder import read_deployer_key, read_genesis
-    from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID
     from edgora.wire.consortium.genesis import RegionGenesis
 
     genesis_document = read_genesis(folder)
@@ -279,7 +282,7 @@ def deploy(folder: RunFolder = Path("run"), homes: Homes = None, rpc: RpcUrl = L
     async def run(chain: "RpcChain") -> Deployment:
         await chain_setup.check_chain(chain, genesis_document)
         try:
-            if genesis_document.chain_id == DEVELOPMENT_CHAIN_ID:
+            if genesis_document.is_development:
                 await chain_setup.fund(chain, chain_setup.starting_balances(genesis_document))
             return await chain_setup.deploy_once(chain, key, genesis_document, folder)
         except Refused as error:
@@ -364,6 +367,7 @@ def up(
         list[str] | None,
         typer.Option("--with", metavar="PACKAGE", help="Offer a native environment with this package too. Repeatable."),
     ] = None,
+    chain: ChainProgram = None,
 ) -> None:
     """Run a platform on this machine until Ctrl-C.
 
@@ -379,7 +383,7 @@ def up(
         run_platform(
             folder,
             scenario,
-            settings or [],
+            with_chain(settings, chain),
             progress,
             on_ready,
             lan_address(lan, address),

@@ -42,7 +42,7 @@ from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.deploy.launch.phones import ensure_certificate, phones_url
 from edgora.deploy.launch.web_server import Uvicorn, WebServer
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, open_chain
+from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, fitted_to_ganache, open_chain
 from edgora.deploy.setup.own_models import await_generating, install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import Setup, generate_setup, loopback_endpoints
 from edgora.market.machine import Market
@@ -200,7 +200,7 @@ class Cluster:
     async def start(self) -> None:
         """Start the chain, deploy the contract, and start nodes and allocators. Returns when every node serves REST."""
         forbid_core_dumps()
-        scenario = self.scenario
+        scenario = await fitted_to_ganache(self.scenario)
         clock = SystemClock()
         kind = chain_kind(scenario.chain.kind)
         chain_id = EVM_CHAIN_ID if kind == "evm" else scenario.chain.chain_id

@@ -1,6 +1,6 @@
 """`edgora up`: runs the platform as processes on this machine, with its state in one folder that survives restarts.
 
-anvil keeps the chain's state in the folder, and each node keeps its log there. The bus between nodes and allocators
+The chain keeps its state in the folder, and each node keeps its log there. The bus between nodes and allocators
 keeps nothing on disk. It is Redis if that is installed, and else the embedded bus.
 """
 
@@ -24,6 +24,7 @@ from rich.console import Console
 
 from edgora.adapters.bus import socket_bus
 from edgora.adapters.chain.anvil_chain import find_anvil, install_anvil, start_anvil
+from edgora.adapters.chain.ganache_chain import ensure_ganache, start_ganache
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
@@ -53,10 +54,16 @@ from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
 from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.own_models import await_generating, install_for_scenario, scenario_folder
-from edgora.deploy.setup.run_folder import Setup, describe_differences, ensure_setup, loopback_endpoints, read_setup
+from edgora.deploy.setup.run_folder import (
+    Setup,
+    describe_differences,
+    ensure_setup,
+    loopback_endpoints,
+    read_scenario,
+    read_setup,
+)
 from edgora.deploy.setup.runtimes import runtimes_offered
 from edgora.outbound.clients import async_http_client
-from edgora.ports.chain import DEVELOPMENT_CHAIN_ID
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.urls import shown_url
@@ -139,7 +146,7 @@ def _single_process(child: Child) -> _ChildFactory:
 
 
 class _BackingService:
-    """An external service (anvil or the bus). The constructor starts it, and `run` restarts it if it has exited."""
+    """An external service (the chain or the bus). The constructor starts it, and `run` restarts it if it has exited."""
 
     def __init__(self, name: str, start: Callable[[], ServiceProcess], stack: ExitStack) -> None:
         self._name, self._start = name, start
@@ -254,27 +261,30 @@ def start_services(
     reroute: Callable[[LaunchConfig], LaunchConfig] | None = None,
     with_allocators: bool = True,
 ) -> Services:
-    """Start anvil and the bus until `stack` closes, and deploy the contract. The caller starts nodes and allocators.
+    """Start chain and bus until `stack` closes, and deploy the contract. The caller starts nodes and allocators.
 
-    anvil is skipped if the scenario names a chain by URL. The bus is skipped if `with_allocators` is False.
+    The chain is skipped if the scenario names one by URL. The bus is skipped if `with_allocators` is False.
 
-    With `accept_jobs`, the first allocator serves the command `edgora jobs`. anvil and the bus run in `group`, by
+    With `accept_jobs`, the first allocator serves the command `edgora jobs`. Chain and bus run in `group`, by
     default the group that ends with this process. `reroute` may change each node's launch configuration.
     """
     group = group or default_group()
-    launch_anvil = partial(
-        start_anvil,
+    program = _chain_program(setup.scenario)
+    start: Callable[..., ServiceProcess]
+    if program == "ganache":
+        start = partial(start_ganache, chain_id=setup.genesis.chain_id, state=folder / "ganache")
+    else:
+        start = partial(start_anvil, arguments=("--chain-id", str(setup.genesis.chain_id)), state=folder / "anvil.json")
+    launch = partial(
+        start,
         port=chain_port,
-        # Under any other id, nodes wait until a block is deep enough, so blocks must keep coming.
-        block_time_s=None if setup.genesis.chain_id == DEVELOPMENT_CHAIN_ID else 2,
-        state=folder / "anvil.json",
+        block_time_s=chains.block_time_s(setup.genesis),
         timeout_s=_ANVIL_START_S,
-        arguments=("--chain-id", str(setup.genesis.chain_id)),
         group=group,
         has_door=True,
     )
     chain_url = _external_chain_url(setup.scenario)
-    backing = {} if chain_url else {"the chain": _BackingService("anvil", launch_anvil, stack)}
+    backing = {} if chain_url else {"the chain": _BackingService(program, launch, stack)}
     redis_url = ""
     if with_allocators:
         name, bus = _start_bus(group, stack)
@@ -324,7 +334,7 @@ def run_platform(
         print_line(f"edgora: {line}")
 
     forbid_core_dumps()  # this process makes the nodes' keys
-    scenario = load(scenario_file, settings)
+    scenario = asyncio.run(chains.fitted_to_ganache(_with_kept_chain(load(scenario_file, settings), folder)))
     interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)
     with ExitStack() as stack:
@@ -337,7 +347,9 @@ def run_platform(
             raise Refused(
                 f"policy {setup.scenario.policy} needs an allocator", field="no-allocators", fix="leave it out"
             )
-        if not _external_chain_url(setup.scenario) and find_anvil() is None:
+        if setup.scenario.chain.kind == "ganache":
+            ensure_ganache(report)
+        elif not _external_chain_url(setup.scenario) and find_anvil() is None:
             install_anvil(report)
         stack.enter_context(runtimes_offered(progress))
         is_private = lan is None and not _external_chain_url(setup.scenario)
@@ -384,6 +396,7 @@ def run_platform(
             "board": origins[0],
             "phones": phones or None,
             "chain": shown_url(services.chain_url),
+            "contract": "0x" + setup.genesis.market_address.hex(),
             "folder": str(folder),
         }
 
@@ -397,6 +410,7 @@ def run_platform(
             print_line(f"board: {locations['board']}")
             for line in describe_gateway(gateway_url):
                 print_line(line)
+            print_line(f"contract: {locations['contract']}, chain id {setup.genesis.chain_id}")
             print_line(f"chain: {locations['chain']}; keys and ledgers in {folder}; Ctrl-C stops everything")
             if phones:
                 print_invitation(phones, interfaces, progress)
@@ -439,6 +453,23 @@ async def _await_quorum(nodes: Sequence[str]) -> None:
 
         while sum(await asyncio.gather(*map(is_ready, nodes))) < quorum(len(nodes)):  # noqa: ASYNC110 - other processes
             await asyncio.sleep(_POLL_S)
+
+
+def _chain_program(scenario: Scenario) -> str:
+    return "ganache" if scenario.chain.kind == "ganache" else "anvil"
+
+
+def _with_kept_chain(scenario: Scenario, folder: Path) -> Scenario:
+    """Return the scenario with the local chain that `folder` has run on. Raises Refused if it names the other one."""
+    if not (folder / "genesis.bin").exists():
+        return scenario
+    stored, wanted = read_scenario(folder), scenario.chain.kind
+    if not {stored.chain.kind, wanted} <= {"auto", "anvil", "ganache"}:
+        return scenario
+    if wanted not in {"auto", _chain_program(stored)}:
+        detail = f"the chain is to be {wanted}, and {folder} was made for {_chain_program(stored)}"
+        raise Refused(detail, field="chain.kind", fix="leave it out, or take a new --folder")
+    return msgspec.structs.replace(scenario, chain=msgspec.structs.replace(scenario.chain, kind=stored.chain.kind))
 
 
 def _external_chain_url(scenario: Scenario) -> str:

@@ -26,7 +26,6 @@ from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.deploy.operate.native_classes import shortfalls
 from edgora.fsync import sync
 from edgora.node.host.machine import this_machine
-from edgora.node.host.settings import DEV_CHAINS
 from edgora.outbound.clients import async_http_client, describe
 from edgora.user_files import denial_fix
 from edgora.wire import rest
@@ -184,14 +183,14 @@ def _check_anvil() -> Finding:
 async def _check_chain(url: str) -> Finding:
     chain = RpcChain(url, bytes(20), call_timeout_s=3)  # reading the latest block needs no market address
     try:
-        head, chain_id = await chain.latest(), await chain.chain_id()
+        head, is_development = await chain.latest(), await chain.is_development()
     except EdgoraError as error:
         return Finding("chain", "bad", error.detail, "start the chain, or give its URL with --rpc")
     finally:
         await chain.close()
     age_s = int(time.time()) - head.time_s
     verdict, fix = "ok", None
-    if abs(age_s) > _MAX_HEAD_AGE_S and chain_id not in DEV_CHAINS:  # those make blocks only for transactions
+    if abs(age_s) > _MAX_HEAD_AGE_S and not is_development:  # such a chain makes blocks only for transactions
         verdict = "warn"
         fix = "look whether the chain makes blocks and has the right time: tasks wait while it is not seen"
     numbers = {"block": head.number, "behind_s": age_s}

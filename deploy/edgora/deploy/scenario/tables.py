@@ -54,8 +54,10 @@ class Consortium(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, froze
 
 
 class Chain(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    kind: Literal["auto", "anvil", "evm", "rpc"] = "auto"
-    """`auto` uses anvil if it is installed, else an in-process EVM. `rpc` uses the running chain at `rpc_url`."""
+    kind: Literal["auto", "anvil", "evm", "rpc", "ganache"] = "auto"
+    """`auto` uses anvil if it is installed, else an in-process EVM. `rpc` uses the running chain at `rpc_url`.
+    `ganache` starts ganache, which npm fetches if it is missing.
+    """
     rpc_url: str = ""
     chain_id: Positive = 31337
     min_stake_gwei: Annotated[int, msgspec.Meta(ge=0, le=MAX_STAKE_GWEI)] = 1_000_000

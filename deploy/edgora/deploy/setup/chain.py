@@ -1,4 +1,4 @@
-"""The chain of a local run: starts anvil or an in-process EVM, funds the accounts, and deploys the contract.
+"""The chain of a local run: starts anvil, ganache or an in-process EVM, funds the accounts, and deploys the contract.
 
 Ether for gas comes from setting balances on the development chain. Anvil's well-known test keys are not used.
 """
@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
 
+from msgspec.structs import replace
+
 from edgora.adapters.chain.anvil_chain import ANVIL_INSTALL_COMMAND, find_anvil, start_anvil
 from edgora.adapters.chain.chain_deploy import (
     Deployment,
@@ -20,12 +22,15 @@ from edgora.adapters.chain.chain_deploy import (
     write_deployment,
 )
 from edgora.adapters.chain.chain_region import ensure_region
+from edgora.adapters.chain.ganache_chain import start_ganache
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
+from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.run_folder import Setup
 from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID
-from edgora.ports.chain import Chain, Mined
+from edgora.ports.chain import Chain, Mined, check_development
 from edgora.wire.chain.coins import format_ether
+from edgora.wire.chain.development import EVM_CHAIN_ID, GANACHE_CHAIN_ID, marked_for_development
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.units import Wei
@@ -34,17 +39,17 @@ __all__ = [
     "EVM_CHAIN_ID",
     "GasMeter",
     "RunningChain",
+    "block_time_s",
     "chain_kind",
     "check_chain",
     "deploy",
     "deploy_once",
+    "fitted_to_ganache",
     "fund",
     "open_chain",
     "server_id_of",
 ]
 
-EVM_CHAIN_ID = 131277322940537
-"""The chain id of eth-tester's py-evm."""
 _VALIDATOR_BALANCE = Wei(100 * 10**18)
 """What a validator gets on a development chain, for its stake and for gas: 100 ether."""
 _DEPLOYER_BALANCE = Wei(10**6 * 10**18)
@@ -106,6 +111,31 @@ def chain_kind(wanted: str) -> str:
     return "anvil" if find_anvil() else "evm"
 
 
+async def fitted_to_ganache(scenario: Scenario, url: str = "") -> Scenario:
+    """Return the scenario with the ids of a development consortium, if its chain is ganache with the id 1337.
+
+    The chain is that at `url`, by default the scenario's own. For any other chain the scenario stays as it is.
+    """
+    stated = scenario.chain
+    url = url or (stated.rpc_url if stated.kind == "rpc" else "")
+    is_ganache = not url and stated.kind == "ganache" and stated.chain_id == GANACHE_CHAIN_ID
+    if url and stated.chain_id in {DEVELOPMENT_CHAIN_ID, GANACHE_CHAIN_ID}:  # the first is the scenario's default
+        chain = RpcChain(url, bytes(20))
+        try:
+            is_ganache = await chain.chain_id() == GANACHE_CHAIN_ID and await chain.is_ganache()
+        finally:
+            await chain.close()
+    if not is_ganache:
+        return scenario
+    consortium = replace(scenario.consortium, id=marked_for_development(scenario.consortium.id))
+    return replace(scenario, consortium=consortium, chain=replace(stated, chain_id=GANACHE_CHAIN_ID))
+
+
+def block_time_s(genesis: Genesis) -> int | None:
+    """Return how often a local chain must mine. Outside development, nodes wait until a block is deep enough."""
+    return None if genesis.is_development else 2
+
+
 async def check_chain(chain: Chain, genesis: Genesis) -> None:
     """Raise Refused unless this is the chain that the genesis document names, and its rules can run the contract."""
     if (chain_id := await chain.chain_id()) != genesis.chain_id:
@@ -114,6 +144,7 @@ async def check_chain(chain: Chain, genesis: Genesis) -> None:
             field="rpc",
             fix="give the URL of that chain, or make a new document for this one with `edgora genesis --rpc URL`",
         )
+    await check_development(chain, genesis)
     if await chain.code_hash(genesis.market_address) is None:
         await check_evm_version(chain)
 
@@ -128,7 +159,7 @@ async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
         balance = await chain.balance(address)
         if balance < wei:
             try:
-                await chain.rpc("hardhat_setBalance", "0x" + address.hex(), hex(wei))  # anvil supports it, too
+                await chain.set_balance(address, wei)
             except Refused:
                 if not balance:
                     unfunded.append("0x" + address.hex())
@@ -157,7 +188,7 @@ async def server_id_of(chain: RpcChain, genesis: Genesis, signer: bytes) -> int:
     if server_id is not None:
         return server_id
     stake = Wei(genesis.min_stake_gwei * 10**9)
-    if genesis.chain_id == DEVELOPMENT_CHAIN_ID:
+    if genesis.is_development:
         await fund(chain, [(signer, _VALIDATOR_BALANCE)])
     if await chain.balance(signer) <= stake:
         raise Unavailable(
@@ -192,9 +223,9 @@ async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, fold
 
 
 async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
-    """Start a chain ("anvil", "evm") or connect to the scenario's ("rpc"). Then fund the accounts and deploy.
+    """Start a chain ("anvil", "ganache", "evm") or connect to the scenario's ("rpc"). Then fund the accounts and deploy.
 
-    `port` is the port for anvil; 0 picks a free one.
+    `port` is the port for a chain that is started; 0 picks a free one.
     """
     market = setup.genesis.market_address
     if kind == "evm":
@@ -206,7 +237,16 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
         return RunningChain(cast("Chain", gas), gas, kind, url=None, deployment=deployment, stop=lambda: None)
     url = setup.scenario.chain.rpc_url if kind == "rpc" else ""
     with ExitStack() as cleanup:
-        if not url:
+        if kind == "ganache":
+            ganache = await asyncio.to_thread(
+                start_ganache,
+                chain_id=setup.genesis.chain_id,
+                port=port or None,
+                block_time_s=block_time_s(setup.genesis),
+                has_door=True,
+            )
+            url = cleanup.enter_context(ganache).url
+        elif not url:
             arguments = ("--chain-id", str(setup.genesis.chain_id))
             anvil = await asyncio.to_thread(
                 start_anvil, port=port or None, arguments=arguments, block_time_s=2, has_door=True
@@ -221,5 +261,5 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
             await remote.close()
             raise
         gas = GasMeter(remote)
-        stop = cleanup.pop_all().close  # from here on the caller stops anvil
+        stop = cleanup.pop_all().close  # from here on the caller stops the chain
         return RunningChain(cast("Chain", gas), gas, kind, url, deployment, stop)

@@ -15,8 +15,8 @@ from edgora.adapters.chain.rpc_chain import MAX_GAS_PRICE_GWEI, RpcChain
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.tables import Chain
 from edgora.node.chain.facts import DEFAULT_CONFIRMATIONS, MAX_CONFIRM_S
-from edgora.node.host.settings import DEV_CHAINS
 from edgora.wire.chain.coins import format_money
+from edgora.wire.chain.development import GANACHE_CHAIN_ID
 from edgora.wire.chain.settlement import GAS_BASE
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable
@@ -145,11 +145,16 @@ def terms_of(genesis: Genesis, measure: ChainMeasure | None) -> Terms:
         task_in_full_batch_wei=str(min_task_pay(params, validators)),
         chain_gas_wei=None if measure is None else str(measure.gas_wei),
         finality_s=None if measure is None else measure.finality_s,
-        warnings=[] if genesis.chain_id in DEV_CHAINS else list(_warnings(params, measure)),
+        warnings=list(_warnings(genesis, measure)),
     )
 
 
-def _warnings(params: MarketParams, measure: ChainMeasure | None) -> Iterator[str]:
+def _warnings(genesis: Genesis, measure: ChainMeasure | None) -> Iterator[str]:
+    params = genesis.market
+    if genesis.is_development:
+        if genesis.chain_id == GANACHE_CHAIN_ID:  # the id alone does not tell the founders
+            yield "this consortium is for play money on ganache: gas is not charged, and nodes do not wait for finality"
+        return
     if measure is None:
         yield "market.gas_price, batch_ms and margin_ms were not checked against the chain; give its URL as --rpc"
         return

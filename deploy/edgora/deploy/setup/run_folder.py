@@ -35,6 +35,7 @@ from edgora.node.host.owners import write_public
 from edgora.node.host.process import retired_key_files
 from edgora.user_files import SMALL_FILE_BYTES, denial_fix, read_file, read_text
 from edgora.wire.chain.coins import parse_address
+from edgora.wire.chain.development import DEV_CHAINS
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.consortium.genesis import (
     Genesis,
@@ -371,6 +372,7 @@ def _readable_genesis(genesis: Genesis) -> dict[str, object]:
         "genesis_id": "0x" + genesis.id.hex(),
         "consortium_id": genesis.consortium_id,
         "chain_id": genesis.chain_id,
+        **({"development": True} if genesis.is_development and genesis.chain_id not in DEV_CHAINS else {}),
         "market_address": "0x" + genesis.market_address.hex(),
         **({"regions": "0x" + genesis.regions.hex()} if isinstance(genesis, RegionGenesis) else {}),
         "validators": ["0x" + v.address.hex() for v in genesis.validators],

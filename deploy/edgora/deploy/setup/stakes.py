@@ -6,13 +6,11 @@ a new server may take on. The rarer the audits, the higher the fines that the st
 
 from edgora.deploy.scenario import MAX_STAKE_GWEI, Scenario
 from edgora.market.payments.stakes import required_stake_at
+from edgora.wire.chain.development import DEVELOPMENT_CHAIN_ID, is_for_development
 from edgora.wire.errors import Refused
 from edgora.wire.units import shown_price
 
 __all__ = ["DEVELOPMENT_CHAIN_ID", "required_stake_gwei"]
-
-DEVELOPMENT_CHAIN_ID = 31337
-"""The default chain id of anvil and Hardhat. Ether on such a chain has no value."""
 
 
 def required_stake_gwei(scenario: Scenario) -> int:
@@ -21,7 +19,7 @@ def required_stake_gwei(scenario: Scenario) -> int:
     Raises Refused if audits are disabled on a chain with real money, or if the required stake is too large.
     """
     params, chain = scenario.market_params(), scenario.chain
-    is_real = chain.kind == "rpc" and chain.chain_id != DEVELOPMENT_CHAIN_ID
+    is_real = chain.kind == "rpc" and not is_for_development(chain.chain_id, scenario.consortium.id)
     if not params.audit_bps:
         if is_real:
             raise Refused(

@@ -24,6 +24,7 @@ from edgora.ports.chain import (
     ServerView,
     TotalsView,
 )
+from edgora.wire.chain.development import DEV_CHAINS
 from edgora.wire.chain.region import ContractParameters, shared_contract_of
 from edgora.wire.chain.settlement import TX_GAS_CAP, certificate_arguments, epoch_arguments, exact_quorum
 from edgora.wire.encoding.hashing import keccak
@@ -113,6 +114,9 @@ class ContractChain(ABC):
     async def storage_root(self, block: ChainBlock) -> bytes | None:
         del block
         return None
+
+    async def is_development(self) -> bool:
+        return await self.chain_id() in DEV_CHAINS
 
     async def has_push0(self) -> bool:
         return True

@@ -24,7 +24,6 @@ from edgora.adapters.chain.transactions import TxFields, decode_transaction, max
 from edgora.adapters.chain.tx_sender import MAX_NODE_LAG_S, TxSender, eth_call_params
 from edgora.adapters.disk.durable import write_file
 from edgora.crypto.sign import SigningKey
-from edgora.ports.chain import DEVELOPMENT_CHAIN_ID
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown
@@ -163,7 +162,7 @@ class Payer:
         winner = await self.chain.mined_with_nonce(self.address, saved.nonce)
         if winner is not None:
             return winner not in {saved.hash, *saved.earlier}
-        if await self.chain.chain_id() != DEVELOPMENT_CHAIN_ID or await self._next_nonce() >= saved.nonce:
+        if not await self.chain.is_development() or await self._next_nonce() >= saved.nonce:
             return False
         await self.chain.sleep(MAX_NODE_LAG_S)  # the nonce went back: the chain was started afresh, or a node lags
         return await self._next_nonce() < saved.nonce

@@ -21,7 +21,8 @@ from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken,
 from edgora.adapters.chain.transactions import TxFields
 from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
-from edgora.ports.chain import DEVELOPMENT_CHAIN_ID, ChainBlock, FoundFact, HistoryExpired, Mined
+from edgora.ports.chain import ChainBlock, FoundFact, HistoryExpired, Mined
+from edgora.wire.chain.development import DEV_CHAINS, GANACHE_CHAIN_ID
 from edgora.wire.chain.settlement import TX_GAS_CAP
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
@@ -36,6 +37,8 @@ _NO_FINALITY = re.compile(
     re.IGNORECASE,
 )
 """How clients say that they have no finalised block, or do not know the tag. Any other error may pass."""
+_RULES_OF_TIME = frozenset(("TaskMarketTooEarly", "ConsortiumTooEarly", "TaskMarketBadDeadline"))
+"""The contract's errors that a later block may not give."""
 _MAX_LOST_NONCES = 16
 """How often a transaction is signed anew because another program with the same key was faster."""
 _MAX_LOG_WINDOW = 10_000
@@ -90,6 +93,7 @@ class RpcChain(ContractChain):
         self.block_timeout_s = block_timeout_s
         self._chain_id: int | None = None
         self._is_bft = False
+        self._is_ganache: bool | None = None
         self._log_window = _MAX_LOG_WINDOW
         """The number of blocks in the next eth_getLogs request."""
         self.awaited_txs: set[tuple[bytes, int]] = set()
@@ -121,6 +125,33 @@ class RpcChain(ContractChain):
             self._chain_id = await self._number(lambda: self._eth.chain_id)
         return self._chain_id
 
+    async def is_ganache(self) -> bool:
+        """Whether the chain says that it is ganache. A chain with the id of a public one is not asked."""
+        if self._is_ganache is None:
+            client = ""
+            if await self.chain_id() in {GANACHE_CHAIN_ID, *DEV_CHAINS}:
+                with suppress(Refused, Unclassified):  # a provider need not offer this method
+                    client = str(await self.rpc("web3_clientVersion"))
+            self._is_ganache = client.startswith("Ganache/")
+        return self._is_ganache
+
+    async def is_development(self) -> bool:
+        return await super().is_development() or await self.is_ganache()
+
+    async def set_balance(self, address: bytes, wei: int) -> None:
+        """Set a balance, as only a development chain can. Others raise Refused."""
+        method = "evm_setAccountBalance" if await self.is_ganache() else "hardhat_setBalance"  # anvil has that, too
+        await self.rpc(method, _hex(address), hex(wei))
+
+    async def _refresh_time(self) -> bool:
+        """Have ganache mine a block, and return whether this is ganache.
+
+        It has no pending block, so calls and estimates see the time of its last transaction, however old that is.
+        """
+        if is_ganache := await self.is_ganache():
+            await self.rpc("evm_mine")
+        return is_ganache
+
     async def latest(self) -> ChainBlock:
         block = await self._block("latest")
         if block is None:
@@ -132,7 +163,8 @@ class RpcChain(ContractChain):
             block = await self.rpc("eth_getBlockByNumber", "pending", False, tries=1)
             return None if block is None else _int(block["timestamp"])
 
-        pending_s = await self._ask(read_pending) if await self.chain_id() == DEVELOPMENT_CHAIN_ID else None
+        await self._refresh_time()
+        pending_s = await self._ask(read_pending) if await self.is_development() else None
         return (await self.latest()).time_s if pending_s is None else pending_s
 
     async def block(self, number: int) -> ChainBlock | None:
@@ -156,7 +188,7 @@ class RpcChain(ContractChain):
             block = await self.rpc("eth_getBlockByNumber", tag, False, tries=1)
             if block is None:
                 return None
-            if self._chain_id == DEVELOPMENT_CHAIN_ID and tag == "latest" and block["transactions"]:
+            if (self._chain_id in DEV_CHAINS or self._is_ganache) and tag == "latest" and block["transactions"]:
                 self._last_block = None  # it was mined on demand, so the gap before it is no block interval
             if tag == "latest":
                 self._is_bft = block.get("mixHash") == _BFT_MIX_HASH
@@ -280,7 +312,12 @@ class RpcChain(ContractChain):
         call = {"from": sender, "data": data, "value": wei} | ({} if to is None else {"to": to})
         call |= {} if max_gas is None else {"gas": max_gas}
         # Estimate on the pending block: this transaction may depend on one that is not mined yet.
-        estimate = await self._number(lambda: self._eth.estimate_gas(call, "pending"))
+        try:
+            estimate = await self._number(lambda: self._eth.estimate_gas(call, "pending"))
+        except RuleRefused as error:
+            if error.rule not in _RULES_OF_TIME or not await self._refresh_time():
+                raise
+            estimate = await self._number(lambda: self._eth.estimate_gas(call, "pending"))
         terms = await fees.current_terms(self.provider)
         # Add an eighth to the estimate: each nested call withholds 1/64 of the gas, and the state may change before the
         # block is made. Add a small random amount too: otherwise two programs that send the same call with one key

@@ -27,10 +27,9 @@ from edgora.market.duties import head_due
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.chain.reader import FactReader
 from edgora.node.chain.rollback import cancelling_fact, describe_fatal_loss
-from edgora.node.host.settings import DEV_CHAINS
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member, wait_at_most
-from edgora.ports.chain import Chain, ChainBlock, FoundFact, HistoryExpired, LogsMissing
+from edgora.ports.chain import Chain, ChainBlock, FoundFact, HistoryExpired, LogsMissing, check_development
 from edgora.ports.journal import Journal
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
@@ -110,11 +109,11 @@ class ChainFacts:
         """When a task last asked for a Head."""
         self._wake = asyncio.Event()
         self._expects_deposit = False
-        self._confirms_by_age = confirmations is None and member.genesis.chain_id in DEV_CHAINS
+        self._confirms_by_age = confirmations is None and member.genesis.is_development
         """Whether a block is attested by its age, as on a development chain, instead of by its depth."""
         self.memory = ChainMemory(journal, first_block, tolerates_rollback=self._confirms_by_age)
         self._confirmations = confirmations
-        self._is_development = member.genesis.chain_id in DEV_CHAINS
+        self._is_development = member.genesis.is_development
         self._reader = FactReader(chain, forgets_blocks=self._is_development)
         self.review_wanted = asyncio.Event()
         """Set when blocks behind the cursor may have facts that the ledger lacks."""
@@ -217,6 +216,7 @@ class ChainFacts:
             self._has_skipped_facts = False
             self.review_wanted.set()
         latest = await self._chain.latest()
+        await check_development(self._chain, self._member.genesis)
         if not self._is_development:  # there each poll has a block or two to read, so roots would save nothing
             await self._reader.watch(latest, self.memory.last_read_block)
         now = self._member.clock.now_ms()

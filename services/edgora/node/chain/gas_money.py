@@ -2,7 +2,6 @@
 
 import asyncio
 
-from edgora.node.host.settings import DEV_CHAINS
 from edgora.node.view.member import Member
 from edgora.ports.chain import Chain
 from edgora.wire.chain.coins import format_money
@@ -36,7 +35,7 @@ class GasMoney:
                 await self._check()
             except EdgoraError as error:
                 self.says = f"the balance could not be read: {error.detail}"
-            is_calm = not self.trouble and self._member.genesis.chain_id not in DEV_CHAINS
+            is_calm = not self.trouble and not self._member.genesis.is_development
             await asyncio.sleep(_CALM_POLL_S if is_calm else _POLL_S)
 
     async def _check(self) -> None:

@@ -12,7 +12,7 @@ from edgora.node.chain.reward_pool import RewardPool
 from edgora.node.chain.settling import Settle
 from edgora.node.data.records import NodeKeys
 from edgora.node.duties.duty import Duty
-from edgora.node.host.settings import DEV_CHAINS, NodeSettings
+from edgora.node.host.settings import NodeSettings
 from edgora.node.view.member import Member
 from edgora.node.view.parts import create_outbox
 from edgora.node.view.proofs import Proofs
@@ -35,7 +35,7 @@ class ChainParts:
         consensus: Consensus,
         journal: Journal,
     ) -> None:
-        development = member.genesis.chain_id in DEV_CHAINS if settings.development is None else settings.development
+        development = member.genesis.is_development if settings.development is None else settings.development
         self.chain, self.journal = chain, journal
         self.faucet_key = keys.faucet if development else None
         """The key that hands out test money and funds the reward pool, on a development chain."""

@@ -17,7 +17,6 @@ from edgora.node.chain.facts import BLOCK_S, BLOCKS_PER_QUERY, LOGS_DISAGREE, LO
 from edgora.node.chain.late_facts import LateFacts
 from edgora.node.chain.rollback import kept_block
 from edgora.node.chain.tally import Tally
-from edgora.node.host.settings import DEV_CHAINS
 from edgora.node.view.member import Member, wait_at_most
 from edgora.ports.chain import Chain, FoundFact, HistoryExpired
 from edgora.ports.journal import Journal
@@ -123,7 +122,7 @@ class ChainReview:
     async def _judge(self, tally: Tally, known_surplus_wei: int, readings: int) -> tuple[str, str]:
         """Return what the logs lack, or else "" and the duty's status line."""
         blocks = f"the logs up to chain block {tally.block}"
-        if self._member.genesis.chain_id in DEV_CHAINS:  # it forgets old blocks and their logs
+        if self._member.genesis.is_development:  # it forgets old blocks and their logs
             return "", f"{blocks} were read again"
         if missing := await self._difference(tally):
             if readings >= _TRIES and await self._has_lost_history(tally):

@@ -21,6 +21,7 @@ from pydantic_settings import (
 
 from edgora.ports.store import HISTORY_BYTES
 from edgora.user_files import SMALL_FILE_BYTES, read_file
+from edgora.wire.chain.development import DEV_CHAINS
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import INSTALLED
 from edgora.wire.text import parse_toml
@@ -39,8 +40,6 @@ __all__ = [
     "stated_settings",
 ]
 
-DEV_CHAINS = frozenset((31337, 131277322940537))
-"""The chain ids of anvil and eth-tester. These chains have one block producer, which mines at once."""
 
 MAX_SLOTS = 16_384
 """Four for each of the most cores that a server can sell."""

@@ -10,7 +10,7 @@ from edgora.compute.runtimes.environments.messages import Hello
 from edgora.compute.runtimes.environments.runtime import greet, try_out
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.compute.stop import Stop
-from edgora.node.host.settings import DEV_CHAINS, NodeSettings, listed_paths
+from edgora.node.host.settings import NodeSettings, listed_paths
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.terms import MAX_RUNTIMES
@@ -67,7 +67,7 @@ class Environments:
         hello, user = await asyncio.to_thread(greet, path, _PATIENCE_S)
         is_play = self._settings.development
         if is_play is None:
-            is_play = self._member.genesis.chain_id in DEV_CHAINS
+            is_play = self._member.genesis.is_development
         if user in {0, os.geteuid()} and not is_play:
             detail = f"{hello.environment.name} is not offered: user {user} serves it, who can read this node's keys"
             raise Unavailable(detail, fix="run `edgora runtime serve` as a user of its own")

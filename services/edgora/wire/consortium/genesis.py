@@ -11,6 +11,7 @@ from typing import Self
 
 import msgspec
 
+from edgora.wire.chain.development import is_for_development
 from edgora.wire.chain.region import ContractParameters, region_address
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.encoding.codec import B20, B32, U8, U16, U32, U64, decode, encode
@@ -141,6 +142,11 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     @property
     def id(self) -> Digest:
         return keccak(encode(self))
+
+    @property
+    def is_development(self) -> bool:
+        """Whether the consortium was founded on a development chain, so that its money has no value."""
+        return is_for_development(self.chain_id, self.consortium_id)
 
     @property
     def addresses(self) -> tuple[Address, ...]:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from edgora.adapters.chain import anvil_chain
+from edgora.adapters.chain import local_chain
 from edgora.adapters.chain.anvil_chain import ANVIL_INSTALL_COMMAND, find_anvil, install_anvil
 from edgora.wire.errors import Unavailable
 
@@ -28,7 +28,7 @@ def test_the_binary_behind_npms_launcher_is_taken(tmp_path: Path, monkeypatch: p
     (tmp_path / "bin/anvil").symlink_to(launcher)
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("EDGORA_ANVIL", raising=False)
-    monkeypatch.setattr(anvil_chain, "__file__", str(tmp_path / "anvil_chain.py"))
+    monkeypatch.setattr(local_chain, "__file__", str(tmp_path / "local_chain.py"))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.setenv("PATH", "")
     assert find_anvil() is None
@@ -39,7 +39,7 @@ def test_the_binary_behind_npms_launcher_is_taken(tmp_path: Path, monkeypatch: p
 def test_a_missing_anvil_is_fetched_or_another_way_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("EDGORA_ANVIL", raising=False)
-    monkeypatch.setattr(anvil_chain, "__file__", str(tmp_path / "anvil_chain.py"))
+    monkeypatch.setattr(local_chain, "__file__", str(tmp_path / "local_chain.py"))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(Unavailable, match="npm") as missing:

@@ -18,6 +18,8 @@ COINS = {RICH: 100, POOR: 1, EMPTY: 0}
 
 def answers(coins: dict[bytes, int], *, development: bool) -> Any:
     def answer(method: str, params: list[Any]) -> Reply:
+        if method == "eth_chainId":
+            return result("0x5")
         address = bytes.fromhex(params[0][2:])
         if method == "eth_getBalance":
             return result(hex(coins[address]))
