@@ -1,13 +1,15 @@
 """Gas costs of the contract's functions, measured on anvil and compared with the papers and with other projects.
 
 Anvil is Foundry's local EVM chain. This package serves `edgora gas` and the contract's tests. It may import `adapters`
-and the layers below, but no node, client or allocator. A new measurement goes into `measure`, its budget into `limits`.
+and the layers below, but no node, client or allocator. A new measurement goes into `measure`, its budget into `limits`,
+and its meaning into `rows`.
 
 Measuring:
 
 certified      valid headers, receipts and certificates, built without a ledger
 testbed        a deployed contract with registered servers and a fixed clock
 measure        the gas of each contract call: the committed gas table
+rows           what each row of that table means
 paper_trading  the gas of a plain implementation of the BaaS paper's two functions
 
 Judging the figures:

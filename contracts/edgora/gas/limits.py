@@ -5,7 +5,7 @@
 
 from collections.abc import Mapping
 
-__all__ = ["BUDGETS", "GOALS", "PAPER_GAS", "ratios"]
+__all__ = ["BUDGETS", "GOALS", "PAPER_FUNCTIONS", "PAPER_GAS", "ratios"]
 
 BUDGETS: Mapping[str, int] = {
     "deploy": 2_700_000,
@@ -66,7 +66,8 @@ GOALS: Mapping[str, int] = {
 }
 """Tighter gas targets for some of the measurements. No test enforces them."""
 
-PAPER_GAS = 170_948 + 3_904_827
+PAPER_FUNCTIONS: Mapping[str, int] = {"CreationTrade": 170_948, "Trading": 3_904_827}
+PAPER_GAS = sum(PAPER_FUNCTIONS.values())
 """The gas of one trade as the BaaS paper reports it: CreationTrade + Trading."""
 
 

@@ -1,4 +1,4 @@
-"""Measures the gas of each contract call on anvil (contracts.md 10).
+"""Measures the gas of each contract call on a development chain (contracts.md 10).
 
 Inputs are seeded, block times are fixed and keys are derived, so the table is the same every time. The table is
 committed as `contracts/edgora/contracts/gas.json`, and a test requires a fresh measurement to match it exactly.
@@ -23,7 +23,15 @@ from edgora.adapters.chain.chain_region import ensure_region
 from edgora.adapters.chain.contract_abi import interface
 from edgora.crypto.sign import SigningKey
 from edgora.gas.limits import BUDGETS
-from edgora.gas.testbed import BLOCK_RECEIPTS, EXIT_DELAY_S, START_TIME_S, Testbed, contract_parameters, open_testbed
+from edgora.gas.testbed import (
+    BLOCK_RECEIPTS,
+    EXIT_DELAY_S,
+    START_TIME_S,
+    Testbed,
+    check_usable,
+    contract_parameters,
+    open_testbed,
+)
 from edgora.wire.chain.settlement import (
     Batch,
     Exit,
@@ -270,6 +278,7 @@ async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None 
 
     If `profile` is given, it is filled with each transaction's gas by cause. anvil must then run with --steps-tracing.
     """
+    await check_usable(anvil_url)
     async with open_testbed(anvil_url, validators=4) as testbed:
         testbed.profile = profile
         table = testbed.table  # the later testbeds write into this table, too

@@ -4,10 +4,12 @@
 """
 
 import asyncio
+from contextlib import AsyncExitStack
 
 from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.contracts import paper_trading
+from edgora.contracts.sources import require_fresh
 from edgora.wire.encoding.hashing import keccak
 
 __all__ = ["measure_paper_trading"]
@@ -22,19 +24,24 @@ _RECEIPT_TIMEOUT_S = 10.0
 _POLL_S = 0.01
 
 
-def measure_paper_trading() -> tuple[int, int]:
+def measure_paper_trading(url: str = "") -> tuple[int, int]:
     """Return the gas of CreationTrade and of Trading. Raises Unavailable if anvil is not installed.
 
     The user's second trade is measured, so that no counter is written for the first time. The paid server's account
-    already exists.
+    already exists. `url` names a development chain to use in place of a new anvil. Its state is restored afterwards.
     """
+    require_fresh("PaperTrading")
+    if url:
+        return asyncio.run(_measure(url))
     with start_anvil() as anvil:
         return asyncio.run(_measure(anvil.url))
 
 
 async def _measure(url: str) -> tuple[int, int]:
     chain = RpcChain(url, bytes(20))  # raw RPC calls need no market address
-    try:
+    async with AsyncExitStack() as cleanup:
+        cleanup.push_async_callback(chain.close)
+        cleanup.push_async_callback(chain.rpc, "evm_revert", await chain.rpc("evm_snapshot"))
         user, server = (await chain.rpc("eth_accounts"))[:2]
         deployed = await _transact(chain, {"from": user, "data": "0x" + paper_trading().bytecode.hex()})
         contract = deployed["contractAddress"]
@@ -52,14 +59,13 @@ async def _measure(url: str) -> tuple[int, int]:
                 {"from": user, "to": contract, "value": hex(_PRICE_WEI), "data": _calldata("trading(uint256)", trade)},
             )
             costs.append((int(created["gasUsed"], 16), int(paid["gasUsed"], 16)))
-        return costs[-1]
-    finally:
-        await chain.close()
+    return costs[-1]
 
 
 async def _transact(chain: RpcChain, transaction: dict[str, str]) -> dict[str, str]:
     """Send a transaction from one of anvil's accounts and poll for its receipt, because anvil replies before mining."""
-    tx_hash = await chain.rpc("eth_sendTransaction", transaction)
+    gas = await chain.rpc("eth_estimateGas", transaction)  # ganache would allow only 90,000
+    tx_hash = await chain.rpc("eth_sendTransaction", transaction | {"gas": gas})
     receipt: dict[str, str] | None = None
     async with asyncio.timeout(_RECEIPT_TIMEOUT_S):
         while receipt is None:

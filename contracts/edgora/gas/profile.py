@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from itertools import pairwise
 from typing import Any
 
+from edgora.wire.errors import Refused
+
 __all__ = ["CAUSES", "split_by_cause"]
 
 _BY_OPCODE = {
@@ -45,6 +47,9 @@ def split_by_cause(trace: Mapping[str, Any], gas_used: int) -> dict[str, int]:
     """Split `gas_used` by cause. `trace` is the result of `debug_traceTransaction` for a call, not for a deployment."""
     # Take only the top-level steps. The drop in gas from one to the next includes any nested calls.
     steps = [step for step in trace["structLogs"] if step["depth"] == 1]
+    if not steps or "refund" not in steps[0]:
+        fix = "leave --rpc out, or start anvil with --steps-tracing"
+        raise Refused("the chain's traces lack the steps or their refunds", field="--profile", fix=fix)
     by_cause: Counter[str] = Counter()
     for step, next_step in pairwise(steps):
         opcode: str = step["op"]

@@ -1,4 +1,4 @@
-"""A contract on anvil for measuring gas, with deterministic keys, registered servers and fixed block times."""
+"""A contract on a development chain for measuring gas, with fixed keys and block times, and registered servers."""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from edgora.adapters.chain.chain_deploy import deploy_settlement
 from edgora.adapters.chain.chain_region import ensure_region
+from edgora.adapters.chain.json_rpc import Unclassified
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 from edgora.gas.certified import Quorum
@@ -15,8 +16,17 @@ from edgora.wire.chain.region import ContractParameters, region_address
 from edgora.wire.chain.settlement import Batch, Payload, encode_payload, market_address, payload_hash
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import Refused
 
-__all__ = ["BLOCK_RECEIPTS", "EXIT_DELAY_S", "START_TIME_S", "Testbed", "contract_parameters", "open_testbed"]
+__all__ = [
+    "BLOCK_RECEIPTS",
+    "EXIT_DELAY_S",
+    "START_TIME_S",
+    "Testbed",
+    "check_usable",
+    "contract_parameters",
+    "open_testbed",
+]
 
 START_TIME_S = 2_000_000_000
 """The Unix time at which a testbed's clock starts."""
@@ -26,9 +36,15 @@ _SOURCE_SHARE_BPS = 1_000
 """The share of a payment that goes to the task's source, the server that it was uploaded to, in 1/10,000."""
 EXIT_DELAY_S = 7_200
 """How long a user waits to get their deposit back after asking for it."""
+_STEP_S = 10
+_RECENT_BLOCKS = 10_000
 _STAKE_WEI = 10**18
 _GENESIS_ID = keccak(b"edgora gas table")
 _CONSORTIUM_ID = 7
+_EVENTS_OF_A_PLATFORM = (
+    b"ServerRegistered(uint16,address,address,bytes32,uint256)",
+    b"BatchSettled(uint64,bytes32,uint256)",
+)
 
 
 @dataclass
@@ -63,14 +79,20 @@ class Testbed:
         block = await self.chain.rpc("eth_getBlockByNumber", hex(number), False)
         return int(block["gasUsed"], 16)
 
-    async def advance_time(self, seconds: int = 10) -> None:
+    async def advance_time(self, seconds: int = _STEP_S) -> None:
         """Set the timestamp of the next block to `seconds` after the last one that was set."""
         self.now_s += seconds
-        await self.chain.rpc("evm_setNextBlockTimestamp", self.now_s)
+        if await self.chain.is_ganache():  # its clock runs on from there, and estimates see only a mined block's time
+            await self.chain.rpc("evm_setTime", 1_000 * self.now_s)
+            if seconds > _STEP_S:
+                self.now_s += _STEP_S  # more than the clock can have run on when the awaited delay began
+                await self.chain.rpc("evm_mine", self.now_s)
+        else:
+            await self.chain.rpc("evm_setNextBlockTimestamp", self.now_s)
 
     async def fund(self, address: bytes) -> None:
         """Give `address` a million coins."""
-        await self.chain.rpc("anvil_setBalance", "0x" + address.hex(), hex(10**24))
+        await self.chain.set_balance(address, 10**24)
 
     async def settle(self, payload: Payload, *, links: int = 0) -> Mined:
         """Certify `payload` and settle it as batch 1.
@@ -96,6 +118,28 @@ class Testbed:
         finally:
             await self.chain.rpc("evm_revert", snapshot)
             self.now_s = saved_now_s
+
+
+async def check_usable(url: str) -> None:
+    """Raise Refused unless the chain can be set back after a measurement, and no platform would suffer from that."""
+    chain = RpcChain(url, bytes(20))
+    subject, fix = f"the chain at {chain.provider.origin}", "start a new anvil or ganache, and give its URL"
+    try:
+        latest = await chain.latest()
+        try:
+            await chain.rpc("evm_snapshot")
+        except (Refused, Unclassified):
+            raise Refused(f"{subject} is no development chain: it lacks evm_snapshot", field="rpc", fix=fix) from None
+        if latest.time_s >= START_TIME_S:
+            detail = f"{subject} has the time {latest.time_s}, and measurements begin at {START_TIME_S}"
+            raise Refused(detail, field="rpc", fix=fix)
+        topics = ["0x" + keccak(event).hex() for event in _EVENTS_OF_A_PLATFORM]
+        recent = {"fromBlock": hex(max(0, latest.number - _RECENT_BLOCKS)), "toBlock": "latest", "topics": [topics]}
+        if logs := await chain.rpc("eth_getLogs", recent):
+            detail = f"{subject} serves the platform at {logs[0]['address']}, whose payments a measurement could undo"
+            raise Refused(detail, field="rpc", fix=fix)
+    finally:
+        await chain.close()
 
 
 def contract_parameters(keys: Sequence[SigningKey], genesis: bytes = _GENESIS_ID) -> ContractParameters:

@@ -1,12 +1,15 @@
 """`edgora gas`: what the contract's functions cost on a chain."""
 
+import asyncio
 from collections.abc import Mapping
 from typing import Annotated
 
 import typer
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.gas.rows import MEANINGS
 from edgora.wire.errors import Refused
+from edgora.wire.urls import shown_url, with_scheme
 
 __all__ = ["gas"]
 
@@ -23,9 +26,26 @@ def gas(
             "--least-task", help="Show the minimum payment for a task at various gas prices. Measures nothing."
         ),
     ] = False,
+    rpc: Annotated[
+        str,
+        typer.Option(
+            "--rpc",
+            metavar="URL",
+            help="Measure on this development chain, and set it back afterwards. Default: a new anvil.",
+        ),
+    ] = "",
+    save: Annotated[
+        bool, typer.Option("--save", help="In a checkout: keep the figures, as `before` of later runs.")
+    ] = False,
 ) -> CommandResult:
-    """Measure the gas cost of each contract function on a temporary chain."""
-    from edgora.gas.measure import measure_on_fresh_anvil
+    """Measure the gas cost of each contract function on a temporary chain.
+
+    In a checkout, this first compiles the Solidity that has changed, and shows each figure before and after.
+    """
+    from edgora.contracts import gas_table
+    from edgora.contracts.build import rebuild
+    from edgora.contracts.sources import ARTIFACTS, ROOT, SOURCES, stale_contracts
+    from edgora.gas.measure import gas_json, measure_gas, measure_on_fresh_anvil
 
     if [compare, profile, least_task].count(True) > 1:
         raise Refused(
@@ -33,28 +53,58 @@ def gas(
             field="--least-task" if least_task else "--profile",
             fix="ask for one at a time",
         )
+    if save and (rpc or compare or profile or least_task or not (ROOT / SOURCES["Settlement"]).exists()):
+        raise Refused("--save keeps only the plain table of anvil", field="--save", fix="give it alone, in a checkout")
+    if least_task and rpc:
+        raise Refused("--least-task measures nothing, so it has no use for --rpc", field="--rpc", fix="leave it out")
     if least_task:
         return _break_even_result()
+    if stale := stale_contracts():
+        progress.out(f"compiling what has changed: {', '.join(stale)}", highlight=False)
+        rebuild(stale)
+    url = with_scheme(rpc) if rpc else ""
     gas_by_cause: dict[str, dict[str, int]] | None = {} if profile else None  # the measurement fills it in
-    with progress.status("measuring on anvil"):
-        gas_used = measure_on_fresh_anvil(gas_by_cause)
+    with progress.status(f"measuring on {shown_url(url) if url else 'anvil'}"):
+        gas_used = asyncio.run(measure_gas(url, gas_by_cause)) if url else measure_on_fresh_anvil(gas_by_cause)
         if compare:
-            return _comparison_result(gas_used)
+            return _comparison_result(gas_used, url)
     if gas_by_cause is not None:
         return _profile_result(gas_by_cause)
-    return CommandResult(
-        gas_used, build_table("gas", "what | gas", [(name, f"{value:,}") for name, value in gas_used.items()])
-    )
+    before = gas_table()
+    if save:
+        (ARTIFACTS.parent / "gas.json").write_text(gas_json(gas_used), "utf-8")
+    if stale or gas_used != before:
+        return CommandResult(gas_used, *_difference_lines(before, gas_used))
+    rows = [(name, f"{value:,}", MEANINGS.get(name, "")) for name, value in gas_used.items()]
+    return CommandResult(gas_used, build_table("gas", "what | gas | what it does", rows))
 
 
-def _comparison_result(gas_used: Mapping[str, int]) -> CommandResult:
+def _difference_lines(before: Mapping[str, int], after: Mapping[str, int]) -> list[str]:
+    """Return a line for each row. In a table of 80 columns, names and figures would be broken."""
+    line = "{:<32} {:>9} {:>9} {:>10}  {}".format
+    lines = [line("what", "before", "after", "difference", "what it does")]
+    for name, used in after.items():
+        old, change = (f"{before[name]:,}", f"{used - before[name]:+,}") if name in before else ("", "new")
+        lines.append(line(name, old, f"{used:,}", "0" if change == "+0" else change, MEANINGS.get(name, "")))
+    return [*lines, "before: on anvil, at the last `edgora gas --save`"]
+
+
+def _comparison_result(gas_used: Mapping[str, int], url: str) -> CommandResult:
     from edgora.gas.compare import compare_trades
+    from edgora.gas.limits import PAPER_FUNCTIONS
     from edgora.gas.paper_trading import measure_paper_trading
 
-    trades = compare_trades(gas_used, measure_paper_trading())
+    plain = measure_paper_trading(url)
+    trades = compare_trades(gas_used, plain)
     rows = [(trade.system, trade.way, f"{trade.gas:,}", trade.source) for trade in trades]
+    functions = [
+        (name, f"{PAPER_FUNCTIONS[name]:,}", f"{measured:,}", ours, f"{gas_used[ours]:,}")
+        for name, measured, ours in zip(PAPER_FUNCTIONS, plain, ("open", "settle_1_lock"), strict=True)
+    ]
     return CommandResult(
-        [trade._asdict() for trade in trades], build_table("gas of one trade", "system | trade | gas | source", rows)
+        [trade._asdict() for trade in trades],
+        build_table("gas of one trade", "system | trade | gas | source", rows),
+        build_table("the BaaS paper's functions", "function | in the paper | written plainly | ours | gas", functions),
     )
 
 
