@@ -93,8 +93,8 @@ def _output(outcome: Outcome) -> bytes:
 
 
 class _CoresRun(MarketRun):
-    def __init__(self, strategy: TimeStrategy, seed: int, tasks: int, params: MarketParams) -> None:
-        super().__init__(seed, tasks, params, NEWEST_VERSION, _MORE_AUDITS * required_stake_at(params, _FINE_ASK))
+    def __init__(self, strategy: TimeStrategy, seed: int, tasks: int, params: MarketParams, version: int) -> None:
+        super().__init__(seed, tasks, params, version, _MORE_AUDITS * required_stake_at(params, _FINE_ASK))
         self.strategy = strategy
         self._users = (self._ue, self.consortium.ue(1))
         self.chain.deposit(self._users[1].address, 10**24)
@@ -180,13 +180,17 @@ class _CoresRun(MarketRun):
 
 
 def compare_time_strategies(
-    seed: int = 1, *, tasks: int = 100, strategies: Sequence[TimeStrategy] = TIME_STRATEGIES
+    seed: int = 1,
+    *,
+    tasks: int = 100,
+    strategies: Sequence[TimeStrategy] = TIME_STRATEGIES,
+    version: int = NEWEST_VERSION,
 ) -> list[Earnings]:
     """Return the earnings of each strategy, with the default credit and the stake that goes with it."""
     f = max_faulty(SERVERS)
     params = MarketParams(file_ms=10_000 * (f + 1), auditors=2 * f, credit0=DEFAULT_CREDIT)
     params = replace(params, audit_bps=params.audit_bps * _MORE_AUDITS, audit_pay=params.audit_pay // _MORE_AUDITS)
-    runs = {strategy: _CoresRun(strategy, seed, tasks, params) for strategy in (_HONEST, *strategies)}
+    runs = {strategy: _CoresRun(strategy, seed, tasks, params, version) for strategy in (_HONEST, *strategies)}
     for run in runs.values():
         run.run()
 
