@@ -285,6 +285,8 @@ async def test_chain_facts_of_a_whole_life(bench: Bench) -> None:
     )
     assert (batch_fact.block_number, batch_fact.fact.block_hash) == (settled.block_number, settled.block_hash)
     assert batch_fact.fact.tx_index == settled.tx_index
+    assert await chain.mined_at(settled.block_hash, settled.tx_index) == settled
+    assert await chain.mined_at(settled.block_hash, 99) is await chain.mined_at(bytes([7]) * 32, 0) is None
     block = await chain.block(settled.block_number)
     assert block is not None
     assert block.hash == settled.block_hash

@@ -78,6 +78,8 @@ class Mined(NamedTuple):
     gas_used: int
     contract: bytes | None
     """The address of the new contract, if the transaction is a deployment."""
+    gas_price: int | None = None
+    """The wei paid for each unit of gas; None if the receipt does not say."""
 
 
 class AccountView(NamedTuple):
@@ -233,6 +235,10 @@ class Chain(Protocol):
 
     async def block_events(self, number: int) -> Sequence[FoundFact] | None:
         """The facts of one block, checked against its header; None if there is no such block. Raises LogsMissing."""
+        ...
+
+    async def mined_at(self, block_hash: bytes, tx_index: int) -> Mined | None:
+        """The transaction at the position of a fact; None if the provider does not have it."""
         ...
 
     async def storage_root(self, block: ChainBlock) -> bytes | None:

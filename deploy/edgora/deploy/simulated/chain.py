@@ -34,6 +34,7 @@ class FakeChain:
         self.registered: dict[bytes, int] = {}
         self.metas: dict[int, bytes] = {}
         self.found: list[FoundFact] = []
+        self._mined: dict[tuple[bytes, int], Mined] = {}
         self.number = 1
         self.code = CODE
         self.settled: list[tuple[int, int]] = []
@@ -64,7 +65,13 @@ class FakeChain:
         self.number += 1
         placed = msgspec.structs.replace(fact, block_hash=self._hash(self.number), tx_index=0, log_index=0)
         self.found.append(FoundFact(self.number, placed))
-        return Mined(keccak(placed.block_hash), self.number, placed.block_hash, 0, 50_000, None)
+        mined = Mined(keccak(placed.block_hash), self.number, placed.block_hash, 0, 50_000, None, self.gas)
+        self._mined[placed.block_hash, 0] = mined
+        return mined
+
+    async def mined_at(self, block_hash: bytes, tx_index: int) -> Mined | None:
+        self._up()
+        return self._mined.get((block_hash, tx_index))
 
     async def chain_id(self) -> int:
         self._up()

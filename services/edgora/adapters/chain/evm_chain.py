@@ -99,6 +99,9 @@ class EvmChain(ContractChain):
     async def block(self, number: int) -> ChainBlock | None:
         return await self._in_evm_thread(self._block_at, number)
 
+    async def mined_at(self, block_hash: bytes, tx_index: int) -> Mined | None:
+        return await self._in_evm_thread(self._mined_at, block_hash, tx_index)
+
     async def balance(self, address: bytes, block: int | None = None) -> int:
         return int(await self._in_evm_thread(self._backend.get_balance, address, "latest" if block is None else block))
 
@@ -231,6 +234,15 @@ class EvmChain(ContractChain):
             return None
         header = self._backend.chain.get_canonical_block_header_by_number(number)
         return ChainBlock(header.block_number, header.hash, header.timestamp)
+
+    def _mined_at(self, block_hash: bytes, tx_index: int) -> Mined | None:
+        chain = self._backend.chain
+        block = chain.get_block_by_hash(block_hash) if chain.chaindb.header_exists(block_hash) else None
+        if block is None or tx_index >= len(block.transactions):
+            return None
+        sums = [0, *(receipt.gas_used for receipt in block.get_receipts(chain.chaindb))]
+        gas_used = sums[tx_index + 1] - sums[tx_index]
+        return Mined(block.transactions[tx_index].hash, block.number, block_hash, tx_index, gas_used, None)
 
     def _dry_run(self, data: bytes, sender: bytes, wei: int, block: int | None) -> bytes:
         chain = self._backend.chain

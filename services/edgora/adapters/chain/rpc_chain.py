@@ -201,6 +201,16 @@ class RpcChain(ContractChain):
         logs = await logs_in_block(self.provider, self.market, number)
         return None if logs is None else facts_from_logs(logs)
 
+    async def mined_at(self, block_hash: bytes, tx_index: int) -> Mined | None:
+        async def read() -> Mined | None:
+            block = await self.rpc("eth_getBlockByHash", _hex(block_hash), False, tries=1)
+            if block is None or tx_index >= len(block["transactions"]):
+                return None
+            receipt = await self.rpc("eth_getTransactionReceipt", block["transactions"][tx_index], tries=1)
+            return None if receipt is None else _mined(receipt)
+
+        return await self._ask(read, tries=1)
+
     async def storage_root(self, block: ChainBlock) -> bytes | None:
         async def read() -> bytes:
             proof = await self.rpc("eth_getProof", _hex(self.market), [], {"blockHash": _hex(block.hash)}, tries=1)
@@ -418,9 +428,13 @@ class RpcChain(ContractChain):
                 detail = f"transaction {receipt['transactionHash']} reverted; the reason is unknown: {error.detail}"
                 raise RuleRefused(detail, rule="Reverted") from None
             raise interface().refusal(b"")  # the replay succeeded, so there is no revert data
-        tx_hash, block_hash, new_contract = (
-            bytes.fromhex((receipt.get(name) or "0x")[2:])
-            for name in ("transactionHash", "blockHash", "contractAddress")
-        )
-        block, index, gas = (_int(receipt[name]) for name in ("blockNumber", "transactionIndex", "gasUsed"))
-        return Mined(tx_hash, block, block_hash, index, gas, new_contract or None)
+        return _mined(receipt)
+
+
+def _mined(receipt: Mapping[str, Any]) -> Mined:
+    tx_hash, block_hash, new_contract = (
+        bytes.fromhex((receipt.get(name) or "0x")[2:]) for name in ("transactionHash", "blockHash", "contractAddress")
+    )
+    block, index, gas = (_int(receipt[name]) for name in ("blockNumber", "transactionIndex", "gasUsed"))
+    price = receipt.get("effectiveGasPrice")
+    return Mined(tx_hash, block, block_hash, index, gas, new_contract or None, _int(price) if price else None)
