@@ -96,6 +96,28 @@ async def test_a_restart_brings_lost_facts_under_the_first_rules_and_they_overwr
         assert (platform.state(task), platform.duty(3, "chain_review").trouble) == ("SETTLED", "")
 
 
+async def test_a_lost_exit_does_not_erase_a_new_one_between_the_restarts() -> None:
+    async with public_platform() as platform:
+        contract, provider, market = platform.contract, platform.provider, platform.ledger.market
+        await asyncio.gather(contract.deposit_for(PAYER, PAYER.address, 9), contract.transact(PAYER, "requestExit"))
+        await platform.within(90, lambda: balance(platform, PAYER.address) and market.account(PAYER.address).exit_at_s)
+        provider.anvil("evm_mine", await contract.time_s() + platform.genesis.market.exit_delay_s)
+        provider.head += 1
+        async with lost_logs(platform):
+            await contract.finish_exit(PAYER, PAYER.address)
+        provider.hides = lambda *_: False
+        for index in (0, 1):
+            await platform.reboot(index, 1)
+        await platform.within(60, lambda: "wait for other validators" in platform.duty(1, "chain_review").says)
+        await asyncio.gather(contract.deposit_for(PAYER, PAYER.address, 5), contract.transact(PAYER, "requestExit"))
+        exit_at_s = (await contract.account(PAYER.address)).exit_at_s
+        await platform.within(90, lambda: market.account(PAYER.address).exit_at_s == exit_at_s)
+        for index in (2, 3):
+            await platform.reboot(index, 1)
+        await platform.within(90, lambda: balance(platform, PAYER.address) == 5)
+        await platform.within(90, lambda: market.account(PAYER.address).exit_at_s == exit_at_s)
+
+
 async def test_an_outage_loses_no_deposit_and_forced_ether_is_no_lasting_trouble(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

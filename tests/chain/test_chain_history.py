@@ -150,9 +150,9 @@ async def test_blocks_of_besus_qbft_are_final_at_once(node: Node) -> None:
     assert node.attested() == [290]
 
 
-async def test_without_finality_and_without_empty_blocks_a_deposit_counts_after_three_minutes(node: Node) -> None:
+async def test_without_finality_a_deposit_in_the_newest_block_does_not_count_however_old_it_is(node: Node) -> None:
     node.head, node.finality, validator = 290, result(None), node.validator(285)
-    for now_ms, attested in ((0, []), (179_999, []), (180_000, [290])):
+    for now_ms, attested in ((0, []), (3_600_000, [])):
         node.told.clock.now_ms = lambda now_ms=now_ms: now_ms
         assert await validator.try_poll()
         assert node.attested() == attested

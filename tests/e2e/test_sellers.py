@@ -92,6 +92,11 @@ def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
         cheap, hidden = Machine(tmp_path / "a", urls[1], chain, "0.002"), Machine(tmp_path / "b", urls[2], chain, "0.5")
         declined = cheap.run(*cheap.join, answer="n\n")
         assert (declined.returncode, wallet_wei()) == (1, 10**18), declined.stderr
+        # As if an earlier attempt had paid the seller's key, and fees had risen before it registered.
+        stake = json.loads((tmp_path / "run/genesis.json").read_text())["min_stake_gwei"] * 10**9
+        signer = SigningKey(bytes.fromhex((tmp_path / "a/seller/signer.key").read_text()))
+        rpc("anvil_setBalance", f"0x{signer.address.hex()}", hex(stake + 1))
+        rpc("anvil_setBalance", f"0x{OWNER.address.hex()}", hex(10**18 - stake))
 
         # Both pay from one wallet at the same time. At the second one's URL, another node answers.
         own_port = f"127.0.0.1:{free_port()}"
@@ -127,6 +132,5 @@ def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
         rpc("evm_increaseTime", 4 * 3_600)
         rpc("evm_mine")
         back = json.loads(cheap.run(*STAKE, "--json", "--yes").stdout)
-        stake = json.loads((tmp_path / "run/genesis.json").read_text())["min_stake_gwei"] * 10**9
         assert wallet_wei() == before + stake - int(back["fee_wei"])
         assert wallet_wei() == pytest.approx(10**18 - stake, rel=0.01), "the other seller has staked once"

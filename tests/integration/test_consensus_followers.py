@@ -155,6 +155,9 @@ async def test_followers_call_each_other_although_a_validator_alters_what_it_pas
     make_faulty(cluster.links[0])
     calls = [cluster.nodes[4].consensus.call(5, b"ping", MINUTE) for _ in range(20)]
     assert set(await asyncio.gather(*calls)) == {b"5 answers 4: ping"}
+    cluster.registered[3] = cluster.registered[5]
+    with pytest.raises(Unavailable, match="only to followers"):
+        await cluster.nodes[4].consensus._relay.call(3, b"ping", MINUTE, [1, 2])
     for validator in 1, 2, 3:
         make_faulty(cluster.links[validator])
     with pytest.raises(Unavailable, match="not signed by"):
@@ -166,6 +169,9 @@ async def test_a_followers_transaction_reaches_a_primary_that_it_left_out(cluste
     await cluster.start(0, 1, 2, 3)
     await cluster.commit(0, [0])
     rude, (tx, digest) = await cluster.start_deaf(4), cluster.consortium.tx(1)
+    for lane in range(1, 5):  # all that the primary keeps of one sender waits behind gaps
+        for seq in range(1, 65):
+            await cluster.send(0, *cluster.consortium.tx(seq, lane=lane))
     for backup in 1, 2, 3:
         rude.send(backup, pbft.TrafficClass.GOSSIP, pbft.encode_message(pbft.TxGossip(0, (tx,))))
     await cluster.stored(0, digest)

@@ -66,7 +66,7 @@ def node_join(
     from edgora.cli.operate.staking import ensure_registered
     from edgora.deploy.launch.supervise import LaunchConfig, node_children, run_children
     from edgora.deploy.setup.addresses import default_link_address, default_listen_addresses
-    from edgora.deploy.setup.joining import check_answer, save_answer
+    from edgora.deploy.setup.joining import check_answer, check_entry, save_answer
     from edgora.node.host.settings import read_settings, stated_settings
 
     node = base_url(node)
@@ -82,7 +82,7 @@ def node_join(
     _check_free(listen)
     save_answer(answer, genesis, home)
     _prepare_home(home, endpoint)
-    index = ensure_registered(home, genesis, key, rpc, yes=yes)
+    index = ensure_registered(home, genesis, key, rpc, partial(check_entry, answer), yes=yes)
     told = {"EDGORA_CONTRACT_BLOCK": answer.chain_block, "EDGORA_ENGINE_GENERATION": answer.engine_generation}
     stated = {*os.environ, *stated_settings(settings)}
     plan = LaunchConfig(

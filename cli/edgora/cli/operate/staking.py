@@ -7,8 +7,10 @@ Each step looks at the chain before it pays, and a command that was interrupted 
 import contextlib
 import math
 import tomllib
+from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import typer
 
@@ -27,9 +29,20 @@ from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["ensure_registered"]
 
+_AMPLE_GAS = 2_000_000
+"""Enough to register under the dearest rules, while offering twice the price of gas."""
 
-def ensure_registered(home: Path, genesis: Genesis, key_file: Path | None, rpc: str, *, yes: bool) -> int:
-    """Return the number of the server in `home`. Register it first if the contract does not know it."""
+
+def ensure_registered(
+    home: Path,
+    genesis: Genesis,
+    key_file: Path | None,
+    rpc: str,
+    check_entry: Callable[[], Coroutine[Any, Any, None]],
+    *,
+    yes: bool,
+) -> int:
+    """Return the number of the server in `home`. Register it first if the contract does not know it, and `check_entry` passes."""
     keys = read_node_keys(home)
     signer, meta_hash = keys.signing, bytes(keys.metadata(read_endpoint(home)).hash)
     try:
@@ -38,6 +51,7 @@ def ensure_registered(home: Path, genesis: Genesis, key_file: Path | None, rpc: 
             contract.run(chain.wait_for_pending(signer.address))
             if contract.run(chain.server_of(signer.address)) is None:
                 owner = signer if key_file is None else read_key(key_file)
+                contract.run(retry_until_available(check_entry))
                 _register(contract, genesis, home, signer, owner, meta_hash, yes=yes)
             number = contract.run(retry_until_available(partial(_number_of, contract, signer)))
             if key_file is not None:
@@ -100,6 +114,12 @@ async def _lacking_wei(
     await chain.wait_for_pending(owner.address)
     balance = await chain.balance(signer.address)
     if balance > stake:
+        try:
+            await Payer(chain, signer, home).prepare_bill("register", owner.address, meta_hash, wei=stake)
+        except Refused:  # fees have risen since an earlier attempt
+            if (lacking := stake + _AMPLE_GAS * await chain.gas_price() - balance) <= 0:
+                raise
+            return lacking
         return 0
     # A key without ether gets no estimate, so this is the price of the same call from the wallet.
     bill = await Payer(chain, owner, home).prepare_bill("register", owner.address, meta_hash, wei=stake)

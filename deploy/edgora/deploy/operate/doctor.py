@@ -145,7 +145,9 @@ def _check_chain_of(url: str, status: rest.Status) -> Finding:
         return Finding(name, "warn", trouble, remedy or None)
     if not says.startswith("attested"):  # its last poll failed. Nodes of earlier releases say no more than that
         return Finding(name, "warn", says, "if this lasts, check the Ethereum node and the node's --rpc")
-    return Finding(name, "warn" if "made no block" in says else "ok", says)
+    if "cannot be added up" in (review := status.duties.get("chain_review", "")):
+        return Finding(name, "warn", review, "to have them checked, use a provider with all of the contract's blocks")
+    return Finding(name, "warn" if "made no block" in says or "eth_getProof" in says else "ok", says)
 
 
 def _check_sales(url: str, status: rest.Status) -> Finding:

@@ -14,7 +14,7 @@ from edgora.adapters.chain import fees
 from edgora.adapters.chain.rpc_chain import MAX_GAS_PRICE_GWEI, RpcChain
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.tables import Chain
-from edgora.node.chain.facts import DEFAULT_CONFIRMATIONS, MAX_CONFIRM_S
+from edgora.node.chain.facts import DEFAULT_CONFIRMATIONS
 from edgora.wire.chain.coins import format_money
 from edgora.wire.chain.development import GANACHE_CHAIN_ID
 from edgora.wire.chain.settlement import GAS_BASE
@@ -28,6 +28,8 @@ from edgora.wire.units import ceil_div
 __all__ = ["ChainMeasure", "Terms", "describe_terms", "fitted_settings", "kept_settings", "measure_chain", "terms_of"]
 
 _MINUTE_MS = 60_000
+_MAX_CONFIRM_S = 15 * DEFAULT_CONFIRMATIONS
+"""If confirmations take longer, the chain makes no empty blocks, and its nodes need EDGORA_CONFIRMATIONS."""
 _SHARING_MS = 5 * _MINUTE_MS
 """Where gas costs money, a batch waits at least so long for more tasks to share it."""
 _GAS_HEADROOM_PERCENT = 150
@@ -80,11 +82,11 @@ async def measure_chain(chain: RpcChain) -> ChainMeasure:
     latest, final = await chain.latest(), await chain.finalised_block()
     number = latest.number - DEFAULT_CONFIRMATIONS if final is None else final
     if final is None and number <= 0:  # the time of block 0 is arbitrary
-        return ChainMeasure(gas_wei, MAX_CONFIRM_S)
+        return ChainMeasure(gas_wei, _MAX_CONFIRM_S)
     if (block := await chain.block(number)) is None:
         raise Unavailable(f"the chain lacks its block {number}", field="rpc", fix="try again, or take another provider")
     age_s = max(0, latest.time_s - block.time_s)
-    return ChainMeasure(gas_wei, min(age_s, MAX_CONFIRM_S) if final is None else age_s)
+    return ChainMeasure(gas_wei, min(age_s, _MAX_CONFIRM_S) if final is None else age_s)
 
 
 def fitted_settings(scenario: Scenario, measure: ChainMeasure, *, states_unbond_delay: bool = False) -> list[str]:

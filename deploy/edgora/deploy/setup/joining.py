@@ -4,7 +4,9 @@
 <home>/joining.json    the node's last answer, with which the seller starts while that node is away
 """
 
+import asyncio
 import socket
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -12,6 +14,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from edgora.adapters.disk.durable import write_file
+from edgora.adapters.net.dial import connect
 from edgora.adapters.net.loopback import free_port
 from edgora.crypto.links import anchor_pem
 from edgora.deploy.setup.addresses import LOOPBACK_LISTEN, check_link_address
@@ -22,12 +25,14 @@ from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.ledger.blocks import quorum
 from edgora.wire.ledger.members import Member
+from edgora.wire.market.transactions import MAX_SERVERS
 from edgora.wire.text import parse_json
 from edgora.wire.versions import check_version
 
-__all__ = ["Consortium", "check_answer", "default_url", "save_answer", "saved_answer"]
+__all__ = ["Consortium", "check_answer", "check_entry", "default_url", "save_answer", "saved_answer"]
 
 _REST_PORT = LinkEndpoint.parse(LOOPBACK_LISTEN.api, "listen").port
 
@@ -64,6 +69,27 @@ def _member(listed: rest.Validator) -> Member:
     check_link_address(listed.endpoint)
     anchor_pem(link_key)  # refuses anything but a link key
     return msgspec.convert((address, listed.server, link_key, listed.endpoint), Member)
+
+
+async def check_entry(answer: rest.Joining) -> None:
+    """Raise Refused if the market is full, and Unavailable if this machine reaches too few validators to follow them."""
+    if answer.free_places <= 0:
+        raise Refused(f"the consortium has {MAX_SERVERS} servers, which is the most", field="node", fix="join another")
+    addresses = [listed.endpoint for listed in answer.members if listed.server in answer.validators][:MAX_SERVERS]
+    is_open = await asyncio.gather(*map(_is_open, addresses))
+    if sum(is_open) < quorum(len(addresses)):
+        closed = ", ".join(address for address, reached in zip(addresses, is_open, strict=True) if not reached)
+        fix = "have their operators open those ports to this machine. No stake was paid"
+        raise Unavailable(f"this machine does not reach the validators at {closed}", field="node", fix=fix)
+
+
+async def _is_open(address: str) -> bool:
+    at = LinkEndpoint.parse(address, "node")
+    for attempt in 0, -1:  # the host's first and last address, since IPv6 may fail where IPv4 works
+        with suppress(ConnectionError):
+            (await connect(at.host, at.port, attempt)).close()
+            return True
+    return False
 
 
 def save_answer(answer: rest.Joining, genesis: Genesis, home: Path) -> None:

@@ -55,13 +55,17 @@ def resend_waiting(replica: ReplicaState) -> None:
     """Resend transactions that have waited for a timeout: our own, and the oldest ready one of any origin.
 
     Our own came from our API. A transaction is ready if it has the next sequence number of its lane. If no other
-    replica knew the oldest ready one, we alone would suspect the primary, forever.
+    replica knew the oldest ready one, we alone would suspect the primary, forever. That one is resent well before the
+    timeout, because its sender may have filled the primary's pool just when it first came.
     """
     cutoff_ms = replica.now - replica.params.timeout_ms
+    oldest_cutoff_ms = replica.now - replica.params.timeout_ms // 4
     oldest, _ = replica.pool.oldest_ready() or (None, 0)
     hashes: list[bytes] = []
     for entry in replica.pool.entries():
-        if (entry.own or entry is oldest) and entry.gossiped_ms <= cutoff_ms:
+        if (entry.own and entry.gossiped_ms <= cutoff_ms) or (
+            entry is oldest and entry.gossiped_ms <= oldest_cutoff_ms
+        ):
             entry.gossiped_ms = replica.now
             hashes.append(entry.hash)
             if len(hashes) == _MAX_RESENT:

@@ -148,11 +148,15 @@ class Pool:
         rival = self.at(lane, tx.seq)
         if rival is not None:
             return Admission.KNOWN if rival.tx == tx else Admission.CONFLICT
-        if self._sender_counts.get(tx.sender, 0) >= self._params.pool_per_sender:
+        return self._lack_of_room(tx.sender, octets, is_ready=tx.seq == next_seq)
+
+    def _lack_of_room(self, sender: bytes, octets: int, *, is_ready: bool) -> Admission | None:
+        """Transactions that wait behind gaps must not keep a ready one out, for which backups would blame the primary."""
+        params = self._params
+        if self._sender_counts.get(sender, 0) >= params.pool_per_sender * (2 if is_ready else 1):
             return Admission.SENDER_FULL
-        if len(self._by_hash) >= self._params.pool_txs or self.octets + octets > self._params.pool_octets:
-            return Admission.POOL_FULL
-        return None
+        max_txs, max_bytes = (most if is_ready else most - most // 8 for most in (params.pool_txs, params.pool_octets))
+        return Admission.POOL_FULL if len(self._by_hash) >= max_txs or self.octets + octets > max_bytes else None
 
     def add(self, signed: SignedTx, tx_hash: bytes, now: int, next_height: int, *, own: bool = False) -> Admission:
         """Add a transaction whose signature was verified. Return ADMITTED, or the reason why it was not added."""

@@ -2,7 +2,7 @@
 
 Rule 1: facts are attested in chain order and in one lane (a numbered sequence of our transactions), once their block is
         deep enough. Deep enough means that `confirmations` blocks follow it. Without that setting the block must be
-        final. If the chain has never reported finality, it must be 12 blocks deep or have stood for three minutes. On a
+        final. If the chain has never reported finality, it must be 12 blocks deep. On a
         development chain it must have stood for two seconds, by when the chain has saved it. Only deposits do not wait
         there if the faucet or another validator announces them: a user waits for those, and a lost one is retracted
         (rule 5).
@@ -36,23 +36,13 @@ from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt
 from edgora.wire.market.transactions import ChainFact, Code, Deposited, Head, code_name
 
-__all__ = [
-    "BLOCKS_PER_QUERY",
-    "BLOCK_S",
-    "DEFAULT_CONFIRMATIONS",
-    "LOGS_DISAGREE",
-    "LOGS_FIX",
-    "MAX_CONFIRM_S",
-    "ChainFacts",
-]
+__all__ = ["BLOCKS_PER_QUERY", "BLOCK_S", "DEFAULT_CONFIRMATIONS", "LOGS_DISAGREE", "LOGS_FIX", "ChainFacts"]
 
 _log = logging.getLogger("edgora.duty.chain")
 CONFIRM_AGE_MS = 2_000
 """On a development chain, how long after we first see a block its facts are attested."""
 DEFAULT_CONFIRMATIONS = 12
 """The default number of confirmations on a chain that does not report finality."""
-MAX_CONFIRM_S = 180
-"""There, a block that has stood so long counts too. A chain without empty blocks may never make twelve more."""
 IDLE_POLL_MS = 20_000
 """The polling interval while nobody waits for the chain."""
 IDLE_READ_MS = 300_000
@@ -132,7 +122,7 @@ class ChainFacts:
         if self._confirms_by_age:
             return CONFIRM_AGE_MS // 1000
         if self._confirmations is None and not self.memory.has_finality:
-            return min(DEFAULT_CONFIRMATIONS * self._chain.block_ms // 1000 or MAX_CONFIRM_S, MAX_CONFIRM_S)
+            return DEFAULT_CONFIRMATIONS * self._chain.block_ms // 1000
         return self._depth * self._chain.block_ms // 1000
 
     async def look(self) -> None:
@@ -382,7 +372,7 @@ class ChainFacts:
         if self.memory.has_finality:  # geth names no finalised block for a while after it has started
             fix = "wait for its consensus client; if it will never report finality again, set EDGORA_CONFIRMATIONS"
             raise Unavailable("the Ethereum node names no finalised block, as it did before", fix=fix)
-        return max(latest.number - DEFAULT_CONFIRMATIONS, await self._old_enough(latest, 1000 * MAX_CONFIRM_S))
+        return latest.number - DEFAULT_CONFIRMATIONS
 
     async def _old_enough(self, latest: ChainBlock, age_ms: int) -> int:
         """Return the number of the highest block that we saw at least `age_ms` ago and is still canonical."""

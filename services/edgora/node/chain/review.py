@@ -108,7 +108,9 @@ class ChainReview:
 
     async def _finish(self, tally: Tally, late: LateFacts, verdict: str) -> None:
         """Wait until the ledger has all facts, and only then store the tally: a restart must find them again."""
+        were_late = False
         while waiting := await late.attest():
+            were_late = True
             self.says = f"{verdict}; {waiting} of their facts wait for other validators, which find them at a restart"
             await wait_at_most(BLOCK_S, self._facts.review_wanted.wait())
             if self._facts.review_wanted.is_set():
@@ -116,6 +118,8 @@ class ChainReview:
         tally.surplus_wei = max(0, self._surplus_wei)
         self._journal.put(_TALLY_KEY, msgspec.json.encode(tally))
         self.says = verdict
+        if were_late:  # they may have overwritten what blocks after the tally have set
+            self._facts.review_wanted.set()
 
     # ---- comparing
 
@@ -127,7 +131,7 @@ class ChainReview:
         if missing := await self._difference(tally):
             if readings >= _TRIES and await self._has_lost_history(tally):
                 self._surplus_wei = 0
-                return "", f"{blocks} cannot be added up, because the Ethereum node has dropped the oldest"
+                return "", f"{blocks} cannot be added up, because the oldest are dropped or skipped"
             return missing, ""
         if not self._surplus_wei:
             return "", f"{blocks} agree with the contract"
@@ -137,10 +141,12 @@ class ChainReview:
         return "", f"{blocks} agree with the contract, except for {surplus} that came without an event"
 
     async def _has_lost_history(self, tally: Tally) -> bool:
-        """Whether the provider drops old blocks, and the founders' registrations are among them."""
+        """Whether the founders' registrations are in blocks that the provider drops, or before the first that is read."""
         founders = (tally.servers.get(server.id) for server in self._member.genesis.servers)
-        has_beginning = all(server is not None and server.is_registered for server in founders)
-        return not has_beginning and await kept_block(self._chain, 1) is None
+        found = [server is not None and server.is_registered for server in founders]
+        if not any(found) and any(server.registered for server in self._member.market.servers()):
+            return True
+        return not all(found) and await kept_block(self._chain, 1) is None
 
     async def _difference(self, tally: Tally) -> str:
         checks: list[Callable[[Tally], Awaitable[str]]] = [self._compare_totals]

@@ -87,6 +87,8 @@ class Relay:
         if asked.callee == self._identity.index:
             self._check(asked, asked.caller)
             return self._signed(msgspec.structs.replace(asked, body=await handler(asked.caller, asked.body)))
+        if asked.callee < len(self._identity.genesis.validators) or asked.callee in self._driver.later_members:
+            raise Unavailable("calls are passed on only to followers")  # or they could fill the validators' own links
         if asked.caller != peer or self._forwarding[peer] >= _MAX_CALLS:
             raise Unavailable(f"only a server's own calls are passed on, and {_MAX_CALLS} at a time")
         self._forwarding[peer] += 1

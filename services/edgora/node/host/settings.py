@@ -214,7 +214,7 @@ class NodeSettings(BaseSettings):
     """Block in which the contract was deployed, from the deployment file. The node reads the chain from this block."""
     confirmations: Annotated[int, Field(ge=0, le=256)] | None = None
     """Confirmations that the node waits for before it attests an event of the chain. If unset, it waits for finality.
-    On a chain that reports no finality it waits 12 blocks or three minutes, and on a development chain two seconds.
+    On a chain that reports no finality it waits 12 blocks, and on a development chain two seconds.
     """
     redis_url: str = ""
     """Redis URL of the bus to the allocator. If empty, the node uses an in-memory bus."""

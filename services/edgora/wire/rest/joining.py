@@ -16,6 +16,10 @@ class Joining:
     """The canonical genesis document."""
     members: list[Validator]
     """The founders and today's validators, each with the address at which this node knows its links."""
+    validators: list[int]
+    """The ids of today's validators."""
+    free_places: int
+    """How many more sellers the market has room for."""
     chain_block: int
     """The block of the chain from which this node reads the contract's events."""
     engine_generation: int

@@ -1,19 +1,21 @@
 """A new seller checks what a node tells it before it pays anything, and passes it on to its processes."""
 
 import dataclasses
+import socket
 
 import pytest
 from msgspec.structs import replace
 
 from consortium import Consortium
+from edgora.adapters.net.loopback import free_port
 from edgora.crypto.links import LinkKey
 from edgora.deploy.launch.supervise import LaunchConfig, node_children
-from edgora.deploy.setup.joining import check_answer, save_answer, saved_answer
+from edgora.deploy.setup.joining import check_answer, check_entry, save_answer, saved_answer
 from edgora.deploy.setup.run_folder import Endpoint, NodeKeys, write_home
 from edgora.node.consensus_app import read_config
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, Unavailable
 
 GENESIS = Consortium().genesis
 MEMBERS = [
@@ -26,7 +28,14 @@ MEMBERS = [
 
 def answer(genesis=GENESIS, members=MEMBERS, **of_last):
     members = [*members[:-1], dataclasses.replace(members[-1], **of_last)]
-    return rest.Joining(genesis=f"0x{encode(genesis).hex()}", members=members, chain_block=1, engine_generation=2)
+    return rest.Joining(
+        genesis=f"0x{encode(genesis).hex()}",
+        members=members,
+        validators=[1, 2, 3, 9],
+        free_places=1,
+        chain_block=1,
+        engine_generation=2,
+    )
 
 
 def test_a_seller_dials_the_founders_and_the_later_validators_of_a_saved_answer(tmp_path):
@@ -58,6 +67,22 @@ def test_a_seller_dials_the_founders_and_the_later_validators_of_a_saved_answer(
 def test_a_malformed_answer_is_refused(told, tmp_path):
     with pytest.raises(Refused, match="unusable"):
         check_answer(told, tmp_path, None)
+
+
+async def test_nothing_is_paid_unless_there_is_room_and_a_quorum_is_reached():
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        ports = {True: listening.getsockname()[1], False: free_port()}
+
+        def reaching(*servers):
+            return answer(
+                members=[dataclasses.replace(m, endpoint=f"127.0.0.1:{ports[m.server in servers]}") for m in MEMBERS]
+            )
+
+        await check_entry(reaching(1, 2, 9))
+        with pytest.raises(Unavailable, match=f"validators at 127.0.0.1:{ports[False]}"):
+            await check_entry(reaching(0, 1, 2))
+        with pytest.raises(Refused, match="64 servers"):
+            await check_entry(dataclasses.replace(reaching(1, 2, 9), free_places=0))
 
 
 def test_another_consortium_than_the_named_or_the_joined_one_is_refused(tmp_path):

@@ -82,6 +82,13 @@ def test_a_full_pool_refuses_and_never_evicts():
     assert bench.pool.octets <= 700
 
 
+def test_transactions_behind_gaps_leave_room_for_a_ready_one():
+    for limit, refusal in ({"pool_txs": 16}, Admission.POOL_FULL), ({"pool_per_sender": 16}, Admission.SENDER_FULL):
+        bench = Bench(**limit)
+        assert [bench.add(0, seq)[0] for seq in range(1, 20)][-1] is refusal
+        assert bench.add(0, 0)[0] is Admission.ADMITTED
+
+
 def test_only_the_head_of_a_lane_is_a_duty():
     bench = Bench()
     bench.add(0, 1)

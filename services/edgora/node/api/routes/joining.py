@@ -11,6 +11,7 @@ from edgora.ports.consensus import Consensus
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import NotFound
+from edgora.wire.market.transactions import MAX_SERVERS
 
 __all__ = ["router"]
 
@@ -22,7 +23,8 @@ def router(member: Member, consensus: Consensus, settings: NodeSettings) -> APIR
     @routes.get("/joining", responses=errors(404, 503))
     async def get_joining() -> rest.Joining:
         """What a machine needs to join as a seller: the genesis document, and the addresses of the validators' links."""
-        addresses = (await consensus.status()).link_addresses
+        status = await consensus.status()
+        addresses, validators = status.link_addresses, [voter.index for voter in status.voters]
         if not addresses:
             raise NotFound("the nodes of this platform share one process, and take no sellers", fix="use `edgora up`")
         term = member.follower.executor.members.term
@@ -33,9 +35,12 @@ def router(member: Member, consensus: Consensus, settings: NodeSettings) -> APIR
             for server, (address, key) in keys.items()
             if server in addresses
         ]
+        live = member.market.execution.live()
         return rest.Joining(
             genesis=hex_of(encode(genesis)),
             members=members,
+            validators=validators,
+            free_places=MAX_SERVERS - len({*validators, *(status.linked or ()), *(server.id for server in live)}),
             chain_block=settings.contract_block,
             engine_generation=settings.engine_generation or generation_of(genesis.engine),
         )
