@@ -87,17 +87,6 @@ async def test_a_delivery_has_all_that_a_ue_needs(platform: Platform) -> None:
         assert filed == ["receipt", "tx"]
 
 
-async def test_the_settler_tells_what_the_chain_charged(platform: Platform) -> None:
-    """Others know that the batch is settled, not what it cost: the receipt is the relayer's."""
-    ue = await platform.funded_ue()
-    task = await ue.submit()
-    await platform.until(lambda: all(platform.state(task, node) == "SETTLED" for node in range(4)))
-    batch = (await get(platform, f"/v1/tasks/{task}"))["batch"]
-    (settler,) = [server for number, server in platform.chain.settled if number == batch]
-    used = [(await get(platform, f"/v1/batches/{batch}", node))["gas_used"] for node in range(4)]
-    assert used == [50_000 if node == settler else None for node in range(4)], "FakeChain's receipts say 50,000"
-
-
 async def test_proofs_of_a_task_check_offline(platform: Platform) -> None:
     ue = await platform.funded_ue()
     task = await ue.submit(source=0, data=b"proof")
@@ -456,6 +445,8 @@ async def test_openapi_names_every_route(platform: Platform) -> None:
         "/v1/state/{key}",
         "/v1/allocations",
         "/v1/allocations/{round}",
+        "/v1/contract",
+        "/v1/tasks/{id}/evidence",
         "/v1/batches",
         "/v1/batches/{id}",
         "/v1/evidence",

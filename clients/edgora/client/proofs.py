@@ -23,9 +23,11 @@ from edgora.client.keys.trust import (
 )
 from edgora.client.programs.environments import ONE_SERVERS_WORD
 from edgora.client.programs.results import program_output
+from edgora.client.tasks.evidence import verify_payment
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.crypto.sign import recover
 from edgora.wire import rest
+from edgora.wire.chain.payment_proof import PaymentProof
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Kind, Receipt, ReceiptProof, Tx, TxProof
@@ -44,6 +46,7 @@ __all__ = [
     "document_of",
     "read_document",
     "read_documents",
+    "with_payment",
 ]
 
 
@@ -108,6 +111,8 @@ class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fi
     """Present if the task is a program with an output, and the salt is not withheld."""
     share: ShareProof | None = None
     """Present if the task was shared with other calls, and the salt is not withheld."""
+    payment: str | None = None
+    """A `PaymentProof`, if it was added after the task was paid."""
 
     def program_output(self, stdout: bytes, files: Mapping[str, bytes]) -> bytes:
         """Return the output of a program that wrote this, for `check_document`."""
@@ -162,6 +167,14 @@ def document_of(
     )
 
 
+def with_payment(trust: Trust, document: ProofDocument, evidence: rest.TaskEvidence) -> ProofDocument:
+    """Return a document that also proves its task's payment. `trust` is that of the client that got the evidence."""
+    handovers = [hex0x(encode(handover)) for handover in trust.handovers]
+    return msgspec.structs.replace(
+        document, payment=evidence.proof, handovers=max(handovers, document.handovers, key=len)
+    )
+
+
 def _items(proofs: Sequence[rest.Proof]) -> list[ProofItem]:
     # TX and RECEIPT name the proofs of an arbitrary transaction, which a document does not hold.
     return [
@@ -203,7 +216,7 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
         for handover in document.handovers:
             trust.add_handover(handover)
         certified = _verify_proofs(trust, document)
-        checks += [_check_task(trust, document, certified), *_check_payment(certified)]
+        checks += [_check_task(trust, document, certified), *_check_payment(trust, document, certified)]
         result = trust.certified_result(unhex(document.task), unhex(document.cipher_digest), document.proofs)
     except (EdgoraError, IndexError) as error:
         checks.append(Check("result", ok=False, sentence=str(error)))
@@ -217,6 +230,8 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
     if offer_of(document.offer).is_shared:
         sentence += "; that is for all calls that shared the task, and only an output shows how one of them ended"
     checks.append(Check("result", ok=True, sentence=sentence))
+    if document.payment is not None and all(check.ok for check in checks):
+        checks += _check_paid_result(document.payment, result)
     if needs_confirming(document.offer.flags, result.code):
         checks.append(_check_confirmations(trust, document, result))
     elif not offer_of(document.offer).runtime_kind.is_repeatable:
@@ -278,14 +293,34 @@ def _check_task(trust: Trust, document: ProofDocument, certified: Mapping[str, t
     return Check("task", ok=True, sentence=f"admitted at height {receipt.height}, signed by {hex0x(tx.sender)}")
 
 
-def _check_payment(certified: Mapping[str, tuple[Receipt, Tx]]) -> Sequence[Check]:
+def _check_payment(
+    trust: Trust, document: ProofDocument, certified: Mapping[str, tuple[Receipt, Tx]]
+) -> Sequence[Check]:
     """Return a check for the payment if the document holds a certified settlement, and no check otherwise."""
+    if document.payment is not None:
+        try:
+            proof = decode(unhex(document.payment), PaymentProof)
+            verify_payment(trust, offer_of(document.offer), proof)
+        except EdgoraError as error:
+            return (Check("payment", ok=False, sentence=error.detail),)
+        sentence = (
+            f"this task was paid in batch {proof.batch_id}: a quorum certified that, and validators saw it on the chain"
+        )
+        return (Check("payment", ok=True, sentence=sentence),)
     if "SETTLEMENT" not in certified:
         return ()
     receipt, tx = certified["SETTLEMENT"]
     batch = decode(tx.payload, SettlementPayload).batch_id
     sentence = f"batch {batch} was certified for payment at height {receipt.height}"
-    return (Check("payment", ok=True, sentence=f"{sentence}; the document does not prove that this task is in it"),)
+    caveat = "the document does not prove that this task is in it; `edgora tasks evidence --proof FILE` adds that"
+    return (Check("payment", ok=True, sentence=f"{sentence}; {caveat}"),)
+
+
+def _check_paid_result(payment: str, result: CertifiedResult) -> Sequence[Check]:
+    """A task that ran again has several certified results, of which only one was paid."""
+    if decode(unhex(payment), PaymentProof).leaf.result_digest == result.result_digest:
+        return ()
+    return (Check("paid result", ok=False, sentence="the task was paid for another result than this one"),)
 
 
 def _check_confirmations(trust: Trust, document: ProofDocument, result: CertifiedResult) -> Check:

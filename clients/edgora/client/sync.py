@@ -57,6 +57,7 @@ from edgora.client.programs.results import Result, fetch_result
 from edgora.client.sharing.calls import SharedCalls
 from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
+from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.locks import unless_open
 from edgora.outbound.clients import async_http_client, http_client
 from edgora.outbound.websocket import Socket
@@ -146,6 +147,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     deliver = _client_method(flow.deliver)
     fetch_result = _client_method(fetch_result)
     finish = _client_method(flow.finish)
+    evidence = _client_method(evidence)
     cancel = _client_method(flow.cancel)
     fund = _client_method(flow.fund)
     attested = _client_method(funding.attested)

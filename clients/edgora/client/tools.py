@@ -22,7 +22,7 @@ from edgora.client.models.sources import locate, ready_folder
 from edgora.client.network.steps import OpenLock
 from edgora.client.programs.environments import SANDBOX
 from edgora.client.programs.program import MAX_MODULE_FILE, read_file
-from edgora.client.proofs import Check, ProofDocument, check_document, document_of, read_documents
+from edgora.client.proofs import Check, ProofDocument, check_document, document_of, read_documents, with_payment
 from edgora.client.shell import node_urls
 from edgora.client.tasks.ticket import ticket_of
 from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
@@ -94,4 +94,5 @@ __all__ = [
     "ticket_of",
     "to_kernel_output",
     "unhex",
+    "with_payment",
 ]

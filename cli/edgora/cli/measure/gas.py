@@ -37,11 +37,21 @@ def gas(
     save: Annotated[
         bool, typer.Option("--save", help="In a checkout: keep the figures, as `before` of later runs.")
     ] = False,
+    node: Annotated[
+        str | None,
+        typer.Option("--node", metavar="URL", help="Show what this node's platform has spent on paying its batches."),
+    ] = None,
 ) -> CommandResult:
     """Measure the gas cost of each contract function on a temporary chain.
 
     In a checkout, this first compiles the Solidity that has changed, and shows each figure before and after.
     """
+    if node is not None:
+        from edgora.cli.measure.gas_spent import gas_spent
+
+        if compare or profile or least_task or rpc or save:
+            raise Refused("--node reads receipts, and measures nothing", field="--node", fix="give it alone")
+        return gas_spent(node)
     from edgora.contracts import gas_table
     from edgora.contracts.build import rebuild
     from edgora.contracts.sources import ARTIFACTS, ROOT, SOURCES, stale_contracts

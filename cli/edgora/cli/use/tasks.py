@@ -15,6 +15,7 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.cli.use.evidence import add_to_proof, describe
 from edgora.cli.use.jobs import OutDir
 from edgora.cli.use.maps import differing_files
 from edgora.cli.use.orders import read_input
@@ -49,7 +50,7 @@ from edgora.client.tools import (
 from edgora.kernels import load, names
 from edgora.kernels.images import Raster
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError, Refused, WireError
+from edgora.wire.errors import EdgoraError, NotFound, Refused, WireError
 from edgora.wire.tasks.inputs import ProgramOutput
 
 __all__ = ["app_commands"]
@@ -112,6 +113,9 @@ def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis
         why = client.why(task_id)
         is_running = record.state == "ASSIGNED" and record.offer.long is not None
         running = client.get(f"/v1/tasks/{record.id}/progress", rest.TaskProgress) if is_running else None
+        batch = None
+        with suppress(NotFound):  # these nodes were away when it was paid
+            batch = client.get(f"/v1/batches/{record.batch}", rest.Batch) if record.batch else None
     rows: list[tuple[str, object]] = [
         ("state", record.state),
         ("why", why.sentence),
@@ -122,10 +126,48 @@ def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis
     ]
     if int(record.settling):  # the task's share of the settlement's gas
         rows.append(("for gas", format_money(int(record.settling))))
+    if record.batch:
+        rows.append(("batch", record.batch))
+    payment = []  # outside the table, which would break the hash
+    if batch is not None and batch.chain_tx is not None:
+        payment = [f"paid by transaction {batch.chain_tx} in block {batch.chain_block}, with {batch.gas_used} gas"]
     if why.choice is not None:
         rows += [(f"not server {other.server}", other.reason.sentence) for other in why.choice.alternatives]
-    document = {"task": record, "why": why, "progress": running}
-    return CommandResult(document, build_table(f"task {record.id}", "what | value", rows))
+    document = {"task": record, "why": why, "progress": running, "batch": batch}
+    return CommandResult(document, build_table(f"task {record.id}", "what | value", rows), *payment)
+
+
+@tasks_app.command("evidence")
+@cli_command()
+def tasks_evidence(
+    task: Annotated[str | None, typer.Argument(help="Id of anybody's task, or a prefix of one of yours.")] = None,
+    proof: Annotated[
+        Path | None,
+        typer.Option("--proof", help="Take the task from this proof file, and add its payment for `edgora verify`."),
+    ] = None,
+    timeout: Annotated[
+        float | None,
+        typer.Option("--timeout", min=0, help="Seconds to wait for the payment. Default: as long as a batch may take."),
+    ] = None,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
+) -> CommandResult:
+    """Wait until a task is paid, and get the arguments of the contract's `verifyTask`."""
+    if (task is None) == (proof is None):
+        raise Refused("name the task either by its id or by --proof", field="task", fix="give exactly one of them")
+    if proof is None:
+        with open_client(node, key, genesis_id) as client:
+            evidence = client.evidence(_resolve_task_id(client, task or ""), **timeout_options(timeout))
+        return CommandResult(evidence, describe(evidence))
+    if not proof.is_file():
+        raise Refused(f"{proof} is no file", field="proof", fix="write one with `edgora tasks fetch ID --proof FILE`")
+    content = read_input(proof, "proof", _MAX_PROOF_BYTES)
+    if is_map_proof(content):
+        raise Refused(f"{proof} is the proof of a map, which takes no payments", field="proof", fix="give a task's id")
+    documents = read_documents(content)
+    with open_client(node, key, genesis_id) as client:
+        return add_to_proof(client, proof, documents, **timeout_options(timeout))
 
 
 @tasks_app.command("cancel")

@@ -164,6 +164,10 @@ class Trust:
         self.handovers.append(handover)
         self.validators = handover.addresses
 
+    def validators_of(self, certificate: Certificate) -> tuple[bytes, ...]:
+        """Return the validators of a certificate's epoch."""
+        return self._epoch_context(certificate)[0]
+
     def _epoch_context(self, certificate: Certificate) -> tuple[tuple[bytes, ...], Domain, int]:
         """Return the validators, domain and epoch to verify a certificate against.
 

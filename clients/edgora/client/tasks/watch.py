@@ -25,6 +25,7 @@ __all__ = [
     "has_result",
     "retry_not_found",
     "timeout_error",
+    "wait_until_final",
     "watch",
 ]
 
@@ -103,14 +104,19 @@ def finish(session: Session, task: bytes, patience_ms: int | None = None) -> Flo
     Raises Unknown if that takes longer than `patience_ms`. By default that is ten minutes, or as long as this
     consortium's batch and chain may take.
     """
+    state = yield from wait_until_final(session, task, patience_ms)
+    yield WriteJournal(task, state.state.lower(), {"amount": state.amount})
+    return state
+
+
+def wait_until_final(session: Session, task: bytes, patience_ms: int | None) -> Flow[rest.Task]:
+    """Like `finish`, but leave the journal alone."""
     if patience_ms is None:
         if session.trust is None:
             yield from connect(session)
         params = session.known()[0].genesis.market
         patience_ms = max(600_000, params.batch_ms + params.margin_ms)
-    state = yield from watch(session, task, _FINAL_STATES, patience_ms)
-    yield WriteJournal(task, state.state.lower(), {"amount": state.amount})
-    return state
+    return (yield from watch(session, task, _FINAL_STATES, patience_ms))
 
 
 def watch(session: Session, task: bytes, until_states: frozenset[str], patience_ms: int) -> Flow[rest.Task]:

@@ -10,7 +10,7 @@ from edgora.node.api.app import build_app, prepare_schemas
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.api.routes import bulk as bulk_routes
-from edgora.node.api.routes import channels, events, files, joining, ledger, market, operations, tasks, tx
+from edgora.node.api.routes import channels, contract, events, files, joining, ledger, market, operations, tasks, tx
 from edgora.node.api.routes import work as work_routes
 from edgora.node.chain.parts import ChainParts
 from edgora.node.data.parts import DataParts
@@ -61,7 +61,9 @@ def create_app(
             settings.limits,
             version,
             development=services.faucet is not None,
+            receipts=chain.receipts,
         ),
+        contract.router(member.genesis, services.proofs),
         work_routes.router(member),
         channels.router(member, services.runs),
         ledger.router(member.genesis, member.follower, consensus, services.proofs, member.clock),

@@ -6,6 +6,7 @@ from edgora.node.chain.exits import MIN_DEPOSIT_WEI, ExitRelay
 from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.gas_money import GasMoney
+from edgora.node.chain.receipts import Receipts
 from edgora.node.chain.registration import Registration
 from edgora.node.chain.review import ChainReview
 from edgora.node.chain.reward_pool import RewardPool
@@ -44,6 +45,7 @@ class ChainParts:
         member.follower.listen(self.facts.observe_block)
         self.review = ChainReview(member, chain, journal, self.facts, settings.contract_block)
         self.settle = Settle(member, chain, Proofs(member.follower), self.facts)
+        self.receipts = Receipts(member, chain)
         min_exit_wei = 0 if development else MIN_DEPOSIT_WEI  # gas is free on a development chain
         self.exits = ExitRelay(chain, member.signer, min_exit_wei, member.clock_s)
         self.duties: list[Duty] = [
@@ -51,6 +53,7 @@ class ChainParts:
             self.facts,
             self.review,
             self.settle,
+            self.receipts,
             GasMeter(member, chain, Proofs(member.follower), self.facts, self.settle),
             EvidenceDuty(member, consensus, chain),
             EpochDuty(member, chain),

@@ -38,6 +38,7 @@ from edgora.wire.market.transactions import (
     SEALED_CODES,
     Allocation,
     BatchSettled,
+    ChainFact,
     Code,
     Offer,
     OfferFlag,
@@ -144,10 +145,13 @@ class Archive:
         self.save()  # `newest` lists only saved records
         return records.newest(None if cursor is None else int(cursor), labels)
 
-    def advance_to(self, height: int) -> None:
-        """Note that the records cover all blocks up to `height`. Save them every SAVE_EVERY blocks."""
+    def advance_to(self, height: int, *, is_checkpoint: bool = False) -> None:
+        """Note that the records cover all blocks up to `height`. Save them every SAVE_EVERY blocks.
+
+        Save them at a checkpoint too. A start replays only events up to its snapshot, and those lack a batch's leaves.
+        """
         self.height = height
-        if height - self._saved_height >= SAVE_EVERY:
+        if is_checkpoint or height - self._saved_height >= SAVE_EVERY:
             self.save()
             newest = next(self.rounds.newest(), None)
             if newest is not None:
@@ -232,6 +236,14 @@ class Archive:
                 batch = batch.withdrawn  # in the very block that certified it
             if batch is not None:  # the contract takes only the newest: one of an earlier epoch has the wrong signers
                 batch.settlement_tx = receipt.tx_hash
+        elif tx.kind == Kind.CHAIN_FACT:
+            self._record_attestation(tx, receipt)
+
+    def _record_attestation(self, tx: Tx, receipt: Receipt) -> None:
+        fact = decode(tx.payload, ChainFact).fact
+        batch = self.batches.get(fact.batch_id) if isinstance(fact, BatchSettled) else None
+        if batch is not None and batch.fact in {None, fact}:
+            batch.attestations[tx.sender] = receipt.tx_hash
 
     def _record_late_proposal(self, tx: Tx, receipt: Receipt) -> None:
         try:
@@ -280,6 +292,7 @@ class Archive:
                 self.evidence.append(EvidenceRecord("CHAIN_FACT", item.height, event.server, payload=event.block_hash))
             case events.FactApplied(fact=BatchSettled() as fact) if fact.batch_id in self.batches:
                 self._record_payment(fact)
+                self.batches[fact.batch_id].chain_position = event.block_hash, event.tx_index
             case _:
                 pass
 
@@ -288,6 +301,7 @@ class Archive:
         withdrawn, record.withdrawn = record.withdrawn, None
         if withdrawn is not None and withdrawn.frozen.task_root == fact.task_root:
             withdrawn.settled_ms, withdrawn.tasks = record.settled_ms, withdrawn.tasks or record.tasks
+            withdrawn.attestations |= record.attestations
             record = self.batches[fact.batch_id] = withdrawn
         record.fact = fact
 

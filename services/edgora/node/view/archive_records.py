@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Literal
 
+from edgora.wire.chain.settlement import TaskLeaf
 from edgora.wire.market.events import (
     AuditDrawn,
     BatchFrozen,
@@ -21,6 +22,7 @@ from edgora.wire.market.work import BatchPublisher, GrantsProposed, WorkRoundOpe
 __all__ = [
     "ArchivedEvent",
     "BatchRecord",
+    "ChainReceipt",
     "EvidenceRecord",
     "LateProposal",
     "RoundRecord",
@@ -113,6 +115,17 @@ class RoundRecord:
     late: list[LateProposal] = field(default_factory=list)
 
 
+@dataclass(frozen=True, slots=True)
+class ChainReceipt:
+    """The Ethereum transaction that paid a batch."""
+
+    tx_hash: bytes
+    block: int
+    gas_used: int
+    fee: str | None
+    """Wei in decimal, which may be too wide for MessagePack. None if the provider told no price."""
+
+
 @dataclass(slots=True)
 class BatchRecord:
     """The history of one batch: its content is frozen, then certified, then paid on the chain."""
@@ -131,6 +144,13 @@ class BatchRecord:
     """The offer ids of the batch's tasks. If this node missed the frozen batch, only the paid tasks are listed."""
     withdrawn: "BatchRecord | None" = None
     """The batch that this empty one replaces, until the chain has paid one of the two."""
+    leaves: tuple[TaskLeaf, ...] = ()
+    """Empty unless this node saw the batch while it was frozen."""
+    attestations: dict[bytes, bytes] = field(default_factory=dict)
+    """By a validator's address, the hash of its CHAIN_FACT about the payment."""
+    chain_position: tuple[bytes, int] | None = None
+    """The hash of the Ethereum block that has the payment, and the transaction's index in it."""
+    receipt: ChainReceipt | None = None
 
 
 @dataclass(slots=True)

@@ -213,7 +213,7 @@ class Follower:
             self.archive.fold_block(stored)
             if any(isinstance(item.event, BatchFrozen) for item in events):
                 self._archive_open_batch()
-            self.archive.advance_to(header.height)
+            self.archive.advance_to(header.height, is_checkpoint=header.height % self._params.checkpoint_interval == 0)
         for receipt in stored.receipts:
             self._resolve_waiters(receipt)
         if header.height % COMPARE_EVERY == 0:
@@ -242,12 +242,12 @@ class Follower:
         return [decode_event(data) for data in changes.events]
 
     def _archive_open_batch(self) -> None:
-        """Archive the payload hash and tasks of the batch being settled, because the state drops them afterwards."""
+        """Archive the payload hash and leaves of the batch being settled, because the state drops them afterwards."""
         batch = self.market.batch()
         record = None if batch is None else self.archive.batches.get(batch.record.id)
-        if batch is not None and record is not None and record.payload_hash is None:
+        if batch is not None and record is not None and record.frozen.batch_hash == batch.record.hash:
             record.payload_hash = payload_hash(batch.record.payload)
-            record.tasks = list(batch.record.lines)
+            record.tasks, record.leaves = list(batch.record.lines), batch.leaves
 
     def _archive_stored_events(self, height: int) -> None:
         """Read the stored events of the blocks up to a height into the archive."""

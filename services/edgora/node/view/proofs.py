@@ -43,11 +43,17 @@ class Proofs:
         """Prove that a certified block contains the transaction."""
         digest = resources.unhex(tx_hash, "hash")
         stored, index = self._locate(digest)
+        return _proof_body(name, "tx", self._prove_tx(stored, index), stored.receipts[index])
+
+    def tx_proof(self, tx_hash: bytes) -> TxProof:
+        """Return the same proof as `of_tx`, in its wire form."""
+        return self._prove_tx(*self._locate(tx_hash))
+
+    def _prove_tx(self, stored: StoredBlock, index: int) -> TxProof:
         signed = self.follower.signed_headers_from(stored.block.header.height)
         if signed is None:
-            raise _not_certified(digest)
-        proof = prove_tx(stored.block, [r.tx_hash for r in stored.receipts], index, *signed)
-        return _proof_body(name, "tx", proof, stored.receipts[index])
+            raise _not_certified(stored.receipts[index].tx_hash)
+        return prove_tx(stored.block, [r.tx_hash for r in stored.receipts], index, *signed)
 
     def of_receipt(self, tx_hash: str, name: ProofName = "RECEIPT") -> rest.Proof:
         """Prove that a certified header commits to the transaction's receipt."""

@@ -10,7 +10,7 @@ SETTLEMENT receipt contains the hash of the `Batch`.
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from edgora.wire.encoding.codec import B20, B32, U40, U64
+from edgora.wire.encoding.codec import B20, B32, U16, U32, U40, U64
 from edgora.wire.encoding.eip712 import Typed
 from edgora.wire.encoding.hashing import keccak, merkle_leaf, merkle_root
 from edgora.wire.errors import WireError
@@ -139,17 +139,18 @@ def market_address(deployer: bytes) -> Address:
 class TaskLeaf(NamedTuple):
     """A task as a leaf under a batch's task root. Anyone can check it with the contract's `verifyTask`."""
 
-    offer: bytes
-    ue: bytes
-    receiver: int
+    offer: B32
+    ue: B20
+    receiver: U16
     """The id of the server that gets the source's share. The source is the server that the UE uploaded to."""
-    executor: int
-    fuel: int
-    price: int
-    desired_ms: int
-    actual_ms: int
+    executor: U16
+    fuel: U64
+    price: U32
+    """Like `fuel`, in the units of `Offer.line`."""
+    desired_ms: U32
+    actual_ms: U64
     """The time from assignment to result. `desired_ms` is the time that the UE asked for."""
-    result_digest: bytes
+    result_digest: B32
 
     def encoded(self) -> bytes:
         """abi.encode of the fields in order."""

@@ -86,6 +86,10 @@ class Typed(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
         except OverflowError as error:
             raise ValueError(f"a number does not fit into {self.TYPE}: {error}") from None
 
+    def struct_data(self) -> bytes:
+        """Return what `struct_hash` hashes: the type hash, and a word for each field."""
+        return _compile_packer(type(self))(self)
+
     def digest(self, domain: "Domain") -> Digest:
         """Return the digest to sign for this structure in `domain`."""
         return keccak(b"\x19\x01" + domain.separator + self.struct_hash())

@@ -76,6 +76,11 @@ market.py: rounds, batches, events
     GET    /v1/batches/{id}               Batch
     GET    /v1/events                     text/event-stream of Event; Last-Event-ID or ?after resumes
 
+contract.py: for users of the contract
+
+    GET    /v1/contract                   Contract
+    GET    /v1/tasks/{id}/evidence        TaskEvidence
+
 work.py: the race for the right to publish a batch
 
     GET    /v1/work                       WorkPage; newest first
@@ -99,6 +104,7 @@ A new body goes into the module of its route, and is exported here. The names an
 the OpenAPI document (tests/api/openapi.json).
 """
 
+from edgora.wire.rest.contract import Contract, TaskEvidence, evidence_body
 from edgora.wire.rest.development import FaucetOrder, FaucetReceipt, PaperPart, Position, PositionList, PositionReport
 from edgora.wire.rest.files import StoredFile
 from edgora.wire.rest.joining import Joining
@@ -225,6 +231,7 @@ __all__ = [
     "CheckpointList",
     "Choice",
     "ConsensusParams",
+    "Contract",
     "EpochInfo",
     "Event",
     "EvidenceItem",
@@ -291,6 +298,7 @@ __all__ = [
     "Task",
     "TaskAccepted",
     "TaskDelivery",
+    "TaskEvidence",
     "TaskLimits",
     "TaskPage",
     "TaskProgress",
@@ -317,6 +325,7 @@ __all__ = [
     "Why",
     "WorkPage",
     "WorkRound",
+    "evidence_body",
     "limits_body",
     "offer_body",
     "offer_of",

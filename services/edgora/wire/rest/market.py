@@ -125,7 +125,7 @@ class Batch:
     gas: int
     """The gas for settling the batch, as estimated by the model of contracts.md 10."""
     gas_used: int | None
-    """The gas used according to the chain's receipt. Only the node that settled the batch knows it, until a restart."""
+    """The gas used according to the chain's receipt."""
     reason: ReasonBody
     """Why the batch was frozen."""
     tasks: list[Hex32]
@@ -137,8 +137,13 @@ class Batch:
     skipped_locks: list[Hex32]
     """The keys of the locks that the contract did not pay from. A lock is money set aside for one task."""
     settlement_tx: Hex32 | None
-    """Hash of the SETTLEMENT ledger transaction."""
+    """Hash of the SETTLEMENT ledger transaction. The chain does not know it; see `chain_tx`."""
     settled_ms: int | None
+    chain_tx: Hex32 | None = None
+    """The Ethereum transaction that paid the batch. Null until the node's duty `receipts` has found it."""
+    chain_block: int | None = None
+    gas_fee: Wei | None = None
+    """What the sender of `chain_tx` paid for `gas_used`. A rollup's fee for data is not included."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

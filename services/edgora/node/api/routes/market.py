@@ -13,6 +13,7 @@ from edgora.market.reasons import explain_winner, skipped_sentence
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Height, Limit
 from edgora.node.api.routes.tx import MAX_TXS
+from edgora.node.chain.receipts import Receipts
 from edgora.node.data.directory import Directory
 from edgora.node.host.settings import LimitSettings
 from edgora.node.serving.gateway import TX_OCTETS
@@ -51,11 +52,13 @@ def router(
     version: str,
     *,
     development: bool,
+    receipts: Receipts | None = None,
 ) -> APIRouter:
     """Build the market routes.
 
     `skipped` maps a round to this node's allocators that made no proposal in it. `gas_used` maps a batch to the gas of
     its settlement, if this node sent the settlement. `development` tells clients that the faucet is available.
+    `receipts` finds the transactions of batches whose records lack them.
 
     `resources.build(Type, source, **overrides)` copies every field that is not overridden from `source`.
     """
@@ -232,6 +235,7 @@ def router(
     def batch_resource(record: BatchRecord) -> rest.Batch:
         frozen = record.frozen  # the event that fixed the batch's contents
         fact = record.fact  # the chain's report of the payment; None until the batch is settled
+        receipt = record.receipt
         unsettled_state = "CERTIFIED" if record.certified else "FROZEN"
         return resources.build(
             rest.Batch,
@@ -243,7 +247,10 @@ def router(
             payload_octets=frozen.octets,
             lines=frozen.lines,
             gas=frozen.gas,
-            gas_used=gas_used.get(frozen.batch_id),
+            gas_used=receipt.gas_used if receipt else gas_used.get(frozen.batch_id),
+            chain_tx=receipt and receipt.tx_hash,
+            chain_block=receipt and receipt.block,
+            gas_fee=receipt and receipt.fee,
             reason=frozen.reason,
             paid=fact and fact.paid,
             skipped_ues=fact.skipped_ues if fact else [],
@@ -254,6 +261,8 @@ def router(
     async def list_batches(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BatchPage:
         """Settlement batches, newest first."""
         records, next_cursor = page(archive.list_records(archive.batches, cursor), cursor, limit)
+        if receipts is not None:
+            await receipts.complete(records)
         return rest.BatchPage(items=[batch_resource(record) for record in records], cursor=next_cursor)
 
     @routes.get("/batches/{id}", responses=errors(404))
@@ -261,7 +270,13 @@ def router(
         """One settlement batch."""
         record = archive.batches.get(id)
         if record is None:
-            raise NotFound(f"batch {id} is not known here", field="id", fix="GET /v1/batches lists the last")
+            raise NotFound(
+                f"batch {id} is not known here",
+                field="id",
+                fix="GET /v1/batches lists the last; if this node was away then, ask another",
+            )
+        if receipts is not None:
+            await receipts.complete([record])
         return batch_resource(record)
 
     return routes
