@@ -9,8 +9,10 @@ import pytest
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.contracts import gas_table
 from edgora.gas.compare import compare_trades
-from edgora.gas.limits import GOALS, PAPER_GAS, ratios
+from edgora.gas.limits import GOALS, PAPER_FUNCTIONS, PAPER_GAS, ratios
 from edgora.gas.measure import BUDGETS, gas_json, measure_on_fresh_anvil
+from edgora.gas.paper_trading import measure_paper_trading
+from edgora.gas.rows import MEANINGS
 from edgora.wire.chain.settlement import MAX_GAS, Line, LockLine, Payload, Section, ServerRow, payload_gas
 
 pytestmark = pytest.mark.slow
@@ -25,9 +27,16 @@ def test_reviewed_table_is_within_its_limits() -> None:
 
 @pytest.mark.parametrize("page", ["README.md", "docs/gas.md"])
 def test_the_manual_shows_rows_of_the_reviewed_table(page: str) -> None:
-    rows = re.findall(r"│ (\w+) +│ +([\d,]+) │", (Path(__file__).parents[2] / page).read_text())
+    rows = re.findall(r"(?m)^│ (\w+) +│ +([\d,]+) │ ([a-z].*?) +│$", (Path(__file__).parents[2] / page).read_text())
     assert rows
-    assert rows == [(name, f"{gas_table()[name]:,}") for name, _ in rows]
+    assert rows == [(name, f"{gas_table()[name]:,}", MEANINGS[name]) for name, *_ in rows]
+    assert set(MEANINGS) == set(gas_table())
+
+
+def test_the_guide_shows_the_papers_functions_beside_ours() -> None:
+    guide = (Path(__file__).parents[2] / "docs/gas.md").read_text()
+    for name, plain, ours in zip(PAPER_FUNCTIONS, measure_paper_trading(), ("open", "settle_1_lock"), strict=True):
+        assert f"| {PAPER_FUNCTIONS[name]:,} | {plain:,} | `{ours}`: {gas_table()[ours]:,} |" in guide
 
 
 SHAPES = {
