@@ -362,6 +362,8 @@ async def test_the_chain_says_what_a_batch_takes_and_whether_it_fits(bench: Benc
     mined = await chain.settle(RELAYER, *first)
     assert estimate == pytest.approx(mined.gas_used, rel=0.03)
     assert await chain.settle_gas(*first, mined.block_number - 1) == estimate
+    if await chain.is_ganache():  # its blocks' gas limit cannot change
+        return
     block_gas_limit = (await chain.rpc("eth_getBlockByNumber", "latest", False))["gasLimit"]
     try:
         await chain.rpc("evm_setBlockGasLimit", hex(60_000))

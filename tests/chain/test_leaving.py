@@ -16,7 +16,7 @@ from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 from edgora.client.keys.home import Pins
 from edgora.deploy.scenario import load
-from edgora.deploy.setup.chain import deploy, fund
+from edgora.deploy.setup.chain import deploy, fitted_to_ganache, fund
 from edgora.deploy.setup.run_folder import Endpoint, Setup, generate_setup
 from embedded import wallet
 
@@ -50,7 +50,7 @@ def test_a_user_leaves_though_all_servers_are_gone(url: str, tmp_path: Path, mon
     monkeypatch.setattr("edgora.client.network.nodes._PAUSE_MS", 1)  # before servers that are gone are asked again
     gone, keys = f"http://127.0.0.1:{free_port()}", wallet()
     keys.save(tmp_path / "ue.key")
-    setup = generate_setup(load(None, []), [Endpoint(gone, gone)] * 4, 1)
+    setup = generate_setup(asyncio.run(fitted_to_ganache(load(None, []), url)), [Endpoint(gone, gone)] * 4, 1)
 
     def told(verb: str, code: int = 0, *more: str) -> Any:
         done = CliRunner().invoke(

@@ -105,12 +105,15 @@ def test_an_operator_takes_what_the_server_has_earned(platform: Embedded, tmp_pa
 
 def test_a_deposit_that_the_chain_lost_stops_nobody_else(platform: Embedded, keys: Wallet) -> None:
     other = platform.funded()
+    chain = platform.chain
+    snapshot = platform.run(chain.rpc("evm_snapshot"))
     made = told(platform, "wallet", "deposit", "0.25ether", "--yes")
 
     async def lose_it() -> None:
-        chain = RpcChain(platform.cluster.chain.url or "", platform.genesis.market_address)
-        await chain.rpc("anvil_rollback", (await chain.latest()).number - made["block"] + 1)
-        await chain.close()
+        if await chain.is_ganache():
+            await chain.rpc("evm_revert", snapshot)
+        else:
+            await chain.rpc("anvil_rollback", (await chain.latest()).number - made["block"] + 1)
 
     platform.run(lose_it())
     with platform.client(keys) as ue:

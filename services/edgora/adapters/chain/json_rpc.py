@@ -84,13 +84,13 @@ _ERROR_PATTERNS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
         ),
         NodeBehind,
     ),
-    (_any_of("nonce too low", "oldnonce", "replacement", "could not replace"), NonceTaken),
+    (_any_of("nonce too low", "oldnonce", "have the correct nonce", "replacement", "could not replace"), NonceTaken),
     (
         _any_of("underpriced", "fee ?too ?low", "price below", "less than block base fee", "too low for the next"),
         Underpriced,
     ),
 )
-_NO_FUNDS = _any_of("insufficient ?funds", "upfront cost", "up-front cost", "enough funds", "OutOfFunds")
+_NO_FUNDS = _any_of("insufficient ?(funds|balance)", "upfront cost", "up-front cost", "enough funds", "OutOfFunds")
 _TOO_MUCH_GAS = _any_of(
     "gas required exceeds", "out ?of ?gas", "exceeds (the )?block gas limit", "gas (limit )?too high", "gas cap"
 )

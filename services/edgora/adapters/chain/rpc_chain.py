@@ -17,6 +17,7 @@ from edgora.adapters.chain import fees, history
 from edgora.adapters.chain.block_logs import logs_in_block, matching_logs
 from edgora.adapters.chain.contract_abi import Log, facts_from_logs, interface
 from edgora.adapters.chain.contract_chain import ContractChain
+from edgora.adapters.chain.gas_search import search_gas
 from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Unclassified
 from edgora.adapters.chain.transactions import TxFields
 from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, TxSender, eth_call_params
@@ -143,15 +144,6 @@ class RpcChain(ContractChain):
         method = "evm_setAccountBalance" if await self.is_ganache() else "hardhat_setBalance"  # anvil has that, too
         await self.rpc(method, _hex(address), hex(wei))
 
-    async def _refresh_time(self) -> bool:
-        """Have ganache mine a block, and return whether this is ganache.
-
-        It has no pending block, so calls and estimates see the time of its last transaction, however old that is.
-        """
-        if is_ganache := await self.is_ganache():
-            await self.rpc("evm_mine")
-        return is_ganache
-
     async def latest(self) -> ChainBlock:
         block = await self._block("latest")
         if block is None:
@@ -163,7 +155,8 @@ class RpcChain(ContractChain):
             block = await self.rpc("eth_getBlockByNumber", "pending", False, tries=1)
             return None if block is None else _int(block["timestamp"])
 
-        await self._refresh_time()
+        if await self.is_ganache():  # its pending block is its latest, however old that is
+            await self.rpc("evm_mine")
         pending_s = await self._ask(read_pending) if await self.is_development() else None
         return (await self.latest()).time_s if pending_s is None else pending_s
 
@@ -321,13 +314,7 @@ class RpcChain(ContractChain):
         nonce = await self.next_nonce(sender, "pending")
         call = {"from": sender, "data": data, "value": wei} | ({} if to is None else {"to": to})
         call |= {} if max_gas is None else {"gas": max_gas}
-        # Estimate on the pending block: this transaction may depend on one that is not mined yet.
-        try:
-            estimate = await self._number(lambda: self._eth.estimate_gas(call, "pending"))
-        except RuleRefused as error:
-            if error.rule not in _RULES_OF_TIME or not await self._refresh_time():
-                raise
-            estimate = await self._number(lambda: self._eth.estimate_gas(call, "pending"))
+        estimate = await self._estimate_next(call)
         terms = await fees.current_terms(self.provider)
         # Add an eighth to the estimate: each nested call withholds 1/64 of the gas, and the state may change before the
         # block is made. Add a small random amount too: otherwise two programs that send the same call with one key
@@ -340,7 +327,22 @@ class RpcChain(ContractChain):
         fields = {"chainId": await self.chain_id(), "nonce": nonce, "to": to, "value": wei, "data": data, "gas": gas}
         return fields | terms.fee_fields(self.max_gas_price_wei)
 
+    async def _estimate_next(self, call: Mapping[str, Any]) -> int:
+        """Estimate on the pending block: this transaction may depend on one that is not mined yet."""
+        if not await self.is_ganache():
+            return await self._number(lambda: self._eth.estimate_gas(call, "pending"))
+        try:
+            return await search_gas(self.provider, call, (await self.latest()).number, is_exact=False)
+        except RuleRefused as error:
+            if error.rule not in _RULES_OF_TIME:
+                raise
+        await self.rpc("evm_mine")  # calls see the time of the last block, however old that is
+        return await search_gas(self.provider, call, (await self.latest()).number, is_exact=False)
+
     async def _estimate(self, call: Mapping[str, bytes | int], block: int | None = None) -> int:
+        if await self.is_ganache():
+            number = (await self.latest()).number if block is None else block
+            return await search_gas(self.provider, call, number, is_exact=True)
         return await self._number(lambda: self._eth.estimate_gas(dict(call), "latest" if block is None else block))
 
     async def gas_cap(self) -> int:

@@ -33,6 +33,7 @@ def member(index: int = 0, *, chain_id: int = 31_337, registered: bool = False) 
     genesis = SimpleNamespace(
         validators=range(4),
         chain_id=chain_id,
+        is_development=chain_id == 31_337,
         market_address=b"\5" * 20,
         min_stake_gwei=3,
         market=SimpleNamespace(margin_ms=20_000),
