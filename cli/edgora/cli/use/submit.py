@@ -1,5 +1,6 @@
 """`edgora quote` shows what a computation would cost. `edgora submit` runs it on the platform."""
 
+import math
 import os
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -438,6 +439,8 @@ def check_writable(out: Path | None, proof: Path | None) -> None:
 
 def timeout_options(timeout: float | None) -> dict[str, int]:
     """Return the timeout as keyword arguments for the client's waiting methods. None keeps their defaults."""
+    if timeout is not None and not math.isfinite(1000 * timeout):
+        raise Refused(f"--timeout {timeout} is no time", field="timeout", fix="give seconds, or leave it out")
     return {} if timeout is None else {"patience_ms": int(1000 * timeout)}
 
 

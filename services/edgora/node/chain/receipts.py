@@ -92,7 +92,8 @@ class Receipts:
 
     async def _look_up(self, batch_id: int) -> None:
         record = self._batches.peek(batch_id)
-        position = record and (record.chain_position or _stored_position(self._member.follower.store, record))
+        store = self._member.follower.store
+        position = None if record is None else record.chain_position or _stored_position(store, record)
         if position is None:
             raise NotFound("the ledger's blocks of that time are no longer stored here")
         mined = await self._chain.mined_at(*position)
