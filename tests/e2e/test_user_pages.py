@@ -5,6 +5,7 @@ A block that needs more has a comment before it, which names the file that runs 
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -44,6 +45,7 @@ PRINTED = {
     "programs.md": ["HELLO, WASM 42", "FROM PYTHON"],
     "tasks.md": ["126410606437752\n", "OK SETTLED"],
     "javascript.md": ["64\n64\n64\n"],
+    "on_chain.md": ["this task was paid in batch", "for each task: ", "failed: TRAP, 100000 9592", "10 tests passed"],
     "sandbox.md": ["'tmp'", "2000"],
 }
 
@@ -57,7 +59,8 @@ def addresses(tmp_path_factory):
         with platform(folder / "run", said) as (_, urls):
             assert_shown("docs/operating.md", said.read_text().replace(f"{folder}/", ""), varying=PORT)
             gateway = re.search(r"^gateway: (http://[\d.:]+)", said.read_text(), re.MULTILINE)[1]
-            yield {"http://127.0.0.1:8100": urls[0], "http://127.0.0.1:8070": gateway}
+            chain = re.search(r"^chain: (http://[\d.:]+)", said.read_text(), re.MULTILINE)[1]
+            yield {"http://127.0.0.1:8545": chain, "http://127.0.0.1:8100": urls[0], "http://127.0.0.1:8070": gateway}
     assert '"level"' not in said.read_text(), "the nodes' logs would scroll the addresses away"
     assert '"level"' in (folder / "run/logs/node0.api.log").read_text()
 
@@ -96,6 +99,11 @@ def test_every_block_runs(addresses, tmp_path, page):
     (tmp_path / "photo.png").write_bytes(photo())
     (tmp_path / "tests").symlink_to(ROOT / "tests")
     env = environment(addresses, tmp_path)
+    if page == "on_chain.md":  # it builds in a checkout
+        shutil.copytree(ROOT / "examples/contract", tmp_path / "examples/contract", ignore=lambda *_: ("out", "cache"))
+        shutil.copytree(ROOT / "contracts/src", tmp_path / "contracts/src")
+        (tmp_path / "contracts/tools").symlink_to(ROOT / "contracts/tools")
+        env["PATH"] = f"{next(ROOT.glob('node_modules/@foundry-rs/forge-*/bin'))}:{env['PATH']}"
     printed, answer = "", None
     for elsewhere, language, text in BLOCK.findall(
         (ROOT / ("README.md" if page == "index.md" else f"docs/{page}")).read_text()
