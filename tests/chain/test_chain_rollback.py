@@ -26,7 +26,8 @@ class Told:
         self.index = 0
         self.genesis = SimpleNamespace(chain_id=1, is_development=False)
         self.clock = SimpleNamespace(now_ms=lambda: 0)
-        self.market = SimpleNamespace(has_fact=lambda fact, _: fact in self.facts)
+        execution = SimpleNamespace(validator_index=lambda server: server)
+        self.market = SimpleNamespace(has_fact=lambda fact, _: fact in self.facts, execution=execution)
 
     async def submit_tx(self, _: object, fact: ChainFact) -> Any:
         assert fact not in self.facts
