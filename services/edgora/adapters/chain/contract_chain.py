@@ -115,6 +115,9 @@ class ContractChain(ABC):
         del block
         return None
 
+    @abstractmethod
+    async def chain_id(self) -> int: ...
+
     async def is_development(self) -> bool:
         return await self.chain_id() in DEV_CHAINS
 
