@@ -74,8 +74,8 @@ def _check_disk(folder: Path) -> Finding:
     """Check the disk of `folder`, or of its nearest existing parent."""
     folder = next(path for path in (folder, *folder.absolute().parents) if os.path.isdir(path))  # noqa: PTH112 - Path.is_dir raises if it is denied
     if not os.access(folder, os.W_OK | os.X_OK):
-        fix = denial_fix(folder, os.W_OK | os.X_OK) or "name the node's own folder with --home"
-        return Finding("disk", "warn", f"not measured: you may not write to {folder}", fix)
+        cure = denial_fix(folder, os.W_OK | os.X_OK) or "name the node's own folder with --home"
+        return Finding("disk", "warn", f"not measured: you may not write to {folder}", cure)
     free = shutil.disk_usage(folder).free
     times = []
     with tempfile.TemporaryFile(dir=folder) as file:
