@@ -61,8 +61,14 @@ MUTANTS = {
         "honest/",
         "audit",
     ),
-    "a restored market forgets what waits to be paid": Mutant(
-        Edit("edgora.market.model.state", "self.queue = list(self.entries.ordered())", "pass"), "honest/", "restart"
+    "a block depends on a flag that is in no snapshot": Mutant(
+        Edit(
+            "edgora.market.machine",
+            "self._executed_last_block = True",
+            "self._executed_last_block = self._executed_last_block or execution.state.next_order() >= 0",
+        ),
+        "honest/",
+        "restart",
     ),
 }
 

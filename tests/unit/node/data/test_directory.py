@@ -36,7 +36,8 @@ class Neighbours:
 
 def made(neighbours: Neighbours) -> Directory:
     servers = [SimpleNamespace(id=i, meta_hash=document.hash) for i, document in enumerate(DOCUMENTS)]
-    market: Any = SimpleNamespace(servers=lambda: servers, server=lambda i: servers[i])
+    execution = SimpleNamespace(validator_index=lambda server: server)
+    market: Any = SimpleNamespace(servers=lambda: servers, server=lambda i: servers[i], execution=execution)
     follower: Any = SimpleNamespace(market=market)
     peers: Any = neighbours
     return Directory(0, (DOCUMENTS[0],), None, follower, peers)
