@@ -55,6 +55,8 @@ contract PrimeCount {
     /// @notice The keccak-256 of primes.wasm.
     bytes32 public immutable program;
     uint32 public immutable limit;
+    /// @notice A batch that was frozen under version 6 of the rules or later. Earlier ones can have unconfirmed results.
+    uint64 public immutable firstBatch;
     bool public answered;
     uint32 public primes;
 
@@ -65,13 +67,14 @@ contract PrimeCount {
     error OtherProgram();
     error OtherOutput();
 
-    constructor(IMarket market_, bytes32 program_, uint32 limit_) {
-        (market, program, limit) = (market_, program_, limit_);
+    constructor(IMarket market_, bytes32 program_, uint32 limit_, uint64 firstBatch_) {
+        (market, program, limit, firstBatch) = (market_, program_, limit_, firstBatch_);
     }
 
     function accept(bytes calldata evidence, bytes32 salt, uint32 count) external {
         if (answered) revert AlreadyAnswered();
         Evidence memory e = abi.decode(evidence, (Evidence));
+        if (e.batchId < firstBatch) revert NotVerified();
         _checkLeaf(e);
         _checkOffer(e.offer, e.leaf.offerId);
         _checkOutput(bytes.concat(_decimal(limit), " ", _decimal(count), "\n"), salt, e.leaf.resultDigest);
@@ -95,6 +98,7 @@ contract PrimeCount {
     }
 
     /// @dev A failed task is paid and has a leaf too. Only the code in its digest tells it apart.
+    /// The leaf of a cancelled one has the digest zero, which fits no output.
     function _checkOutput(bytes memory stdout, bytes32 salt, bytes32 digest) private pure {
         // MessagePack of [stdout, exit status 0, no files], for a stdout below 256 bytes.
         bytes memory output = abi.encodePacked(hex"93c4", uint8(stdout.length), stdout, hex"0090");

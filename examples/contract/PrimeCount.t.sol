@@ -20,7 +20,7 @@ contract PrimeCountTest {
 
     function setUp() public {
         market = IMarket(address(bytes20(read(".market"))));
-        question = new PrimeCount(market, bytes32(read(".program")), 100_000);
+        question = new PrimeCount(market, bytes32(read(".program")), 100_000, 1);
     }
 
     function test_accepts_a_verified_result_once() public {
@@ -38,7 +38,7 @@ contract PrimeCountTest {
     }
 
     function test_rejects_another_program() public {
-        question = new PrimeCount(market, keccak256("another"), 100_000);
+        question = new PrimeCount(market, keccak256("another"), 100_000, 1);
         rejects("good", PRIMES, PrimeCount.OtherProgram.selector);
     }
 
@@ -48,6 +48,11 @@ contract PrimeCountTest {
 
     function test_rejects_a_failed_task_that_printed_the_answer() public {
         rejects("failed", PRIMES, PrimeCount.OtherOutput.selector);
+    }
+
+    function test_rejects_a_batch_from_before_the_upgrade() public {
+        question = new PrimeCount(market, bytes32(read(".program")), 100_000, evidenceOf("good").batchId + 1);
+        rejects("good", PRIMES, PrimeCount.NotVerified.selector);
     }
 
     function test_rejects_a_borrowed_offer() public {

@@ -89,6 +89,7 @@ def test_a_document_proves_only_its_own_payment(market):
         assert all(check.ok for check in check_document(with_payment(edge.trust, document, evidence), None))
     proof, other = (decode(unhex(one.proof), PaymentProof) for one in (evidence, other_evidence))
     assert f"this task was paid in batch {evidence.batch}" in payment_check(document, proof).sentence
+    assert not payment_check(replace(document, offer=other_evidence.offer), other).ok
     for forged, why in (
         (other, "not shown to be in"),
         (replace(proof, leaf=proof.leaf._replace(fuel=0)), "not shown to be in"),

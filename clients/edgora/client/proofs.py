@@ -31,7 +31,14 @@ from edgora.wire.chain.payment_proof import PaymentProof
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Kind, Receipt, ReceiptProof, Tx, TxProof
-from edgora.wire.market.transactions import PAID_CODES, ResultCode, SettlementPayload, TaskPayload, needs_confirming
+from edgora.wire.market.transactions import (
+    PAID_CODES,
+    STOPPED_CODES,
+    ResultCode,
+    SettlementPayload,
+    TaskPayload,
+    needs_confirming,
+)
 from edgora.wire.tasks.inputs import OutputFile, ProgramOutput
 from edgora.wire.tasks.shares import ShareOutput
 from edgora.wire.text import parse_json
@@ -303,6 +310,8 @@ def _check_payment(
             verify_payment(trust, offer_of(document.offer), proof)
         except EdgoraError as error:
             return (Check("payment", ok=False, sentence=error.detail),)
+        if proof.leaf.offer != unhex(document.task):
+            return (Check("payment", ok=False, sentence="the payment is that of another task"),)
         sentence = (
             f"this task was paid in batch {proof.batch_id}: a quorum certified that, and validators saw it on the chain"
         )
@@ -318,7 +327,9 @@ def _check_payment(
 
 def _check_paid_result(payment: str, result: CertifiedResult) -> Sequence[Check]:
     """A task that ran again has several certified results, of which only one was paid."""
-    if decode(unhex(payment), PaymentProof).leaf.result_digest == result.result_digest:
+    paid = decode(unhex(payment), PaymentProof).leaf.result_digest
+    is_blank = paid == bytes(32) and result.code in STOPPED_CODES  # a verified task's, which nobody had to confirm
+    if paid == result.result_digest or is_blank:
         return ()
     return (Check("paid result", ok=False, sentence="the task was paid for another result than this one"),)
 

@@ -113,6 +113,8 @@ class RuleSet:
 
     searches_every_block: bool = False
     """Whether a round opens follows from the state alone, and not from what the search of an earlier block found."""
+    blank_unconfirmed_leaves: bool = False
+    """The leaf of a task with VERIFY has a result's digest only if f + 1 servers have filed that result."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -213,8 +215,9 @@ _FIFTH = replace(
 )
 _SIXTH = replace(
     _FIFTH,
-    changes="Every block looks for tasks that can be placed, also for those that cannot wait for the next round of proposals.",
+    changes="Every block looks for tasks that can be placed. A verified task shows the chain only a confirmed result.",
     searches_every_block=True,
+    blank_unconfirmed_leaves=True,
 )
 _RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH, 6: _SIXTH}
 

@@ -51,7 +51,7 @@ from edgora.wire.chain.settlement import (
 from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market import events
 from edgora.wire.market.gas import FULL_BATCH_TASKS, max_settlement_fee
-from edgora.wire.market.transactions import BatchSettled, Code, OfferFlag, Reason, TaskState
+from edgora.wire.market.transactions import BatchSettled, Code, OfferFlag, Reason, TaskState, needs_confirming
 
 __all__ = ["batch_leaves", "certify_batch", "close_batch", "freeze", "freeze_at_ms", "task_leaf"]
 
@@ -95,9 +95,29 @@ def task_leaf(task: Task) -> TaskLeaf:
     )
 
 
+def _confirmed_leaf(execution: Execution, task: Task) -> TaskLeaf:
+    """The task's leaf, without the digest if it was to be verified and is paid although it was not.
+
+    A leaf does not show that a run was stopped or outvoted, so a contract would take one server's word for verified.
+    """
+    assert task.result is not None
+    leaf, offer = task_leaf(task), task.offer
+    if not offer.flags & OfferFlag.VERIFY:
+        return leaf
+    is_confirmed = needs_confirming(offer.flags, task.code)
+    if not execution.kind_of(offer).is_repeatable:  # such runs are paid even if they differ
+        auditors = task.audit.auditors if task.audit else ()
+        is_confirmed &= 1 + len({a.server for a in auditors if a.filing == task.result.filing}) >= offer.runs
+    return leaf if is_confirmed else leaf._replace(result_digest=bytes(32))
+
+
 def batch_leaves(execution: Execution, batch: BatchRecord) -> list[TaskLeaf]:
     """The Merkle leaves of the unsettled batch. All of its tasks are still in the state."""
-    return [task_leaf(execution.state.tasks[offer_id]) for offer_id in batch.lines]
+    tasks = [execution.state.tasks[offer_id] for offer_id in batch.lines]
+    leaves = [_confirmed_leaf(execution, task) for task in tasks]
+    if any(leaf.result_digest == bytes(32) for leaf in leaves) and task_root(leaves) != batch.task_root:
+        return [task_leaf(task) for task in tasks]  # it was frozen under earlier rules
+    return leaves
 
 
 def _first_entries(execution: Execution, count: int) -> list[Entry]:
@@ -261,7 +281,8 @@ def freeze(execution: Execution) -> int | None:
     if reason is None:
         return min((instant for instant, _ in timeouts), default=None)
     count, draft = _longest_draft(execution)
-    root = task_root([task_leaf(task) for task in draft.tasks])
+    blanks = execution.rules.blank_unconfirmed_leaves
+    root = task_root([_confirmed_leaf(execution, task) if blanks else task_leaf(task) for task in draft.tasks])
     data = encode_payload(draft.payload)
     batch_id = execution.state.meta.last_batch + 1
     digest = Batch(execution.chain_id, execution.market_address, batch_id, root, payload_hash(data)).struct_hash()
