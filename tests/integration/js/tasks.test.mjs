@@ -9,8 +9,8 @@ const nodes = process.env.NODES.split(" ");
 const pixels = { width: 12, height: 9, data: Uint8Array.from({ length: 108 }, (_, at) => (at * at) % 251) };
 const { key } = await connect(nodes); // RSA keys are slow to make: one for all
 
-// A node that changes the JSON of some answers, and is honest otherwise.
-async function lyingNode(path, change) {
+// A node that changes the JSON of some answers, and answers its first submissions with `refusals`. It is honest otherwise.
+async function lyingNode(path, change, refusals = []) {
   const requests = [];
   const server = createServer(async (request, response) => {
     const chunks = [];
@@ -18,6 +18,9 @@ async function lyingNode(path, change) {
     const { method, url, headers } = request;
     requests.push(`${method} ${url.replace(/0x\w+/, "…").replace(/\?.*/, "")}`);
     if (url === "/v1/events") return response.writeHead(503).end(); // the client does without
+    if (requests.at(-1) === "POST /v1/tasks" && refusals.length) {
+      return response.writeHead(422, { "Content-Type": "application/problem+json" }).end(JSON.stringify(refusals.pop()));
+    }
     const body = chunks.length ? Buffer.concat(chunks) : undefined;
     const type = headers["content-type"];
     const answer = await fetch(nodes[0] + url, { method, body, headers: type ? { "Content-Type": type } : {} });
@@ -60,6 +63,18 @@ test("the next task asks for nothing but itself", async () => {
       found = [...new Set(requests)];
     }
     assert.deepEqual(found, usualRequests);
+  } finally {
+    close();
+  }
+});
+
+test("a task waits while the ledger's payments are behind", async () => {
+  const refusals = [{ code: "refused", rule: "SETTLEMENT_BEHIND", detail: "the oldest finished task has waited" }];
+  const { url, close } = await lyingNode(/nothing/, undefined, refusals);
+  try {
+    const ue = await connect(url, { key, urls: { 0: url }, onlyGivenNodes: true });
+    assert.deepEqual((await ue.compute("sobel", pixels)).output, (await ue.computeHere("sobel", pixels)).output);
+    assert.deepEqual(refusals, []);
   } finally {
     close();
   }

@@ -47,8 +47,9 @@ const DEPOSIT_RETRIES = 4; // how often a refusal for a short deposit is retried
 const STALE_OFFER_RULES = [
   "DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FINE_PRICE_TOO_LOW", "FUEL_TOO_LARGE", "NO_SERVER_FITS", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE",
 ];
-// Rules that refuse a submission signed from outdated account data, or sent to a node that is behind.
-const TRANSIENT_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"];
+// Rules that refuse a submission signed from outdated account data, or sent while a node or the chain is behind.
+const TRANSIENT_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"];
+const SETTLEMENT_PAUSE_MS = 2_000; // between tries while payments are behind; each try is a transaction
 
 /**
  * Put an order on the ledger. Only one submission per key may run at a time: each transaction takes the next sequence
@@ -132,6 +133,10 @@ export async function postUntilAccepted(session, record, save, report, maxWaitMs
           if (rule) await session.requireQuorum(); // throws if the real cause is that the ledger has no quorum
           throw error;
         }
+      }
+      if (rule === "SETTLEMENT_BEHIND") {
+        report("waiting", "the ledger takes no tasks until the chain has caught up with its payments");
+        await pause(SETTLEMENT_PAUSE_MS);
       }
       if (attempt) {
         session.preferNext(); // re-signing with this node's account data did not help, so the node is behind
