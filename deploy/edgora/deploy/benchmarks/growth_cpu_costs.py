@@ -226,6 +226,15 @@ class _CountingReceiver:
         del peer
         return request
 
+    async def received_from_follower(self, peer: int, data: bytes) -> None:
+        del peer, data
+
+    def registration(self, server: int) -> None:
+        del server  # nobody may follow
+
+    async def own_documents(self) -> tuple[()]:
+        return ()
+
 
 async def _memory_and_tls_us() -> tuple[int, int]:
     """Return the CPU microseconds to send and receive one vote-sized message: over in-memory links, and over TLS."""

@@ -234,6 +234,7 @@ class ChainFacts:
         if not self._is_development:  # such a chain makes blocks only for transactions
             if age_s > STALLED_S + 10 * self._chain.block_ms // 1000:
                 says += f"; the chain has made no block for {age_s} s: it has stalled, or makes no empty blocks"
+                says += " (without finality, such a chain needs EDGORA_CONFIRMATIONS=0)"
             if not self._reader.has_roots:
                 says += "; the provider does not answer eth_getProof, so each block costs a request"
         missing = self.memory.fact_log.lost_deposits_message

@@ -26,11 +26,8 @@ class OwnReach:
 
     def __init__(self, consensus: Consensus, peers: Peers, directory: Directory) -> None:
         self._consensus, self._peers, self._directory = consensus, peers, directory
-        self._trouble: str | None = "no validator has called this server yet; wait for its links"
-
-    @property
-    def says(self) -> str:
-        return self._trouble or "the validators reach this server, or it has a vote"
+        self.says = "no validator has called this server yet; wait for its links"
+        self._trouble: str | None = self.says
 
     def trouble(self) -> str | None:
         """Return why this server must not sell, and the cure; None if it may."""
@@ -49,7 +46,7 @@ class OwnReach:
                 address = status.link_addresses.get(voter.index, "its address")
                 self._note(f"there is no link to validator {voter.index} at {address}: {voter.problem}")
             await asyncio.sleep(_PAUSE_S if self._trouble else _CONFIRMED_PAUSE_S)
-        self._trouble = None
+        self._trouble, self.says = None, "this server has a vote"
         await asyncio.Event().wait()  # a member never becomes a follower
 
     def _note(self, trouble: str | None) -> None:
@@ -57,7 +54,7 @@ class OwnReach:
             _log.info("the validators reach this server")
         elif trouble != self._trouble:
             _log.warning("this server takes no tasks", extra={"detail": trouble})
-        self._trouble = trouble
+        self._trouble, self.says = trouble, trouble or "the validators reach this server"
 
     async def _is_reached_by(self, validator: int) -> bool | None:
         try:
