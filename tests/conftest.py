@@ -17,6 +17,7 @@ from hypothesis import HealthCheck, settings
 from edgora.compute.sandbox import Sandbox
 from edgora.crypto.keys import SealingKey
 from edgora.node.duties.audit_chain import AuditChains
+from route_fields import share_route_fields
 
 KEYS = Path(__file__).with_name("sealing_keys.pem")
 
@@ -48,6 +49,8 @@ os.environ.setdefault("EDGORA_OWN_MODELS_DIR", os.devnull)  # nor any model that
 
 # Every new HTTP client reads the machine's certificates, which takes longer than most requests of tests.
 httpcore2.default_ssl_context = cache(httpcore2.default_ssl_context)
+
+share_route_fields()
 
 # Making an RSA key takes a fifth of a second, and so does reading one. Sixteen that were made for tests are dealt out in
 # turn, so those of one platform are distinct.

@@ -20,6 +20,13 @@ def result_proof(delivery):
     return decode(unhex(item.proof), ReceiptProof)
 
 
+async def submitted(edge):
+    """Only the source gets the signatures. A first task waits for its deposit, so another node may have answered last."""
+    ticket = await edge.submit(ORDER)
+    edge.session.preferred = ticket.offer.source
+    return ticket
+
+
 def without_empty_blocks(platform, patch):
     make = platform.ledger.make
     patch.setattr(platform.ledger, "make", lambda txs, hashes: txs and make(txs, hashes))
@@ -28,7 +35,7 @@ def without_empty_blocks(platform, patch):
 async def test_a_result_needs_no_later_block_and_its_proof_cannot_be_bent(monkeypatch):
     async with SimulatedPlatform() as platform:
         edge = platform.user()
-        ticket = await edge.submit(ORDER)
+        ticket = await submitted(edge)
         without_empty_blocks(platform, monkeypatch)
         proof = result_proof(delivery := await edge.deliver(ticket))
         (header,), signed, trust = proof.headers, proof.certificate, edge.session.known()[0]
@@ -70,6 +77,6 @@ async def test_a_false_signature_is_left_out_and_a_later_block_serves_without_a_
     monkeypatch.setattr(Attestations, "take", spoiled)
     async with SimulatedPlatform() as platform:
         edge = platform.user()
-        ticket = await edge.submit(ORDER)
+        ticket = await submitted(edge)
         without_empty_blocks(platform, monkeypatch)
         assert result_proof(await edge.deliver(ticket)).certificate.vote.phase == phase

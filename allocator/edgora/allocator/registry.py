@@ -16,6 +16,7 @@ import importlib.metadata
 import math
 import time
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -282,9 +283,12 @@ def evaluate(
     return learners.evaluate(chosen, seeds, settings or {}, trace, note)
 
 
+_version = cache(importlib.metadata.version)  # it reads and parses a file, which takes longer than a small solve
+
+
 def versions(libraries: tuple[str, ...]) -> dict[str, str]:
     """Return the installed versions of edgora and of these libraries."""
-    return {name: importlib.metadata.version(name) for name in ("edgora", *libraries)}
+    return {name: _version(name) for name in ("edgora", *libraries)}
 
 
 def user_policy(name: str) -> Policy:

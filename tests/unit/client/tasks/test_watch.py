@@ -15,6 +15,7 @@ from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.wire import rest
 from edgora.wire.errors import Refused
+from edgora.wire.market.transactions import MarketParams
 from unit.client.scripted import SILENT, Played, play
 
 ID = "0x" + 64 * "0"
@@ -48,7 +49,7 @@ REFUNDED = replace(OPEN, state="REFUNDED")
 
 def played(flow: Callable[[Session], Any], says: Sequence[Any]) -> Played:
     """What each node says; the first one is asked first."""
-    trust: Any = SimpleNamespace(genesis=None, validators=range(4))
+    trust: Any = SimpleNamespace(genesis=SimpleNamespace(market=MarketParams()), validators=range(4))
     session = Session([f"http://{i}" for i in range(len(says))], WALLET, trust=trust, info=trust)
 
     def nodes(step: Http) -> Any:
