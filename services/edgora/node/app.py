@@ -12,6 +12,11 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from edgora.gc_at_start import collect_seldom
+
+if __name__ == "__main__":
+    collect_seldom()
+
 import uvicorn
 
 from edgora.adapters.bus.memory_bus import MemoryBus

@@ -11,6 +11,11 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from edgora.gc_at_start import collect_seldom
+
+if __name__ == "__main__":
+    collect_seldom()
+
 import msgspec
 
 from edgora.adapters.links.address_book import AddressBook

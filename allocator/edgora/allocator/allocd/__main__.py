@@ -16,6 +16,11 @@ from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any
 
+from edgora.gc_at_start import collect_seldom
+
+if __name__ == "__main__":
+    collect_seldom()
+
 import uvicorn
 from fastapi import FastAPI
 

@@ -158,10 +158,10 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
         if data[:HEADER_OCTETS] != _MAGIC + first_index.to_bytes(8, "big"):
             if is_last and _has_no_record(data, first_index):
                 # The segment was created but never synced, so nothing relies on it.
-                return Scan(tuple(records), tuple(indices), _new_segment_cursor(cursor), len(data.rstrip(b"\0")))
+                return Scan(tuple(records), tuple(indices), _new_segment_cursor(cursor), _content_end(data))
             raise Broken(f"log segment {first_index} has a wrong header; a log is not repaired, restore it or re-join")
         offset = HEADER_OCTETS
-        content_end = len(data.rstrip(b"\0"))
+        content_end = _content_end(data)
         while offset < content_end:
             parsed = _record_at(data, offset)
             if parsed is None:
@@ -183,6 +183,14 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
             offset = end
         cursor.segment, cursor.offset = first_index, offset
     return Scan(tuple(records), tuple(indices), cursor, torn_octets)
+
+
+def _content_end(data: bytes) -> int:
+    """Return the length without the zeros at the end. `rstrip` alone would visit a segment's 64 MiB byte by byte."""
+    end, zeros = len(data), bytes(4096)
+    while data.endswith(zeros, 0, end):
+        end -= len(zeros)
+    return len(data[:end].rstrip(b"\0"))
 
 
 def _new_segment_cursor(cursor: LogCursor) -> LogCursor:

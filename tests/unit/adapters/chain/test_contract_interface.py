@@ -23,3 +23,15 @@ def test_only_a_chain_loads_web3_which_brings_no_evm_and_no_deeper_recursion():
     """With the limit that py_ecc sets, deeply nested JSON overflows the C stack."""
     done = subprocess.run([sys.executable, "-c", LOADING], capture_output=True, text=True, check=False)
     assert done.stdout.splitlines() == ["[]", "True False 0"], done.stderr
+
+
+def test_the_curve_of_ethereums_validators_is_loaded_only_for_their_key_files():
+    program = """
+import sys, edgora.adapters.chain.libraries
+from eth_keyfile import create_keyfile_json, keyfile
+assert not [name for name in sys.modules if "bls12_381" in name]
+made = create_keyfile_json((7).to_bytes(32), b"secret", version=4, iterations=2)
+from py_ecc import bls, bls12_381
+assert (made["pubkey"], keyfile.curve_order) == (bls.G2ProofOfPossession.SkToPk(7).hex(), bls12_381.curve_order)
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)

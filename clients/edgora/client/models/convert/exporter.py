@@ -11,6 +11,11 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from edgora.gc_at_start import collect_seldom
+
+if __name__ == "__main__":
+    collect_seldom()
+
 import numpy as np
 import onnxruntime
 import torch
