@@ -51,13 +51,15 @@ RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 \
  && chmod -R a+rX,a-w /opt/runtimes
 
 # A volume takes owner and mode from the folder it is first mounted over: these are why uid 10001 can write to its own.
-FROM node-packages AS node
+FROM node-packages AS node-base
 RUN mkdir -p /genesis /node /deployer /nodes/deployer /nodes/node0 /nodes/node1 /nodes/node2 /nodes/node3 /backup /models \
  && chown -R edgora:edgora /genesis /node /deployer /nodes /backup /models \
  && install -d -o 10002 -g edgora -m 750 /environments \
  && chmod 700 /node /deployer /nodes/* /backup
 COPY --from=runtimes /opt/runtimes /opt/runtimes
 ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
+
+FROM node-base AS node
 COPY --from=wheel /dist /dist
 RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10001:10001
@@ -81,20 +83,26 @@ USER 10001:10001
 ENTRYPOINT ["edgora"]
 
 # Last, because an engine without BuildKit builds every stage above the one that it is asked for.
-FROM node AS native
-USER 0:0
+FROM node-base AS native-packages
 COPY --from=lists /src/native.txt /lists/
 RUN HOME=/root sh /lists/install.sh native
 ENV ORT_DISABLE_TELEMETRY=1
+
+FROM native-packages AS native
+COPY --from=wheel /dist /dist
+RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10001:10001
+ENTRYPOINT ["edgora"]
 
 FROM node AS science
 USER 0:0
 RUN HOME=/root PIP_NO_CACHE_DIR=1 edgora runtime install science && chmod -R a+rX,a-w /opt/runtimes/environments
 USER 10002:10001
 
-FROM native AS chat
-USER 0:0
+FROM native-packages AS chat
 COPY --from=lists /src/chat.txt /lists/
 RUN HOME=/root pip install --quiet --no-cache-dir --no-compile --constraint /lists/constraints.txt --requirement /lists/chat.txt
+COPY --from=wheel /dist /dist
+RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10001:10001
+ENTRYPOINT ["edgora"]
