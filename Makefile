@@ -59,11 +59,11 @@ $(VENV)/.lab: pyproject.toml constraints.txt | $(BIN)/uv
 
 $(VENV)/.dev: pyproject.toml constraints.txt | $(BIN)/uv
 	$(INSTALL) -e '.[dev,learn]'
-	@# The allocators' kernels are compiled once here; every later process takes them from numba's cache.
-	$(BIN)/python -c 'from edgora.allocator import registry; [registry.policy("mta", n) for n in ("priced", "exact", "qlearning")]'
 	@touch $@ $(VENV)/.lab
 
 $(VENV)/.collected: $(VENV)/.dev | node_modules/.ready
+	@# The allocators' kernels are compiled once here; every later process takes them from numba's cache.
+	$(BIN)/python -c 'from edgora.allocator import registry; [registry.policy("mta", n) for n in ("priced", "exact", "qlearning")]'
 	@# Python compiles what is imported. Processes of pytest that begin at the same time would each compile all of it.
 	@$(BIN)/pytest -q --collect-only --ignore tests/browser >/dev/null
 	@# Or several of them would wait for the first that needs the runtime.
@@ -94,10 +94,11 @@ test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virt
 	@command -v redis-server >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
 	  && { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq redis-server >/dev/null; }; } \
 	  || echo "redis-server is not installed: the Redis tests will be skipped" >&2
-	@$(PYTEST) $(WORKERS) 4 -m 'not realtime and not slow $(IN_CI)'
+	@$(PYTEST) $(WORKERS) 3 -m 'not realtime and not slow $(IN_CI)'
 
 test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions, signatures and host calls
-	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py --ignore tests/unit/client/functions/test_science.py
+	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py \
+	  $(patsubst %,--ignore tests/unit/client/functions/test_%.py,science forged_answers)
 
 $(VENV)/.tools: $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(HARDHAT)
 	$(BIN)/python -c 'from edgora.adapters.chain.ganache_chain import ensure_ganache; ensure_ganache(print)'

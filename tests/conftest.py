@@ -16,6 +16,7 @@ from hypothesis import HealthCheck, settings
 
 from edgora.compute.sandbox import Sandbox
 from edgora.crypto.keys import SealingKey
+from edgora.gc_at_start import collect_seldom
 from edgora.node.duties.audit_chain import AuditChains
 from route_fields import share_route_fields
 
@@ -30,13 +31,17 @@ gc.disable()
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Workers take files in this order. The long ones come first, so that all end at about the same time."""
-    items.sort(key=lambda item: ("e2e" not in item.path.parts, "integration" not in item.path.parts))
+    """Workers take files in this order. The long ones come first, so that all end at about the same time.
+
+    The search for cheats forks for each trial, which costs least before other tests have made the worker large.
+    """
+    items.sort(key=lambda item: [name not in item.path.parts for name in ("test_cheats.py", "e2e", "integration")])
 
 
 def pytest_collection_finish() -> None:
     """The libraries' hundreds of thousands of objects stay: no search for garbage looks at them again."""
     gc.freeze()
+    collect_seldom()
     gc.enable()
 
 

@@ -103,6 +103,7 @@ def test_a_killed_node_and_a_paying_users_task(
     do(page, second, "cut", says="Then 2 of 4 are faulty, more than the 1 that 4 nodes tolerate")
     expect(page.locator(".fault-sentence")).to_contain_text("3 are needed")
     do(page, second, "heal", says="becomes a correct node again")
+    expect(card(page, second)).to_have_attribute("data-state", "up")  # a dialog tells what the page knows
     do(page, victim, "heal", says="Then all 4 nodes are correct")
     expect(card(page, victim).locator(".fault-state")).to_have_text("● up")
     expect(card(page, victim)).to_contain_text("Height")

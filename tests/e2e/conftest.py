@@ -5,7 +5,19 @@ from collections.abc import Iterator
 
 import pytest
 
+from e2e import core_dumps
 from e2e.stack import Stack, engine_answers
+
+
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    """The stack's tests come last, so that it does not wait, and compute, while others run."""
+    items.sort(key=lambda item: "stack" in item.fixturenames)
+
+
+@pytest.fixture
+def dumps_allowed() -> Iterator[None]:
+    with core_dumps.dumps_allowed():
+        yield
 
 
 @pytest.fixture(scope="session")

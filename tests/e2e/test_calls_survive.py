@@ -15,6 +15,7 @@ from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.scenario import load
 from embedded import wallet
 from python_runtime import INSTALL_S, python_offered
+from sizes import sized
 
 PROGRAM = """
 import asyncio, os, signal, sys
@@ -62,5 +63,5 @@ async def test_a_killed_client_pays_for_each_call_once(tmp_path):
             urls = list(nodes.urls.values())
             undisturbed = await fuel_of(0)
             assert undisturbed > 0
-            for kills in ((1, 0), (60, 150, 0)):
+            for kills in sized([(1, 60, 0)], [(1, 0), (60, 150, 0)]):
                 assert await fuel_of(*kills) == pytest.approx(undisturbed, abs=undisturbed / 400)

@@ -14,6 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from e2e.core_dumps import may_dump
 from e2e.local_platform import EDGORA, platform, submit
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from first_curl import assert_curl_returns_edges
@@ -52,6 +53,7 @@ def ended(pid: int) -> bool:
         return True
 
 
+@pytest.mark.usefixtures("dumps_allowed")
 def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path) -> None:
     folder, home = tmp_path / "run", tmp_path / "home"
     home.mkdir()
@@ -74,6 +76,9 @@ def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path) -> None:
         assert (again.returncode, f"kill -INT {process.pid}" in again.stderr.decode()) == (2, True)
         left = children(process)
         assert len(left) >= 10  # two of each node, the chain, and the board
+        assert [
+            pid for pid in (process.pid, *(c.pid for c in psutil.Process(process.pid).children())) if may_dump(pid)
+        ] == []
         process.kill()
         process.wait()
 

@@ -6,6 +6,7 @@ import httpx2
 import pytest
 
 from e2e.stack import CONTAINER_TIMEOUT, ROOT, Stack, run_container
+from sizes import sized
 from waiting import eventually
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
@@ -52,7 +53,7 @@ def test_rules_do_what_their_tests_say(engine: None) -> None:
 
 @pytest.mark.parametrize(
     ("was", "becomes"),
-    [("min(edgora_round_age_seconds)", "max(edgora_round_age_seconds)"), ("ratio < 0.1", "ratio < 0.2")],
+    [("min(edgora_round_age_seconds)", "max(edgora_round_age_seconds)"), ("ratio < 0.1", "ratio < 0.2")][: sized(1, 2)],
 )
 def test_their_tests_notice_a_wrong_rule(engine: None, tmp_path: Path, was: str, becomes: str) -> None:
     for name in ("rules.yml", "tests.yml", "alerts.yml"):

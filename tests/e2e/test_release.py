@@ -77,7 +77,8 @@ def test_the_source_archive_installs_what_the_wheel_holds(released: Path, tmp_pa
 @pytest.mark.slow
 def test_the_bill_lists_what_is_installed_and_what_was_copied(released: Path) -> None:
     [path] = released.glob("*.cdx.json")
-    valid = (*UV, "tool", "run", "--quiet", "--from", "cyclonedx-bom==7.5.0", "python", "-c", BILL_IS_VALID)
+    tool = ("--from", "cyclonedx-bom==7.5.0", "--with", "rfc3987")  # its other checker of URLs takes seconds for each
+    valid = (*UV, "tool", "run", "--quiet", *tool, "python", "-c", BILL_IS_VALID)
     assert run(*valid, data=path.read_bytes()).stdout.decode().strip() == "None"
     bill = msgspec.json.decode(path.read_bytes())
     parts = {part["purl"] for part in bill["components"]}

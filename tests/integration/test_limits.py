@@ -26,6 +26,7 @@ from embedded import spin
 from integration.test_programs import command, longer_than_a_first_attempt
 from onnx_runtime import onnx_offered
 from python_runtime import INSTALL_S, python_offered
+from sizes import sized
 from virtual import Virtual
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
@@ -177,10 +178,17 @@ CASES = {
 }
 
 
+WAYS = [call, mapped, mapped_with_keywords, run, kernel, model, executor, command_line, over_http]
+
+
 @pytest.mark.parametrize(
-    "way", [call, mapped, mapped_with_keywords, run, kernel, model, executor, command_line, over_http]
+    ("case", "way"),
+    [  # A lost task needs a platform of its own, so the two such cases divide the ways between them.
+        pytest.param(case, way, id=f"{name}-{way.__name__}")
+        for number, (name, case) in enumerate(CASES.items())
+        for way in (sized(WAYS[number % 2 :: 2], WAYS) if case.lost_tasks else WAYS)
+    ],
 )
-@pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 def test_the_same_limits_and_faults_have_the_same_outcome(user: User, monkeypatch, case: Case, way) -> None:
     async def losing(real, job) -> RunResult:
         is_lost = len(user.platform.simulated.events(TaskOpened)) <= case.lost_tasks

@@ -1,6 +1,6 @@
 """docs/money.md is executed as it stands: what users and operators take out is in an ordinary wallet.
 
-On anvil, and under Amsterdam's rules on Hardhat's node, by `make test-realtime`, which installs that.
+On anvil. `make test-full` repeats it under Amsterdam's rules on Hardhat's node, where test_amsterdam.py always runs.
 """
 
 import os
@@ -23,12 +23,13 @@ from edgora.deploy.setup.run_folder import NodeKeys, write_genesis, write_home
 from edgora.kernels.images import photo
 from embedded import Embedded, sealing_key
 from integration.test_manual import assert_shown
+from sizes import sized
 
 PAGE = Path(__file__).parents[2] / "docs/money.md"
 OWNER = SigningKey.derived("an operator's own wallet")
 
 
-@pytest.fixture(params=["anvil", *(["hardhat"] if HARDHAT.exists() else [])])
+@pytest.fixture(params=["anvil", *(sized([], ["hardhat"]) if HARDHAT.exists() else [])])
 def platform(request: pytest.FixtureRequest) -> Iterator[Embedded]:
     if request.param == "anvil":
         with Embedded() as running:

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from sizes import sized
+
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 PAGE = (Path(__file__).parents[2] / "docs/city.md").read_text().partition("## The device decides")[2]
 
@@ -21,7 +23,9 @@ def follow(folder: Path, example: int, more: str) -> dict[tuple[str, str], dict[
     """Run an example of the page with one seed. Return the rows by policy and time."""
     code = blocks("python")[example]
     (folder / code[3:].partition(":")[0]).write_text(code)
-    for line in f"{blocks('sh')[example].strip()} --seeds 1..1 {more}".splitlines():
+    commands = blocks("sh")[example].strip()
+    commands = sized(commands.replace("=greedy,halves", "=halves"), commands)  # in real time, a policy takes a platform
+    for line in f"{commands} --seeds 1..1 {more}".splitlines():
         program, *words = shlex.split(line)
         done = subprocess.run(
             [Path(sys.executable).with_name(program), *words], cwd=folder, check=False, capture_output=True, text=True

@@ -15,6 +15,7 @@ from typer.testing import CliRunner
 from edgora.allocator import registry
 from edgora.cli import app
 from live_policies import unhurried
+from sizes import sized
 
 # stable-baselines3 brings torch; `make test-slow` installs both and runs this file.
 pytestmark = [pytest.mark.unit, pytest.mark.slow, pytest.mark.timeout(600)]
@@ -65,7 +66,7 @@ def test_the_page_has_every_problem() -> None:
     assert [PROBLEMS[name] for name, _ in ROWS] == ["mta", "tcr", "dpe", "baas", "privacy"]
 
 
-@pytest.mark.parametrize(("name", "settings"), ROWS, ids=[name for name, _ in ROWS])
+@pytest.mark.parametrize(("name", "settings"), sized(ROWS[2:], ROWS))  # the next test has the first
 def test_ppo_learns_and_solves(folder: Path, name: str, settings: str) -> None:
     program = PROGRAM
     if name == "BaaSFlat":  # one problem with masks, as the page says

@@ -31,6 +31,7 @@ def fewer(word: str) -> str:
     return "0..0" if re.fullmatch(r"0\.\.\d+", word) else word
 
 
+@pytest.mark.slow
 def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
     """What lying earns is computed by tests/unit/market/test_strategies.py, campaigns of several processes by their own tests."""
     monkeypatch.setattr("edgora.cli.output.console.width", 200)

@@ -73,7 +73,7 @@ def our_programs():
     jobs = {
         f"{name} {runtime}".strip(): (runtime, wasm, TaskInput(args, data).pack(), fuel)
         for name, wasm, args, data, fuel in tasks()
-        for runtime in (CLASSIC, WASI)
+        for runtime in sized([WASI], [CLASSIC, WASI])  # random modules run in both
     }
     jumps = (Path(__file__).with_name("programs") / "jump.c.wasm").read_bytes()
     more = {"floats": assemble(every_float_operation()), "jumps": jumps}

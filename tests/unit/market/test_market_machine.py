@@ -164,7 +164,7 @@ def test_writes_add_up_to_the_snapshot_and_a_restored_replica_behaves_identicall
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(200, sized(201, 210)))
 def test_restore_many(seed):
-    twin_run(seed, 600)
+    twin_run(seed, sized(200, 600))
 
 
 def test_a_block_that_changes_nothing_leaves_no_trace():

@@ -20,6 +20,7 @@ from edgora.client.functions.guest.science import CLASSES
 from edgora.client.functions.values import Sent, decode
 from edgora.wire.tasks.inputs import ProgramOutput
 from science import MARKS, science_served
+from sizes import sized
 
 pytestmark = MARKS
 X, Y = (part[::3] for part in datasets.load_iris(return_X_y=True))
@@ -152,7 +153,9 @@ COMPOSED = [
 ]
 
 
-@pytest.mark.parametrize("estimator", [*listed_estimators(), *COMPOSED], ids=lambda each: type(each).__name__)
+@pytest.mark.parametrize(
+    "estimator", [*list(listed_estimators())[:: sized(4, 1)], *COMPOSED], ids=lambda each: type(each).__name__
+)
 def test_a_fitted_estimator_answers_here_as_it_does_there(call, estimator):
     def answer(fitted):
         method = next((name for name in ("predict_proba", "predict", "transform") if hasattr(fitted, name)), None)

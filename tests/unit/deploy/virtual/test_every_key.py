@@ -20,6 +20,7 @@ from edgora.wire.consortium.genesis import ConsensusParams
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.gas import PricedParams
 from edgora.wire.market.work import WorkParams
+from sizes import sized
 
 # Values so far from the usual ones that a limit is reached.
 OTHER: dict[str, dict[str, Any]] = {
@@ -125,8 +126,15 @@ def test_every_key_but_the_scenarios_name_is_tried() -> None:
     assert set(keys_of(Scenario)) == {*VALUES, "name"}
 
 
-@pytest.mark.parametrize("platform", ["ideal", "market"])
-@pytest.mark.parametrize("base", [PLAIN, RICH, PLANNED], ids=["plain", "rich", "planned"])
+@pytest.mark.parametrize(
+    ("base", "platform"),
+    [
+        pytest.param(PLAIN, "ideal", id="plain-ideal"),
+        pytest.param(RICH, "market", id="rich-market", marks=pytest.mark.slow),
+        pytest.param(PLANNED, "ideal", id="planned-ideal", marks=pytest.mark.slow),
+        *sized([], [(PLAIN, "market"), (RICH, "ideal"), (PLANNED, "market")]),
+    ],
+)
 def test_a_changed_key_changes_the_result_or_is_named(
     base: dict[str, Any], platform: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -20,6 +20,7 @@ from edgora.deploy.virtual import VirtualRun, run_virtual
 from edgora.deploy.virtual.device_env import DeviceAgent
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import TaskState
+from sizes import sized
 
 EDGE = {"speed": "5 GHz", "slots": 1, "uplink": "80 Mbit/s"}
 CLOUD = {**EDGE, "speed": "20 GHz", "radio": False, "delay_ms": "50 ms", "ask": 30}
@@ -68,11 +69,10 @@ def erlang_wait(servers: int, load: float) -> float:
 @pytest.mark.parametrize(
     ("servers", "fuel", "wait_s"),
     [
-        (1, 1e9, 0.6 / (2 * 0.4)),
-        (1, {"model": "exponential", "mean": 1e9}, 0.6 / 0.4),
-        (4, {"model": "exponential", "mean": 1e9}, erlang_wait(4, 0.6)),
-    ],
-    ids=["M/D/1", "M/M/1", "M/M/4"],
+        pytest.param(1, 1e9, 0.6 / (2 * 0.4), id="M/D/1"),
+        pytest.param(1, {"model": "exponential", "mean": 1e9}, 0.6 / 0.4, id="M/M/1"),
+        pytest.param(4, {"model": "exponential", "mean": 1e9}, erlang_wait(4, 0.6), id="M/M/4"),
+    ][: sized(2, None)],
 )
 def test_ideal_waits_are_those_of_queueing_theory(servers: int, fuel: Any, wait_s: float) -> None:
     tables = {
