@@ -361,7 +361,13 @@ class Driver:
         if previous is not None:
             previous.cancel()
         if deadline_ms is not None:
-            self._timers[name] = self._clock.call_at(deadline_ms, lambda: self._inbox.put_own(TimerFired(name)))
+            self._timers[name] = self._clock.call_at(deadline_ms, partial(self._ring, name, deadline_ms))
+
+    def _ring(self, name: str, deadline_ms: int) -> None:
+        # A clock that runs slow, as after it was set back, rings early. The replica ignores that, and still waits.
+        if self._clock.now_ms() < deadline_ms:
+            self._set_timer(name, deadline_ms)
+        self._inbox.put_own(TimerFired(name))
 
     def _count_fault(self, fault: Fault) -> None:
         """Count a protocol violation by a peer (ledger.md 16).

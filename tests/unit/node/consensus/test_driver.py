@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from edgora.adapters.system_clock import SystemClock
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.effects import ALL, Answer, Boot, ClientTx, Effects, Send, SetTimer, TimerFired, Verified, Verify
 from edgora.node.consensus.driver import Driver
@@ -136,6 +137,24 @@ async def test_a_snapshot_from_peers_is_a_height_that_readers_hear_of(bench: Ben
     assert await anext(heights) == 0
     await bench.receive(vote(128))
     assert await asyncio.wait_for(anext(heights), 200) == 128
+
+
+async def test_a_timer_rings_at_its_deadline_although_the_system_time_is_set_back(bench: Bench, monkeypatch) -> None:
+    """The replica ignores an early ring. Without a later one, a validator would never send its STATUS again."""
+    wall_ns = iter([10**9])
+    clock, rang_ms = SystemClock(lambda: next(wall_ns, 0)), [0]
+    monkeypatch.setattr(bench.clock, "now_ms", clock.now_ms)
+    monkeypatch.setattr(bench.clock, "call_at", clock.call_at)
+
+    def reply(event) -> Effects:
+        if isinstance(event, TimerFired):
+            rang_ms.append(clock.now_ms())
+            return Effects()
+        return Effects(timers=[SetTimer("status", 1_100)])
+
+    bench.core.reply = reply
+    await bench.receive(vote(1))
+    await eventually(lambda: rang_ms[-1] >= 1_100, 0.01)
 
 
 async def test_timers_ring_once_unless_moved_or_cancelled(bench: Bench) -> None:
