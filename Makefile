@@ -97,8 +97,7 @@ test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virt
 	@$(PYTEST) $(WORKERS) 3 -m 'not realtime and not slow $(IN_CI)'
 
 test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions, signatures and host calls
-	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py \
-	  $(patsubst %,--ignore tests/unit/client/functions/test_%.py,science forged_answers)
+	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py --ignore tests/unit/client/functions/test_science.py
 
 $(VENV)/.tools: $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(HARDHAT)
 	$(BIN)/python -c 'from edgora.adapters.chain.ganache_chain import ensure_ganache; ensure_ganache(print)'

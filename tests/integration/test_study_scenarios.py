@@ -15,7 +15,6 @@ from scipy import stats
 from edgora.deploy.scenario import load
 from edgora.deploy.virtual import run_virtual
 from integration.test_manual import assert_shown
-from sizes import sized
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 DOCS = Path(__file__).parents[2] / "docs"
@@ -68,7 +67,7 @@ def test_deadline_is_at_least_as_good_as_the_manuals_policy(scenario: str, edf: 
     assert mean("utility", scenario, "policy=deadline") >= mean("utility", scenario, edf)
 
 
-@pytest.mark.parametrize(("cloud", "failed", "seconds"), [(1, 0.092, 2.3), *sized([], [(0, 0.133, 2.8)])])
+@pytest.mark.parametrize(("cloud", "failed", "seconds"), [(0, 0.133, 2.8), (1, 0.092, 2.3)])
 def test_edgecloudsims_published_points_return(cloud: int, failed: float, seconds: float) -> None:
     run = ("edgecloudsim", "fleet.ues=200", f"device.policy.cloud={cloud}")
     assert mean("missed_share", *run) == pytest.approx(failed, rel=0.15)
@@ -83,13 +82,13 @@ def test_in_commute_handover_shortens_the_wait() -> None:
 
 @pytest.mark.parametrize(
     ("figure", "paper", "baseline"),
-    [  # test_paper_demos.py compares each paper with its baselines too
+    [
         ("utility", "policy=exact", "policy=random"),
         ("plan_objective", "fleet.allocation=tcr:priced", "fleet.allocation=tcr:gucaa"),
         ("plan_objective", "fleet.allocation=dpe:priced", "fleet.allocation=dpe:gucaa"),
         ("grants_reputation", "servers.3.policy=baas:exact", "servers.3.policy=exact"),
         ("mining_reward", "fleet.mining.policy=DRLO", "fleet.mining.policy=EO"),
-    ][: sized(2, None)],
+    ],
 )
 @pytest.mark.timeout(300)
 def test_in_papers_each_policy_beats_its_baseline_in_its_own_measure(figure: str, paper: str, baseline: str) -> None:

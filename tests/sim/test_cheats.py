@@ -16,7 +16,7 @@ from edgora.deploy.cheats.outcomes import Outcome
 from edgora.deploy.cheats.properties import violations
 from edgora.deploy.cheats.scenes import FAULTY, SCENES
 from edgora.deploy.cheats.script import ServedPack
-from edgora.deploy.cheats.search import Plan, parse_case, quick_plans, replay, search
+from edgora.deploy.cheats.search import Plan, parse_case, replay, search
 from edgora.deploy.cheats.trial import trials_of
 from edgora.wire.versions import NEWEST_VERSION
 from planted import check_places, hunt_all
@@ -24,6 +24,7 @@ from sim.cheat_mutants import MUTANTS, broken_by
 from sizes import sized
 
 pytestmark = pytest.mark.slow
+ONE_FOR_EACH_PROPERTY = list({mutant.broken: name for name, mutant in reversed(MUTANTS.items())}.values())
 
 
 def case_of(text: str):
@@ -31,13 +32,7 @@ def case_of(text: str):
 
 
 @pytest.mark.timeout(1500)
-def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    too_long = sized([case_of("neighbour:trickle")], [])  # a third of the whole search
-    plans = [
-        plan._replace(cases=[case for case in plan.cases if case not in too_long])
-        for plan in quick_plans(0, NEWEST_VERSION)
-    ]
-    monkeypatch.setattr("edgora.deploy.cheats.search.quick_plans", lambda *_: plans)
+def test_the_quick_search_finds_nothing() -> None:
     done = CliRunner().invoke(app, ["sim", "--cheats", "--jobs", "1", "--json"])
     told = json.loads(done.stdout)
     assert (told["findings"], done.exit_code) == ([], 0)
@@ -45,7 +40,7 @@ def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", sized([*list(MUTANTS)[:2], *list(MUTANTS)[-1:]], MUTANTS))
+@pytest.mark.parametrize("name", sized(ONE_FOR_EACH_PROPERTY, MUTANTS))
 def test_the_quick_search_finds_a_planted_regression(name: str) -> None:
     assert MUTANTS[name].broken in hunt_all([name], broken_by, str, jobs=1)[name]
 

@@ -24,7 +24,6 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from edgora import __version__
-from edgora.gc_at_start import collect_seldom
 
 __all__ = ["COMMAND_MODULES", "app", "main"]
 
@@ -183,6 +182,8 @@ def main() -> None:
     if sys.argv[1:] in (["version"], ["--version"]):  # fast path that skips typer's slow parser
         sys.stdout.write(f"{__version__}\n")
         return
+    from edgora.gc_at_start import collect_seldom
+
     collect_seldom()
     signal.signal(signal.SIGTERM, _on_sigterm)
     for stream in (sys.stdout, sys.stderr):  # print "?" for characters that the terminal cannot encode

@@ -10,7 +10,6 @@ from PIL import Image
 from edgora import Refused
 from edgora.client.models.hub import Repository
 from saved_models import classifier, classify, embed
-from sizes import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixtures("own_cache")]
 
@@ -22,14 +21,11 @@ def downloaded(name):
     return str(Repository(name, progress=False).path("model.safetensors").parent)
 
 
-def test_mpnet_agrees_with_sentence_transformers(tmp_path):
+def test_mpnet_agrees_with_sentence_transformers():
     from sentence_transformers import SentenceTransformer
 
-    name = "sentence-transformers/all-mpnet-base-v2"
-    layers = {"num_hidden_layers": sized(1, 12)}  # each takes seconds to export
-    theirs = SentenceTransformer(name, device="cpu", config_kwargs=layers)
-    theirs.save(folder := str(tmp_path / "mpnet"), create_model_card=False)
-    np.testing.assert_allclose(embed(sized(folder, name), TEXTS, truncate=True), theirs.encode(TEXTS), atol=1e-5)
+    ours = embed(name := "sentence-transformers/all-mpnet-base-v2", TEXTS, truncate=True)
+    np.testing.assert_allclose(ours, SentenceTransformer(downloaded(name), device="cpu").encode(TEXTS), atol=1e-5)
 
 
 def test_vit_agrees_with_transformers():
