@@ -1,4 +1,4 @@
-"""Keeps Python's garbage collector from searching modules while a process loads them, and again when it ends."""
+"""Shortens the start and the end of Edgora's own processes, a third of which would be garbage collection."""
 
 import atexit
 import gc
@@ -9,6 +9,6 @@ _NEW_OBJECTS = 20_000
 
 
 def collect_seldom() -> None:
-    """For a process of our own, before its large imports. With Python's defaults, a third of their time is collection."""
+    """Collect garbage less often from now on, and not at exit. Call this before the large imports."""
     gc.set_threshold(_NEW_OBJECTS)
     atexit.register(gc.freeze)

@@ -21,7 +21,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import binary
 from released.consortia import FIFTH, FOURTH, SECOND, STORED, THIRD, Stored
-from sizes import sized
 
 pytestmark = [
     pytest.mark.slow,
@@ -53,8 +52,7 @@ def edgora(*arguments: str, status: int = 0) -> dict[str, Any]:
     return found
 
 
-# test_rolling_upgrade.py begins with homes of the first release, and tests/released opens its stored ones.
-@pytest.mark.parametrize("stored", sized(STORED[1:], STORED), ids=lambda stored: stored.release)
+@pytest.mark.parametrize("stored", STORED, ids=lambda stored: stored.release)
 def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path: Path) -> None:
     folder = stored.unpack(tmp_path)
     scenario = json.loads((folder / "scenario.json").read_bytes())

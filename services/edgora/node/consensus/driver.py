@@ -195,7 +195,7 @@ class Driver:
     async def _run_guarded(self, work: Coroutine[object, object, None]) -> None:
         try:
             await work
-        except Exception as error:
+        except Exception as error:  # any error stops the driver, and `failed` raises it
             self._fail(error)
 
     # ---- inputs ------------------------------------------------------------------------------------------------------
@@ -214,7 +214,7 @@ class Driver:
         try:
             self._step(event)
             self._release()
-        except Exception as error:
+        except Exception as error:  # any error stops the driver, and `failed` raises it
             self._fail(error)
 
     def registration(self, server: int) -> Registration | None:
