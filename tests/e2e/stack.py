@@ -8,6 +8,7 @@ import asyncio
 import base64
 import json
 import os
+import re
 import secrets
 import subprocess
 from collections.abc import AsyncIterator, Sequence
@@ -308,4 +309,6 @@ def volumes_tell(volumes: Sequence[str], marker: bytes) -> list[str]:
     mounts = [f"{volume}:/v/{volume}:ro" for volume in volumes]
     search = ["--recursive", "--files-with-matches", "--text", "--fixed-strings", *patterns, "/v"]
     # grep ends with 1 if it found nothing, and with 2 if it could not read something.
-    return run_container("edgora-node", *search, statuses=(0, 1), entrypoint="grep", user="0", volumes=mounts).split()
+    said = run_container("edgora-node", *search, statuses=(0, 1, 2), entrypoint="grep", user="0", volumes=mounts)
+    # A running node deletes old files while grep walks its folder. Any other complaint is returned, and so fails.
+    return [line for line in said.splitlines() if not re.fullmatch(r"grep: /v/.+/.+: No such file or directory", line)]

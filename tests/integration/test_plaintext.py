@@ -10,6 +10,7 @@ import logging
 import os
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -37,14 +38,12 @@ def encodings(marker: bytes) -> dict[str, bytes]:
 
 def search(folder: Path, wanted: dict[str, bytes]) -> list[tuple[str, str]]:
     """(file, encoding) of every find."""
-    return [
-        (str(path.relative_to(folder)), name)
-        for path in sorted(folder.rglob("*"))
-        if path.is_file()
-        for data in [path.read_bytes()]
-        for name, octets in wanted.items()
-        if octets in data
-    ]
+    found = []
+    for path in sorted(Path(parent, name) for parent, _, names in os.walk(folder) for name in names):
+        with suppress(FileNotFoundError):  # the nodes still run, and delete old files
+            data = path.read_bytes() if path.is_file() else b""
+            found += [(str(path.relative_to(folder)), name) for name, octets in wanted.items() if octets in data]
+    return found
 
 
 class EveryRecord(logging.Handler):
