@@ -53,6 +53,8 @@ class GatewaySettings:
 
     channels: bool = False
     """Whether requests go through channels unless they need a task of their own."""
+    folder: Path | None = None
+    """Where jobs and uploads outlive the gateway. Without one, they end with it."""
 
     def __post_init__(self) -> None:
         make_one = f"export {TOKEN_VARIABLE}=$(openssl rand -hex 24)"
