@@ -99,7 +99,13 @@ test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virt
 test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions, signatures and host calls
 	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py --ignore tests/unit/client/functions/test_science.py
 
-$(VENV)/.tools: $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(HARDHAT)
+$(VENV)/.generator: $(VENV)/.dev
+	@# Apart, because it needs an older typer and httpx than we use. tests/openapi_checks.py runs it.
+	grep -vE '^(typer|httpx)==' constraints.txt | $(BIN)/uv pip install --quiet --python $(BIN)/python --constraint - \
+	  --target $(VENV)/generator openapi-python-client==0.29.1 ruamel-yaml==0.19.1
+	@touch $@
+
+$(VENV)/.tools: $(VENV)/.generator $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(HARDHAT)
 	$(BIN)/python -c 'from edgora.adapters.chain.ganache_chain import ensure_ganache; ensure_ganache(print)'
 	$(BIN)/edgora runtime install onnx
 	-$(BIN)/edgora runtime install science
