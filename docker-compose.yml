@@ -31,6 +31,9 @@ x-trace: &trace # off unless asked for; the images then need EDGORA_EXTRAS=trace
 x-direct: &direct # the engine may hand its proxy to every container, and no proxy knows these names
   no_proxy: node0,node1,node2,node3,chain,allocator,faults,.${COMPOSE_PROJECT_NAME}_default,${NO_PROXY:-}
 
+x-pages: &pages # your own web pages, such as http://localhost:3000
+  EDGORA_CORS_ORIGINS: ${EDGORA_CORS_ORIGINS:-}
+
 x-hub: &hub # those without a value are your shell's, if it has them
   HF_HOME: /models/hub
   HF_TOKEN:
@@ -63,8 +66,8 @@ x-node: &node
     EDGORA_ENVIRONMENTS: ${EDGORA_NODE_ENVIRONMENTS:-none} # these two are set by deploy/science.env
     EDGORA_APPROVED_ENVIRONMENTS: ${EDGORA_NODE_APPROVALS:-none}
     EDGORA_CONTAINERS_PER_MACHINE: 4 # each sells a quarter of the host's cores, and of its memory up to mem_limit
-    # The board's page, as a browser on this host names it, may read /v1.
-    EDGORA_CORS_ORIGINS: '["http://127.0.0.1:${EDGORA_BOARD_PORT:-8080}", "http://localhost:${EDGORA_BOARD_PORT:-8080}"]'
+    # The board's page, as a browser on this host names it, may read /v1. So may yours.
+    EDGORA_CORS_ORIGINS: '["http://127.0.0.1:${EDGORA_BOARD_PORT:-8080}", "http://localhost:${EDGORA_BOARD_PORT:-8080}"] ${EDGORA_CORS_ORIGINS:-}'
   healthcheck: # of the node itself; whether the consortium can order anything now is what /readyz says
     test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; c = s.create_connection(('127.0.0.1', 8000), 3); c.sendall(b'GET /healthz HTTP/1.0\\r\\n\\r\\n'); assert b' 200 ' in c.recv(64)"]
     interval: 10s
@@ -114,10 +117,11 @@ services:
       timeout: 5s
       retries: 12
 
-  chain-door: # the chain's port on the host. It refuses web pages, which anvil would serve
+  chain-door: # the chain's port on the host. It refuses strangers' web pages, which anvil would serve
     <<: *hardened
     image: edgora-node
     entrypoint: [python, -m, edgora.adapters.chain.door, "8545", chain]
+    environment: *pages
     ports: ["127.0.0.1:${EDGORA_CHAIN_PORT:-8545}:8545"]
     depends_on:
       genesis: { condition: service_completed_successfully } # so that the image is there
@@ -227,7 +231,7 @@ services:
     image: ${EDGORA_NODE_IMAGE:-edgora-node}
     command: [board, --inside, --model=classify, --listen=0.0.0.0:8080, "--chain-rpc=http://127.0.0.1:${EDGORA_CHAIN_PORT:-8545}", "--scenario=${EDGORA_SCENARIO:-compose}", "--faults=${EDGORA_FAULTS_URL:-}", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
     ports: ["127.0.0.1:${EDGORA_BOARD_PORT:-8080}:8080"]
-    environment: { <<: *direct, EDGORA_MODEL_CACHE: /models/converted }
+    environment: { <<: [*direct, *pages], EDGORA_MODEL_CACHE: /models/converted }
     volumes: ["models:/models:ro"]
     networks: [default, faults]
     depends_on:
@@ -243,10 +247,11 @@ services:
   gateway: # plain REST for curl. It needs no token: its key is a new one, with play money, and only loopback leads here
     <<: *hardened
     image: ${EDGORA_NODE_IMAGE:-edgora-node}
-    command: [gateway, --play, --inside, --published-on-loopback, --listen=0.0.0.0:8070, "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
+    command: [gateway, --play, --inside, --published-on-loopback, --folder=/gateway, --listen=0.0.0.0:8070, "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
     ports: ["127.0.0.1:${EDGORA_GATEWAY_PORT:-8070}:8070"]
-    environment: *direct
-    tmpfs: ["/tmp:size=1g,mode=1777"] # bodies and results wait here
+    environment: { <<: [*direct, *pages] }
+    volumes: ["gateway:/gateway"] # its key and jobs, with their inputs and results unencrypted: this is the user's side
+    tmpfs: ["/tmp:size=1g,mode=1777"] # the files of forms wait here
     depends_on:
       genesis: { condition: service_completed_successfully } # so that the image is there; a request waits for the nodes
       chat-models: { condition: service_completed_successfully, required: false } # so that the first question is answered
@@ -337,6 +342,7 @@ services:
 
 volumes:
   environments:
+  gateway:
   genesis:
   jobs:
   models:

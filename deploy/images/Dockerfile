@@ -52,10 +52,10 @@ RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 \
 
 # A volume takes owner and mode from the folder it is first mounted over: these are why uid 10001 can write to its own.
 FROM node-packages AS node-base
-RUN mkdir -p /genesis /node /deployer /nodes/deployer /nodes/node0 /nodes/node1 /nodes/node2 /nodes/node3 /backup /models \
- && chown -R edgora:edgora /genesis /node /deployer /nodes /backup /models \
+RUN mkdir -p /genesis /node /deployer /nodes/deployer /nodes/node0 /nodes/node1 /nodes/node2 /nodes/node3 /backup /models /gateway \
+ && chown -R edgora:edgora /genesis /node /deployer /nodes /backup /models /gateway \
  && install -d -o 10002 -g edgora -m 750 /environments \
- && chmod 700 /node /deployer /nodes/* /backup
+ && chmod 700 /node /deployer /nodes/* /backup /gateway
 COPY --from=runtimes /opt/runtimes /opt/runtimes
 ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
 

@@ -4,6 +4,7 @@ A page reaches such a server in two ways. Its site can point its own name at 127
 away. Or it posts a form or opens a WebSocket, for which a browser asks nobody, and then `Origin` names it.
 """
 
+import os
 import re
 from collections.abc import Awaitable, Callable, Collection, Iterable, MutableMapping
 from dataclasses import dataclass
@@ -12,13 +13,29 @@ from typing import Any
 
 import msgspec
 
-from edgora.wire.errors import Forbidden
+from edgora.wire.errors import Forbidden, Refused
 from edgora.wire.problems import problem_from_error
 
-__all__ = ["NAMES_FIX", "NAMES_VARIABLE", "OwnHosts", "OwnHostsMiddleware", "is_loopback", "problem_body"]
+__all__ = [
+    "NAMES_FIX",
+    "NAMES_VARIABLE",
+    "ORIGINS_VARIABLE",
+    "OwnHosts",
+    "OwnHostsMiddleware",
+    "is_loopback",
+    "named_origins",
+    "parse_origins",
+    "problem_body",
+    "stated_origins",
+]
 
 NAMES_VARIABLE = "EDGORA_HOST_NAMES"
 NAMES_FIX = f"call 127.0.0.1, or start it with that name in {NAMES_VARIABLE}"
+ORIGINS_VARIABLE = "EDGORA_CORS_ORIGINS"
+_ORIGIN = re.compile(r"(?!file:)[a-z][a-z0-9+.-]*://(\[[0-9a-f:.]+\]|[a-z0-9_.-]+)(:[0-9]{1,5})?")
+_LIST_OR_WORD = re.compile(r'\[(?:"[^"]*"|[^"\]])*\]|[^\s,]+')
+_ANY_PAGE = ("*", "null")
+"""Every page can make its origin "null"."""
 _HOST = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9_.-]+))(?::[0-9]{1,5})?")
 _READING = frozenset(("GET", "HEAD", "OPTIONS"))
 """A browser hides the answers to these from a page that CORS does not allow."""
@@ -33,6 +50,44 @@ def is_loopback(host: str) -> bool:
         return ip_address(host).is_loopback
     except ValueError:
         return host == "localhost"
+
+
+def parse_origins(given: str | Iterable[object]) -> tuple[str, ...]:
+    """Return origins as browsers write them. Raises Refused, and names the one that is none.
+
+    A text has origins or JSON lists of them, with commas or spaces between. So one value can be appended to another.
+    """
+    entries = _split_origins(given) if isinstance(given, str) else given
+    origins = []
+    for entry in entries:
+        origin = entry.lower().removesuffix("/") if isinstance(entry, str) else ""
+        if origin not in _ANY_PAGE and not _ORIGIN.fullmatch(origin):
+            detail = f"{ORIGINS_VARIABLE}: {entry!r} is not the origin of a web page"
+            fix = "write it as http://localhost:3000, without a path; several with commas, or as a JSON list"
+            raise Refused(detail, field=ORIGINS_VARIABLE, fix=fix)
+        origins.append(origin.removesuffix({"http": ":80", "https": ":443"}.get(origin.partition(":")[0], "")))
+    return tuple(dict.fromkeys(origins))
+
+
+def _split_origins(text: str) -> Iterable[object]:
+    for part in _LIST_OR_WORD.findall(text):
+        try:
+            yield from msgspec.json.decode(part, type=list)
+        except (msgspec.DecodeError, UnicodeError):
+            yield part
+
+
+def stated_origins() -> tuple[str, ...]:
+    """Return all of EDGORA_CORS_ORIGINS, as a node takes it. Raises Refused."""
+    return parse_origins(os.environ.get(ORIGINS_VARIABLE, ""))
+
+
+def named_origins() -> tuple[str, ...]:
+    """Return the pages that EDGORA_CORS_ORIGINS admits to a gateway, an allocator, a board or a chain. Raises Refused.
+
+    "*" is left out. Only a node can admit every page, because its callers sign and pay for themselves.
+    """
+    return tuple(origin for origin in stated_origins() if origin not in _ANY_PAGE)
 
 
 def _is_address(host: str) -> bool:

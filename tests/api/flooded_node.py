@@ -13,7 +13,7 @@ import httpx2
 
 from api.world import Platform
 from edgora.adapters.net.loopback import free_port
-from edgora.deploy.launch.web_server import WebServer
+from edgora.adapters.net.web_server import WebServer
 from edgora.node.host.settings import LimitSettings
 from edgora.ports.blobs import StorageArea
 

@@ -17,11 +17,11 @@ from pathlib import Path
 
 import msgspec
 import segno
-import uvicorn
 from starlette.applications import Starlette
 from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
+from starlette.middleware.cors import CORSMiddleware
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.requests import Request
 from starlette.responses import Response
@@ -30,8 +30,8 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from edgora.adapters.faults.http_faults import HttpFaults
-from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
 from edgora.adapters.net.http_relay import HttpRelay
+from edgora.adapters.net.web_server import run_web_server
 from edgora.board.faults import fault_routes
 from edgora.board.kernels import shipped_kernels
 from edgora.board.models import ServedModels, model_routes
@@ -39,7 +39,7 @@ from edgora.board.nodes import BoardNode, BoardNodes
 from edgora.board.problems import answer_problem
 from edgora.board.relay import calls_route, relay_route
 from edgora.board.settings import BoardSettings
-from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
+from edgora.own_hosts import OwnHosts, OwnHostsMiddleware, named_origins
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.urls import NOT_A_NODE_FIX
 
@@ -100,6 +100,18 @@ class _SecurityHeaders:
             await send(message)
 
         await self._app(scope, receive, send_with_headers)
+
+
+class _SharedFiles:
+    """ASGI middleware that lets the pages of `origins` read the JavaScript client and the models, and nothing else."""
+
+    def __init__(self, app: ASGIApp, *, origins: Sequence[str]) -> None:
+        self._app = app
+        self._shared = CORSMiddleware(app, allow_origins=origins) if origins else app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        is_shared = scope["type"] == "http" and scope["path"].startswith(("/static/edgora/", "/models/"))
+        await (self._shared if is_shared else self._app)(scope, receive, send)
 
 
 def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[BaseRoute] = ()) -> Starlette:
@@ -179,6 +191,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
         middleware=[
             Middleware(_SecurityHeaders, node_origins=node_origins),
             Middleware(OwnHostsMiddleware, hosts=hosts),
+            Middleware(_SharedFiles, origins=named_origins()),
             Middleware(GZipMiddleware, compresslevel=6),
         ],
         exception_handlers={HTTPException: answer_problem, EdgoraError: answer_problem},
@@ -190,18 +203,7 @@ def run_board(settings: BoardSettings) -> None:
     """Serve until SIGINT or SIGTERM."""
     panel = fault_routes(HttpFaults(settings.faults)) if settings.faults else ()
     app = build_board(settings, BoardNodes(settings), panel)
-    uvicorn.run(
-        app,
-        http=HttpConnection,
-        host=settings.host,
-        port=settings.port,
-        ssl_certfile=settings.certificate,
-        log_level="warning",
-        access_log=False,
-        server_header=False,
-        timeout_graceful_shutdown=2,
-        **WEBSOCKETS,
-    )
+    run_web_server(app, (settings.host, settings.port), grace_s=2, certificate=settings.certificate)
 
 
 def parse_listen_address(text: str) -> tuple[str, int]:

@@ -17,13 +17,11 @@ from edgora.gc_at_start import collect_seldom
 if __name__ == "__main__":
     collect_seldom()
 
-import uvicorn
-
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.bus.selection import open_bus
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
-from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
+from edgora.adapters.net.web_server import WebServer
 from edgora.adapters.system_clock import SystemClock
 from edgora.compute.generations import PORTABLE
 from edgora.compute.runtimes.installed.in_use import BuildsInUse
@@ -145,30 +143,15 @@ async def run_api(settings: NodeSettings) -> None:
 
 
 async def _serve_http(node: ApiNode, settings: NodeSettings, stop: asyncio.Event) -> None:
-    config = uvicorn.Config(
-        node.app,
-        http=HttpConnection,
-        host=settings.listen_host,
-        port=settings.listen_port,
-        log_config=None,
-        access_log=False,
-        lifespan="off",
-        timeout_graceful_shutdown=5,
-        server_header=False,
-        proxy_headers=False,  # uvicorn would trust any client on 127.0.0.1; see settings.client_header
-        **WEBSOCKETS,
-    )
-    server = uvicorn.Server(config)
-    serving = asyncio.ensure_future(server._serve())  # noqa: SLF001 - serve() would take over the signals
+    web = await WebServer.serve(node.app, (settings.listen_host, settings.listen_port))
     assert node.failed is not None  # `start` has made this future, which raises any error that stops the node
     try:
-        await wait_until_stopped(stop, node.failed, serving)
+        await wait_until_stopped(stop, node.failed, web.serving)
         if stop.is_set():
             await node.drain()
     finally:
         node.end_streams()
-        server.should_exit = True
-        await serving
+        await web.stop()
 
 
 def main(arguments: list[str] | None = None) -> int:

@@ -21,11 +21,10 @@ from edgora.gc_at_start import collect_seldom
 if __name__ == "__main__":
     collect_seldom()
 
-import uvicorn
 from fastapi import FastAPI
 
 from edgora.adapters.bus.selection import open_bus
-from edgora.adapters.net.http_connections import HttpConnection
+from edgora.adapters.net.web_server import WebServer
 from edgora.allocator.allocd.app import Metrics, create_app
 from edgora.allocator.allocd.engine import ProcessEngine
 from edgora.allocator.allocd.jobs import Jobs, Limits
@@ -36,7 +35,7 @@ from edgora.node.host.process import stop_on_signal
 from edgora.own_hosts import NAMES_FIX, NAMES_VARIABLE, OwnHosts, OwnHostsMiddleware, is_loopback
 from edgora.telemetry import logs
 from edgora.telemetry.tracing import from_environment, open_tracing
-from edgora.wire.errors import EdgoraError, Refused, Unavailable
+from edgora.wire.errors import EdgoraError, Refused
 
 _MIN_MEMORY_MB = 256
 """Lowest allowed --jobs-memory-mb. A job's libraries alone need this much."""
@@ -136,27 +135,19 @@ async def _serve_until_signal(
     if is_loopback(settings.host):
         names = os.environ.get(NAMES_VARIABLE, "").replace(",", " ").split()
         app.add_middleware(OwnHostsMiddleware, hosts=OwnHosts("allocator", NAMES_FIX, names))
-    server = uvicorn.Server(
-        uvicorn.Config(app, http=HttpConnection, host=settings.host, port=settings.port, log_level="warning")
-    )
-    serving = asyncio.create_task(_listen(server))
-    others = [asyncio.create_task(coroutine) for coroutine in (stop_on_signal().wait(), *work)]
-    done, _ = await asyncio.wait((serving, *others), return_when=asyncio.FIRST_COMPLETED)
-    for task in others:
-        task.cancel()
-    if jobs is not None:
-        await jobs.close()  # also ends the open event streams
-    server.should_exit = True
-    await asyncio.gather(serving, *others, return_exceptions=True)
+    tasks = [asyncio.create_task(coroutine) for coroutine in (stop_on_signal().wait(), *work)]
+    web = None
+    try:
+        web = await WebServer.serve(app, (settings.host, settings.port), has_websockets=False)
+        done, _ = await asyncio.wait((web.serving, *tasks), return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        if jobs is not None:
+            await jobs.close()  # also ends the open event streams
+        await asyncio.gather(*tasks, *([web.stop()] if web else []), return_exceptions=True)
     for task in done:
         task.result()
-
-
-async def _listen(server: uvicorn.Server) -> None:
-    try:
-        await server._serve()  # noqa: SLF001 - serve() would take over the signals
-    except SystemExit:  # uvicorn exits if the port is in use, after logging the details
-        raise Unavailable(f"cannot listen on {server.config.host}:{server.config.port}") from None
 
 
 def main(arguments: list[str]) -> int:

@@ -80,33 +80,24 @@ def faults(
     Anyone who can reach this service can stop the project's nodes. Put it on a network that it shares only with the web
     page.
     """
-    import uvicorn
-
     from edgora.adapters.faults.docker_faults import DockerFaults
-    from edgora.adapters.net.http_connections import HttpConnection
+    from edgora.adapters.net.web_server import WebServer
     from edgora.adapters.system_clock import SystemClock
     from edgora.board.app import parse_listen_address
     from edgora.board.faults import fault_service
     from edgora.deploy.scenario import load
+    from edgora.node.host.process import stop_on_signal, wait_until_stopped
 
     _require_faults_allowed(load(scenario))
     host, port = parse_listen_address(listen)
 
     async def serve() -> None:
         injector = DockerFaults(socket, project, SystemClock())
-        config = uvicorn.Config(
-            fault_service(injector, name or ["127.0.0.1", "localhost"]),
-            http=HttpConnection,
-            host=host,
-            port=port,
-            log_level="warning",
-            access_log=False,
-            server_header=False,
-            lifespan="off",
-            timeout_graceful_shutdown=2,
-        )
+        app, stop = fault_service(injector, name or ["127.0.0.1", "localhost"]), stop_on_signal()
         try:
-            await uvicorn.Server(config).serve()
+            web = await WebServer.serve(app, (host, port), grace_s=2, has_websockets=False)
+            await wait_until_stopped(stop, web.serving)
+            await web.stop()
         finally:
             await injector.close()
 

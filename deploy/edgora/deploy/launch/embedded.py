@@ -22,6 +22,7 @@ from edgora.adapters.links.delayed import DelayedLinks
 from edgora.adapters.links.memory_links import MemoryNetwork
 from edgora.adapters.links.transport import Identity
 from edgora.adapters.net.loopback import free_port
+from edgora.adapters.net.web_server import Uvicorn, WebServer
 from edgora.adapters.system_clock import SystemClock
 from edgora.allocator.allocd.engine import WARM_UP_ROUND, ThreadEngine
 from edgora.allocator.allocd.planner import Planner, solve_in_thread
@@ -40,7 +41,6 @@ from edgora.compute.runtimes.installed.in_use import BuildsInUse
 from edgora.compute.runtimes.own_models.folder import AnyCard
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.deploy.launch.phones import ensure_certificate, phones_url
-from edgora.deploy.launch.web_server import Uvicorn, WebServer
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, fitted_to_ganache, open_chain
 from edgora.deploy.setup.own_models import await_generating, install_for_scenario, scenario_folder
@@ -60,6 +60,7 @@ from edgora.node.data.records import NodeKeys
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.runs.pacing import Pace
 from edgora.node.runs.task_run import TaskRunner
+from edgora.own_hosts import stated_origins
 from edgora.ports.bus import Skipped
 from edgora.ports.runner import Runner
 from edgora.ports.tracing import Tracing
@@ -147,6 +148,8 @@ class Cluster:
         """The scenario's sole policy. A wrong name is refused here, before anything has started."""
         self._deciding: asyncio.Task[None] | None = None
         self._board_port = free_port() if board == 0 else board
+        own_page = () if self._board_port is None else board_origins("127.0.0.1", self._board_port)
+        self._origins = (*own_page, *stated_origins())
         self._phone_address = phones
         self.faults = self._build_faults()
         """The fault injector; None unless the scenario allows faults."""
@@ -266,7 +269,7 @@ class Cluster:
             development=True,
             contract_code_hash=self.chain.deployment.code_hash,
             confirmations=0,  # a local development chain has no reorgs
-            cors_origins=() if self._board_port is None else board_origins("127.0.0.1", self._board_port),
+            cors_origins=self._origins,
             client_header=CLIENT_HEADER,
             advert=AdvertSettings(**self.scenario.advert_settings(index)),
             nodes_per_machine=self.scenario.consortium.nodes,

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from edgora.adapters.links.memory_links import MemoryNetwork
 from edgora.adapters.links.transport import Identity
-from edgora.deploy.launch.web_server import App, Message, Receive, Send
+from edgora.adapters.net.web_server import App, Message, Receive, Send
 from edgora.node.api.middleware.file_faults import FileFaults
 from edgora.node.api_node import MoreDuties, TaskRunnerFactory
 from edgora.node.lies import EquivocatingLinks, FalseAllocations, FalseSeals, FalsifyingRunner

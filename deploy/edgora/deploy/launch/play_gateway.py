@@ -4,9 +4,11 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
+from pathlib import Path
 
 from edgora.client import Wallet
 from edgora.gateway.settings import PLAY_LIMIT, GatewaySettings, curl_line
+from edgora.own_hosts import named_origins
 from edgora.wire.errors import Refused
 
 __all__ = ["describe_gateway", "play_gateway"]
@@ -19,12 +21,15 @@ def describe_gateway(url: str) -> tuple[str, str]:
 
 @asynccontextmanager
 async def play_gateway(
-    port: int, nodes: Sequence[str], genesis_id: bytes, report: Callable[[str], None]
+    port: int, nodes: Sequence[str], genesis_id: bytes, report: Callable[[str], None], folder: Path | None = None
 ) -> AsyncIterator[str]:
-    """Serve on loopback until the block ends, and yield the URL. If `port` cannot be had, it gets a free one."""
+    """Serve on loopback until the block ends, and yield the URL. If `port` cannot be had, it gets a free one.
+
+    Its jobs and its key outlive it in `folder`, if there is one.
+    """
     from edgora.gateway.server import serve
 
-    settings = GatewaySettings(port=port, limit=PLAY_LIMIT, is_play=True)
+    settings = GatewaySettings(port=port, limit=PLAY_LIMIT, is_play=True, origins=named_origins(), folder=folder)
     client = nodes, await asyncio.to_thread(Wallet.generate), f"0x{genesis_id.hex()}"
     async with AsyncExitStack() as stack:
         try:

@@ -28,6 +28,7 @@ from edgora.adapters.chain.ganache_chain import ensure_ganache, start_ganache
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
+from edgora.adapters.net.web_server import bind_socket
 from edgora.board.settings import CLIENT_HEADER, board_origins, ready_models
 from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.deploy.launch.folder_lock import FolderLock
@@ -49,7 +50,6 @@ from edgora.deploy.launch.supervise import (
     run_until_one_ends,
     until_signal,
 )
-from edgora.deploy.launch.web_server import bind_socket
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
 from edgora.deploy.setup.environments import await_environments, science_offered
@@ -64,6 +64,7 @@ from edgora.deploy.setup.run_folder import (
 )
 from edgora.deploy.setup.runtimes import runtimes_offered
 from edgora.outbound.clients import async_http_client
+from edgora.own_hosts import ORIGINS_VARIABLE, stated_origins
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.urls import shown_url
@@ -196,7 +197,8 @@ def launch_configs(
     Only node 0 is a faucet, which hands out the deployer's ether: two senders on one account would use the same nonces.
     """
     link_addresses = [f"127.0.0.1:{port}" for port in links]
-    board_access = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
+    admitted = msgspec.json.encode([*origins, *stated_origins()]).decode()
+    board_access = {ORIGINS_VARIABLE: admitted, "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
     one_machine = {"EDGORA_NODES_PER_MACHINE": str(len(links)), "EDGORA_COMPILED_DIR": str(folder / "compiled")}
     one_machine = {name: os.environ.get(name, default) for name, default in one_machine.items()}
     if (models := scenario_folder(setup.scenario, folder)) is not None:
@@ -334,6 +336,7 @@ def run_platform(
         print_line(f"edgora: {line}")
 
     forbid_core_dumps()  # this process makes the nodes' keys
+    stated_origins()  # refuses a bad one before anything is made
     scenario = asyncio.run(chains.fitted_to_ganache(_with_kept_chain(load(scenario_file, settings), folder)))
     interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)
@@ -425,7 +428,7 @@ def run_platform(
         async def run() -> int | None:
             async with AsyncExitStack() as gateway:  # it ends first, because it needs the nodes to end its tasks
                 gateway_url = await gateway.enter_async_context(
-                    play_gateway(ports.gateway, node_urls, setup.genesis.id, report)
+                    play_gateway(ports.gateway, node_urls, setup.genesis.id, report, folder / "gateway")
                 )
                 supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
                 for name, factory in parts.items():

@@ -1,9 +1,9 @@
-"""The port of a local platform's chain, which admits wallets and tools, but no web page.
+"""The port of a local platform's chain, which admits wallets and tools, but no web page of a stranger.
 
 A development chain does not look at `Host` or `Origin`, and lets every caller make money or reset it. So it
 listens where no page finds it, and the door passes on the connections of everybody else. It reads only a connection's
 first request. A browser could send a page's request next, so its connections end after one answer, unless they are the
-WebSockets of extensions.
+WebSockets of extensions or of the pages in EDGORA_CORS_ORIGINS.
 
 In containers the door is a service of its own: `python -m edgora.adapters.chain.door PORT CHAINS_HOST`.
 """
@@ -16,7 +16,7 @@ import sys
 import threading
 from contextlib import suppress
 
-from edgora.own_hosts import OwnHosts, problem_body
+from edgora.own_hosts import OwnHosts, named_origins, problem_body
 from edgora.wire.errors import Forbidden
 
 __all__ = ["Door", "hidden_address"]
@@ -42,6 +42,7 @@ class Door:
     """Listens on a port until `close`, with a thread for each direction of a connection."""
 
     def __init__(self, port: int, target: tuple[str, int], host: str = "127.0.0.1") -> None:
+        self._origins = {origin.encode() for origin in named_origins()}
         self._listener, self._target = socket.create_server((host, port)), target
         self._accepting = threading.Thread(target=self._accept, name="chain's door", daemon=True)
         self._is_closed = False
@@ -65,14 +66,14 @@ class Door:
         with caller, suppress(OSError):
             request = _Message(caller)
             origin = b",".join(value for name, value in request.headers if name == b"origin")
-            extension = origin if _EXTENSION.fullmatch(origin) else b""
+            admitted = origin if _EXTENSION.fullmatch(origin) or origin in self._origins else b""
             try:
-                _HOSTS.check(request.headers, only_reads=bool(extension))  # of an extension, only `Host` is checked
+                _HOSTS.check(request.headers, only_reads=bool(admitted))  # of these, only `Host` is checked
             except Forbidden as error:
                 _refuse(caller, error)
                 return
-            if extension and request.first_line.startswith(b"OPTIONS "):
-                caller.sendall(_PREFLIGHT % extension)
+            if admitted and request.first_line.startswith(b"OPTIONS "):
+                caller.sendall(_PREFLIGHT % admitted)
                 return
             # Browsers name an origin with every POST, and use a WebSocket's connection for nothing else.
             is_lasting = b"upgrade" in dict(request.headers) or (request.first_line.startswith(b"POST ") and not origin)
@@ -80,7 +81,7 @@ class Door:
                 chain.sendall(request.received if is_lasting else request.as_last())
                 threading.Thread(target=_copy, args=(caller, chain), daemon=True).start()
                 if not is_lasting:
-                    caller.sendall(_Message(chain).as_last(reader=extension))
+                    caller.sendall(_Message(chain).as_last(reader=admitted))
                 _copy(chain, caller)
                 caller.shutdown(socket.SHUT_RD)  # ends the other thread
 

@@ -1,1 +1,1 @@
-"""TCP and HTTP below the other adapters and the servers: dialling, free ports, limits, relaying."""
+"""TCP and HTTP below the other adapters and the servers: dialling, free ports, serving, guards, relaying."""

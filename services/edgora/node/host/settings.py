@@ -13,12 +13,14 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, ByteSize, ConfigDict, Field, ValidationError, field_validator
 from pydantic_settings import (
     BaseSettings,
+    NoDecode,
     PydanticBaseSettingsSource,
     SettingsConfigDict,
     SettingsError,
     TomlConfigSettingsSource,
 )
 
+from edgora.own_hosts import parse_origins
 from edgora.ports.store import HISTORY_BYTES
 from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.chain.development import DEV_CHAINS
@@ -196,8 +198,10 @@ class NodeSettings(BaseSettings):
     """Further names by which the node is called, as through a proxy, with commas between them. If this is set or
     `public_url` is of loopback, the node answers only to these, the hosts of its two URLs, and IP addresses.
     """
-    cors_origins: tuple[str, ...] = ()
-    """Origins whose web pages may read /v1 and send tasks, such as the board's http://127.0.0.1:8080."""
+    cors_origins: Annotated[tuple[str, ...], NoDecode] = ()
+    """Origins whose web pages may read /v1 and send tasks, such as the board's http://127.0.0.1:8080, with commas
+    between them or as a JSON list. A gateway, an allocator, a board and a local chain admit them too, except for `*`.
+    """
     consensus_socket: Path = Path("consensus.sock")
     """Unix socket of this node's consensus process."""
     store_file: Path | None = None
@@ -287,6 +291,11 @@ class NodeSettings(BaseSettings):
     @property
     def runtime_names(self) -> tuple[str, ...]:
         return runtime_names(self.runtimes)
+
+    @field_validator("cors_origins", mode="before")
+    @classmethod
+    def _read_origins(cls, given: object) -> object:
+        return parse_origins(given) if isinstance(given, str | list | tuple) else given
 
     @field_validator("runtimes")
     @classmethod

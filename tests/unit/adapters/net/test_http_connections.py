@@ -12,7 +12,7 @@ from uvicorn.server import ServerState
 from edgora.adapters.net import http_connections
 from edgora.adapters.net.http_connections import MAX_HEADER_OCTETS, HttpConnection
 from edgora.adapters.net.loopback import free_port
-from edgora.deploy.launch.web_server import WebServer
+from edgora.adapters.net.web_server import WebServer
 
 HEAD = b"POST / HTTP/1.1\r\nHost: node\r\n"
 
@@ -90,7 +90,7 @@ async def test_who_does_not_read_an_answer_is_cut_off(monkeypatch: pytest.Monkey
         while more and (await receive())["type"] != "http.disconnect":
             pass
 
-    monkeypatch.setattr("edgora.deploy.launch.web_server.HttpConnection", Told)
+    monkeypatch.setattr("edgora.adapters.net.web_server.HttpConnection", Told)
     port = free_port()
     server = await WebServer.start(port, large)
     _, idle = await asyncio.open_connection("127.0.0.1", port)

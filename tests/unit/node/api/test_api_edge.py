@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora.adapters.net.loopback import free_port
-from edgora.deploy.launch.web_server import WebServer
+from edgora.adapters.net.web_server import WebServer
 from edgora.node.api.middleware import ingress, traffic
 from edgora.node.api.middleware.ingress import BodyRule, IngressMiddleware
 from edgora.node.api.middleware.problems import install

@@ -181,13 +181,15 @@ def test_a_settings_file_that_is_no_toml_is_refused_with_its_line(tmp_path: Path
         read_settings(tmp_path / "node.toml")
 
 
-def test_a_list_in_the_environment_that_is_no_json_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("EDGORA_CORS_ORIGINS", "http://127.0.0.1:8080")
-    with pytest.raises(Refused, match="cors_origins") as refused:
-        read_settings()
-    assert "JSON" in (refused.value.fix or "")
-    monkeypatch.setenv("EDGORA_CORS_ORIGINS", '["http://127.0.0.1:8080"]')
-    assert read_settings().cors_origins == ("http://127.0.0.1:8080",)
+@pytest.mark.parametrize("form", ['["{}", "{}"]', "{},{}", " {}/, {} ", '["{}"] {}', '["{}"] ["{}"] []'])
+def test_origins_are_a_json_list_or_have_commas(monkeypatch: pytest.MonkeyPatch, form: str) -> None:
+    monkeypatch.setenv("EDGORA_CORS_ORIGINS", form.format("http://[::1]:8080", "https://App.example:443"))
+    assert read_settings().cors_origins == ("http://[::1]:8080", "https://app.example")
+    for bad in ("localhost:3000", "http://localhost/app", "http://*.example"):
+        monkeypatch.setenv("EDGORA_CORS_ORIGINS", form.format("http://localhost", bad))
+        with pytest.raises(Refused, match="EDGORA_CORS_ORIGINS") as refused:
+            read_settings()
+        assert bad in refused.value.detail
 
 
 def test_a_damaged_key_file_is_named(tmp_path: Path) -> None:

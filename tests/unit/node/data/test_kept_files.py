@@ -17,8 +17,8 @@ from starlette.responses import RedirectResponse, Response
 from edgora.adapters.disk.chunk_files import ChunkFiles
 from edgora.adapters.net.loopback import free_port
 from edgora.adapters.net.peer_http import PeerHttp
+from edgora.adapters.net.web_server import WebServer
 from edgora.crypto.files import FileCipher, SealedBytes
-from edgora.deploy.launch.web_server import WebServer
 from edgora.node.api.middleware.file_faults import FileFaults
 from edgora.node.api.middleware.problems import install
 from edgora.node.api.routes.files import router

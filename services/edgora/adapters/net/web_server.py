@@ -1,21 +1,24 @@
-"""Runs uvicorn web servers inside an event loop that is already running."""
+"""The one set-up of uvicorn, with which every service serves HTTP.
+
+`WebServer` serves in an event loop that is already running, and `run_web_server` is a whole process. Only this file and
+`http_connections` use uvicorn's internals, for which pyproject.toml bounds its version.
+"""
 
 import asyncio
 import contextlib
 import errno
 import logging
 import socket
-from collections.abc import Awaitable, Callable, Iterator, MutableMapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, MutableMapping
 from pathlib import Path
 from typing import Any, Literal, Self
 
 import uvicorn
 
 from edgora.adapters.net.http_connections import WEBSOCKETS, HttpConnection
-from edgora.adapters.net.loopback import describe_listener
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["App", "Message", "Receive", "Send", "Uvicorn", "WebServer", "bind_socket"]
+__all__ = ["App", "Message", "Receive", "Send", "Uvicorn", "WebServer", "bind_socket", "run_web_server"]
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -36,6 +39,8 @@ def bind_socket(
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind((host, port))
     except OSError as error:
+        from edgora.adapters.net.loopback import describe_listener  # the extra `gateway` has no psutil
+
         sock.close()
         reason = (
             f"is taken by {describe_listener(port)}"
@@ -49,6 +54,37 @@ def bind_socket(
 def _is_no_abort(record: logging.LogRecord) -> bool:
     """uvicorn logs a request that we abort as an error of the application, with a traceback."""
     return not (record.exc_info and isinstance(record.exc_info[1], asyncio.CancelledError))
+
+
+def _config(
+    app: App, grace_s: int, lifespan: Literal["on", "off"], certificate: Path | None, *, has_websockets: bool
+) -> uvicorn.Config:
+    websockets: Mapping[str, Any] = WEBSOCKETS if has_websockets else {"ws": "none"}
+    return uvicorn.Config(
+        app,
+        http=HttpConnection,
+        log_config=None,  # uvicorn's own would close the host program's log handlers
+        log_level="warning",
+        access_log=False,
+        lifespan=lifespan,
+        timeout_graceful_shutdown=grace_s,
+        ssl_certfile=certificate,
+        server_header=False,
+        proxy_headers=False,  # otherwise any local client could spoof its address
+        **websockets,
+    )
+
+
+def run_web_server(app: App, address: tuple[str, int], *, grace_s: int, certificate: Path | None = None) -> None:
+    """Serve `app`, with its lifespan, in an event loop of its own until SIGINT or SIGTERM.
+
+    It believes a proxy on loopback, so that a page behind one knows its own scheme.
+    """
+    config = _config(app, grace_s, "on", certificate, has_websockets=True)
+    config.host, config.port = address
+    config.proxy_headers = True
+    with contextlib.suppress(KeyboardInterrupt):
+        uvicorn.Server(config).run()
 
 
 class Uvicorn(uvicorn.Server):
@@ -78,23 +114,42 @@ class WebServer:
 
         `certificate` enables TLS. It is a PEM file with both the key and the certificate.
         """
-        sock = bind_socket(port, host=host)
-        # log_config=None: uvicorn's default configuration would close the host program's log handlers.
-        config = uvicorn.Config(
-            app,
-            http=HttpConnection,
-            log_config=None,
-            log_level="warning",
-            lifespan=lifespan,
-            timeout_graceful_shutdown=_GRACE_S,
-            ssl_certfile=certificate,
-            proxy_headers=False,  # otherwise any local client could spoof its address
-            **WEBSOCKETS,
-        )
+        return await cls.serve(app, bind_socket(port, host=host), lifespan=lifespan, certificate=certificate)
+
+    @classmethod
+    async def serve(
+        cls,
+        app: App,
+        where: socket.socket | tuple[str, int],
+        *,
+        grace_s: int = _GRACE_S,
+        has_websockets: bool = True,
+        lifespan: Literal["on", "off"] = "off",
+        certificate: Path | None = None,
+    ) -> Self:
+        """Start serving `app` on a bound or listening socket, or at a host and port. Wait until the server is ready.
+
+        `stop` gives open requests `grace_s` seconds, and closes the socket. Raises Unavailable if it cannot start.
+        """
+        config = _config(app, grace_s, lifespan, certificate, has_websockets=has_websockets)
+        config.host, config.port = where if isinstance(where, tuple) else where.getsockname()[:2]
         server = Uvicorn(config)
-        serving = asyncio.create_task(server.serve(sockets=[sock]))
-        while not server.started and not serving.done():  # noqa: ASYNC110 - uvicorn sets a flag, no event
-            await asyncio.sleep(0.005)
+
+        async def run() -> None:
+            try:
+                await server.serve(None if isinstance(where, tuple) else [where])
+            except SystemExit:  # uvicorn has logged the details
+                raise Unavailable(f"cannot listen on {config.host}:{config.port}") from None
+
+        serving = asyncio.create_task(run())
+        try:
+            while not server.started and not serving.done():  # noqa: ASYNC110 - uvicorn sets a flag, no event
+                await asyncio.sleep(0.005)
+        except asyncio.CancelledError:
+            server.should_exit = True
+            raise
+        if serving.done():
+            serving.result()
         return cls(server, serving)
 
     async def stop(self, *, at_once: bool = False) -> None:
