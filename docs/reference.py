@@ -487,15 +487,42 @@ def function_section(name: str, function: Any) -> Iterator[str]:
     yield bullet_args(inspect.getdoc(function))
 
 
+REST_CONVENTION = (
+    "A node, the gateway and the allocator each serve all their types at `/openapi.json`, and to try out at `/docs`.",
+    "## What all three services share",
+    (
+        "**Errors** are problem documents (RFC 9457, `application/problem+json`) with a stable `code` and a `detail`, and "
+        "with the `field` at fault and a `fix` where there is one. A 405 has the header `Allow`."
+    ),
+    (
+        "**Lists** take `limit` and `cursor`, and filters that are named as the items' fields. A request with `limit` or "
+        "`cursor` is answered with `{items, cursor}`. Send that `cursor` for the next page, until it is null. An unknown "
+        "query parameter is refused by name. But requests of version 0.4 keep their answers: a node still ignores an "
+        "unknown parameter, unless the list or another of the request's parameters is newer than that."
+    ),
+    (
+        "**Addresses** may be in one case, or in the mixed case that wallets print (EIP-55). A wrong checksum is refused. "
+        "Answers have lower case."
+    ),
+    (
+        "**Numbers** survive `JSON.parse`. Wei are decimal strings. In a node's events, kernels' results, `genesis.json` "
+        "and the output of `--json`, so is any integer from 2^53 on. Other fields stay numbers, because released clients "
+        "demand that, and are so large only if someone chose such a value. Python clients up to version 0.4 do, for "
+        "`offer.nonce`. The task's first event has its exact value, and `edgora verify` accepts a proof in which it is rounded."
+    ),
+)
+
+
 def rest_page() -> Iterator[str]:
     document = json.loads((ROOT / "tests/api/openapi.json").read_text())
     yield "# REST"
+    yield from REST_CONVENTION
+    yield "## A node's routes"
     yield (
-        "Each node serves these routes, with all types at `/openapi.json`, and to try out at `/docs`. "
-        "Errors are problem documents (RFC 9457) "
-        "with a stable `code`, and a `fix` where there is one. Lists are paged: send `cursor` from the last answer. "
-        "Event routes are server-sent events; `Last-Event-ID` or `after` resumes them. Signed transactions are the "
-        "only authentication."
+        "Signed transactions are the only authentication. The ledger executes the same signed bytes once, whichever nodes "
+        "get them, so a retry is safe. `POST /v1/tasks` and the faucet also take an `Idempotency-Key`, and answer 409 to "
+        "another body under it. A node keeps the last 4,096 keys of each, also over a restart; other nodes do not know "
+        "them. Event routes are server-sent events; `Last-Event-ID` or `after` resumes them."
     )
     rows = []
     for path, methods in document["paths"].items():

@@ -1,54 +1,30 @@
-"""Schemathesis over the served OpenAPI document: no 5xx, no status or body that the document does not name.
-
-Requests are derandomised and bounded, and go to the application within this process.
-"""
+"""A node against its OpenAPI document. Requests go to the application within this process."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+import io
+from collections.abc import Iterator
+from pathlib import Path
 
-import httpx2
 import pytest
-import requests
-import schemathesis
-from hypothesis import HealthCheck, Phase, given, seed, settings
-from schemathesis.checks import not_a_server_error
-from schemathesis.specs.openapi.checks import (
-    content_type_conformance,
-    response_schema_conformance,
-    status_code_conformance,
-)
 
 from api.world import Platform
+from edgora import kernels
 from edgora.deploy.simulated.idle_time import IdleTimeLoop
+from edgora.wire.encoding.hashing import keccak
+from openapi_checks import Service, fuzz, generated_client
 
 pytestmark = pytest.mark.slow
 
 STREAMS = "/v1/events"
 """Never ends by itself; tests/api/test_api_stream.py has it."""
-EXAMPLES = settings().max_examples // 10
-"""Of each operation: 3 in `make test-slow`, 10 in `make test-full`."""
-CHECKS = [not_a_server_error, status_code_conformance, content_type_conformance, response_schema_conformance]
-Send = Callable[[requests.PreparedRequest], httpx2.Response]
-
-
-@schemathesis.serializer("application/wasm", "application/msgpack")
-def _octets(_: object, value: object) -> dict[str, bytes]:
-    """Whatever was drawn, as octets."""
-    return {"data": value if isinstance(value, bytes) else repr(value).encode()}
 
 
 @pytest.fixture(scope="module")
-def send() -> Iterator[Send]:
-    """Has node 0 of a platform with a settled task answer a request."""
+def node() -> Iterator[Service]:
+    """Node 0 of a platform with a settled task."""
     with asyncio.Runner(loop_factory=IdleTimeLoop) as runner:
         platform = runner.run(_with_a_task())
-
-        def answer(request: requests.PreparedRequest) -> httpx2.Response:
-            headers = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in request.headers.items()]
-            sent = platform.clients[0].request(request.method, request.url, headers=headers, content=request.body)
-            return runner.run(sent)
-
-        yield answer
+        yield Service(platform.clients[0], runner.run)
         runner.run(platform.__aexit__(None, None, None))
 
 
@@ -59,27 +35,17 @@ async def _with_a_task() -> Platform:
     return platform
 
 
-def test_nothing_undocumented_happens(send: Send) -> None:
-    url = "http://node0.test"
-    document = send(requests.Request("GET", f"{url}/openapi.json").prepare()).json()
-    tried = 0
-    for found in schemathesis.openapi.from_dict(document).get_all_operations():
-        operation = found.ok()
-        if operation.path == STREAMS:
-            continue
+def test_a_generated_client_uploads_a_module_and_reads_tasks(node: Service, tmp_path: Path) -> None:
+    wasm = kernels.load("spin").wasm + b"\0\4\3own"  # a custom section makes it a new module
+    digest = f"0x{keccak(wasm).hex()}"
+    with generated_client(node, tmp_path) as api:
+        stored = api.call("PUT", "/v1/modules/{digest}", digest=digest, body=api.types.File(io.BytesIO(wasm)))
+        assert (stored.status_code, stored.parsed.digest) == (201, digest)
+        assert api.call("GET", "/v1/modules/{digest}", digest=digest).parsed.payload.read() == wasm
+        (task,) = api.call("GET", "/v1/tasks", limit=1).parsed.items
+        assert api.call("GET", "/v1/tasks/{id}", id=task.id).parsed.state == "SETTLED"
+        assert api.call("GET", "/v1/tasks/{id}", id=digest).parsed.code == "not_found"
 
-        @seed(7)
-        @given(case=operation.as_strategy())
-        @settings(
-            max_examples=EXAMPLES,
-            database=None,
-            phases=[Phase.explicit, Phase.generate],
-            suppress_health_check=list(HealthCheck),
-        )
-        def check(case: schemathesis.Case) -> None:
-            request = requests.Request(**case.as_transport_kwargs(base_url=url)).prepare()
-            case.validate_response(send(request), checks=CHECKS)
 
-        check()
-        tried += 1
-    assert tried >= 30
+def test_nothing_undocumented_happens(node: Service) -> None:
+    assert fuzz(node, skip=[STREAMS]) >= 30

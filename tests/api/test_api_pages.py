@@ -89,7 +89,7 @@ def place(number: int, x_m: float = 1.0) -> dict[str, object]:
 
 
 async def test_positions_are_kept_by_ue_the_newest_word(node: httpx2.AsyncClient) -> None:
-    assert (await node.get("/v1/positions")).json() == {"items": [], "parts": []}
+    assert (await node.get("/v1/positions")).json() == {"items": [], "parts": [], "cursor": None}
     told = await node.put("/v1/dev/positions", json={"items": [place(1), place(2)]})
     assert told.status_code == 200
     await node.put("/v1/dev/positions", json={"items": [place(1, -40.25)]})
@@ -146,7 +146,7 @@ async def test_a_bad_report_is_refused_by_its_field(node: httpx2.AsyncClient, bo
 async def test_positions_are_for_development_only(closed: httpx2.AsyncClient) -> None:
     answer = await closed.put("/v1/dev/positions", json={"items": [place(1)]})
     assert (answer.status_code, answer.json()["code"]) == (404, "not_found")
-    assert (await closed.get("/v1/positions")).json() == {"items": [], "parts": []}
+    assert (await closed.get("/v1/positions")).json() == {"items": [], "parts": [], "cursor": None}
 
 
 async def test_a_node_takes_the_names_of_its_proxy_or_any_if_it_is_public(node: httpx2.AsyncClient) -> None:

@@ -80,7 +80,7 @@ def with_(path: str, value: Any) -> Callable[[dict[str, Any]], None]:
         (with_("offer.fuel_limit", True), 400, "bad_request", "offer.fuel_limit"),
         (with_("offer.fuel_limit", 2**48), 400, "bad_request", "offer.fuel_limit"),
         (with_("offer.fuel_limit", -1), 400, "bad_request", "offer.fuel_limit"),
-        (with_("offer.ue", "0x" + "AB" * 20), 400, "bad_request", "offer.ue"),
+        (with_("offer.ue", "0x" + "Ab" * 20), 400, "bad_request", "offer.ue"),
         (with_("offer.surprise", 1), 400, "bad_request", "offer.surprise"),
         (with_("surprise", 1), 400, "bad_request", "surprise"),
         (with_("offer", None), 400, "bad_request", "offer"),

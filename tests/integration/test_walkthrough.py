@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import struct
 from pathlib import Path
 from urllib.parse import urljoin
 
@@ -18,6 +19,17 @@ def test_the_walkthrough_gets_a_result_without_the_sdk(platform, tmp_path, monke
     monkeypatch.chdir(tmp_path)
     exec(program.replace("http://127.0.0.1:8100", platform.urls[0]), {})
     assert capsys.readouterr().out.splitlines() == ["0 b'HELLO, EDGE'", "SETTLED True"]
+
+
+def test_the_walkthrough_runs_a_kernel_with_only_what_a_node_serves(platform):
+    imports, *steps, _payment, kernel = blocks("docs/protocol/walkthrough.md", "python")
+    program, count = re.subn(r"(?m)^(module|plaintext) = .*\n", "", "".join(steps))
+    assert count == 2
+    before, after = program.split("task = digest(")
+    program = f"{imports}{kernel}{before}offer |= limits\ntask = digest({after}"
+    exec(program.replace("http://127.0.0.1:8100", platform.urls[0]), names := {})
+    assert names["kernel"]["result"].startswith("m, n (u32 each), then the product")
+    assert struct.unpack("<IId", names["output"]) == (1, 1, 11.0)
 
 
 def test_all_that_the_pages_of_a_node_name_is_on_that_node(platform):

@@ -29,6 +29,7 @@ from rich.text import Text
 
 from edgora.cli.options import Json
 from edgora.wire import extras
+from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 
 __all__ = [
@@ -95,7 +96,7 @@ def print_wrapped(to: Console, text: str, label: str = "", style: str | None = N
 
 def print_json(document: object) -> None:
     """Print the command's JSON document to stdout."""
-    text = msgspec.json.format(msgspec.json.encode(document)).decode()
+    text = msgspec.json.format(exact_json(document)).decode()
     sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n")
 
 

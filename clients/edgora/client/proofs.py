@@ -5,7 +5,7 @@ certifies a salted digest of the output. If the UE includes the salt, an output 
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Any, Literal
 
 import msgspec
@@ -29,6 +29,7 @@ from edgora.crypto.sign import recover
 from edgora.wire import rest
 from edgora.wire.chain.payment_proof import PaymentProof
 from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Kind, Receipt, ReceiptProof, Tx, TxProof
 from edgora.wire.market.transactions import (
@@ -216,6 +217,7 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
         trust = Trust.from_document(unhex(document.genesis), pinned)
     except EdgoraError as error:
         return [Check("genesis", ok=False, sentence=error.detail)]
+    document = _with_exact_nonce(document)
     pin_note = "as pinned" if pinned is not None else "not pinned: compare it with one that you know"
     consortium = f"consortium {hex0x(trust.id)} of {len(trust.validators)} validators ({pin_note})"
     checks = [Check("genesis", ok=True, sentence=consortium), _check_offer(trust, document)]
@@ -246,6 +248,23 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
     if output is not None:
         checks.append(_check_output(document, output, result.code, result.result_digest))
     return checks
+
+
+def _with_exact_nonce(document: ProofDocument) -> ProofDocument:
+    """Restore a nonce that JavaScript has rounded. Clients up to version 0.4 drew 63 bits, and a double keeps 53.
+
+    The TASK transaction has the exact nonce. Nothing is trusted here: both it and the offer are checked afterwards.
+    """
+    stated = document.offer.nonce
+    item = next((item for item in document.proofs if (item.name, item.kind) == ("TASK", "tx")), None)
+    if item is None or not MAX_EXACT < stated < 2**64:
+        return document
+    try:
+        nonce = decode(decode(unhex(item.proof), TxProof).tx.tx.payload, TaskPayload).offer.nonce
+    except EdgoraError:
+        return document
+    is_rounded = float(nonce) == float(stated)
+    return msgspec.structs.replace(document, offer=replace(document.offer, nonce=nonce)) if is_rounded else document
 
 
 def _check_offer(trust: Trust, document: ProofDocument) -> Check:

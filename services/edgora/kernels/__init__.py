@@ -47,6 +47,11 @@ class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     default: int | None = None
     """The value if the user gives none. None means that the argument is required or is derived from the data."""
 
+    @property
+    def size(self) -> int:
+        """The length of its encoding, in bytes."""
+        return _WIDTHS[self.type]
+
     def check(self, value: Value) -> bytes:
         """Validate `value` and return its encoding. Raises Refused, naming the field and its range."""
         width = _WIDTHS[self.type]

@@ -9,6 +9,7 @@ import msgspec
 
 from edgora.kernels import Manifest
 from edgora.wire import text
+from edgora.wire.encoding.exact_json import exact_json
 
 __all__ = ["Input", "fields_from_json", "fields_to_json", "options_input", "parse_json", "seeded_bytes", "to_json"]
 
@@ -33,7 +34,7 @@ def seeded_bytes(label: str, seed: int, octets: int) -> bytes:
 
 
 def to_json(document: Mapping[str, object]) -> bytes:
-    return msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n"
+    return msgspec.json.format(exact_json(document), indent=2) + b"\n"
 
 
 def fields_to_json(formats: Mapping[str, str], output: bytes, flag: str | None = None) -> bytes:

@@ -32,6 +32,7 @@ from edgora.client.network.steps import Entropy, Flow, Tell, UnixTime
 from edgora.client.tasks.inputs import cache_input, upload_input, upload_module_to, upload_options
 from edgora.crypto.seal import ContentKey, Context, Envelope, SharedKey, seal
 from edgora.wire import rest
+from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.errors import EdgoraError, NoSource, Refused
 from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.transactions import Offer, OfferFlag
@@ -161,7 +162,7 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
     if bid.patience_ms:  # the time allowed until the deadline; count it from now, because the quote may be old
         deadline_ms = platform.to_node_time((yield UnixTime())) + bid.patience_ms
     entropy = BytesIO((yield Entropy(8 + 32 + 12)))  # the nonce, the content key and its IV
-    nonce = int.from_bytes(entropy.read(8), "big") >> 1  # REST integers have 63 bits
+    nonce = int.from_bytes(entropy.read(8), "big") & MAX_EXACT  # JavaScript would round a larger one
     module = module_digest(order)
     context = Context(trust.genesis.chain_id, trust.id, session.wallet.address, nonce, module)
     envelope, content_key = seal(order.plaintext, [source_key], context, entropy.read)

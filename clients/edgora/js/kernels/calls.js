@@ -3,6 +3,7 @@
 
 import { concat, hex0x, unhex, utf8 } from "../wire/bytes.js";
 import { badEncoding, EdgoraError, refused } from "../wire/errors.js";
+import { keccak } from "../wire/hashing.js";
 import { packArguments, getManifest } from "./manifest.js";
 import { shake256 } from "../vendor/noble-hashes/sha3.js";
 
@@ -93,6 +94,16 @@ function parseHex(name, text, octets) {
   throw refused(`${name} must be ${octets} bytes in hex`, { field: name });
 }
 
+/** Parse an address. Mixed case must match the EIP-55 checksum. @param {string} name @param {unknown} text */
+function parseAddress(name, text) {
+  const [address, digits] = [parseHex(name, text, 20), String(text).slice(-40)];
+  const lower = digits.toLowerCase();
+  const hash = hex0x(keccak(utf8(lower))).slice(2);
+  const checksummed = [...lower].map((digit, at) => (hash[at] >= "8" ? digit.toUpperCase() : digit)).join("");
+  if ([lower, lower.toUpperCase(), checksummed].includes(digits)) return address;
+  throw refused(`${text} has a wrong checksum (EIP-55)`, { field: name, fix: "copy the address again" });
+}
+
 /** @param {Octets} file @param {Options} options @returns {Call} */
 function nftcheckCall(file, options) {
   refuseOptions(options, "nftcheck takes no options: the whole proof is in the file");
@@ -102,7 +113,7 @@ function nftcheckCall(file, options) {
   }
   const path = proof.path.map((/** @type {unknown} */ text, /** @type {number} */ index) => parseHex(`path[${index}]`, text, 32));
   const values = {
-    root: parseHex("root", proof.root, 32), token: parseHex("token", proof.token, 32), owner: parseHex("owner", proof.owner, 20),
+    root: parseHex("root", proof.root, 32), token: parseHex("token", proof.token, 32), owner: parseAddress("owner", proof.owner),
     ...toBigInts({ index: proof.index, count: proof.count }), levels: BigInt(path.length),
   };
   return { values, data: concat(...path, utf8(proof.metadata)) };

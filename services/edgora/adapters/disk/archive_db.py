@@ -18,7 +18,7 @@ from edgora.wire.errors import Broken
 
 __all__ = ["ArchiveDb"]
 
-_FILTER_LABELS = ("ue", "kernel", "state", "server")
+_FILTER_LABELS = ("ue", "kernel", "state", "executor", "source", "server")
 """The labels that a query can filter by, most selective first. `server` matches a task's source or executor."""
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS tasks (

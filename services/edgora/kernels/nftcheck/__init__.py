@@ -8,6 +8,7 @@ import msgspec
 from edgora.kernels import Manifest, Value
 from edgora.kernels.checking import Values, bytes_arg, int_arg
 from edgora.kernels.formats import Input, fields_from_json, fields_to_json, parse_json, seeded_bytes
+from edgora.wire.chain.coins import has_valid_case
 from edgora.wire.encoding.hashing import keccak, merkle_leaf, merkle_path, merkle_root
 from edgora.wire.errors import Refused
 
@@ -42,6 +43,8 @@ def read_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> I
         "count": token.count,
         "levels": len(path),
     }
+    if not has_valid_case(token.owner.removeprefix("0x")):
+        raise Refused(f"{token.owner} has a wrong checksum (EIP-55)", field="owner", fix="copy the address again")
     return manifest.pack(values), b"".join(path) + token.metadata.encode()
 
 

@@ -10,7 +10,19 @@ from edgora.node.api.app import build_app, prepare_schemas
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.api.routes import bulk as bulk_routes
-from edgora.node.api.routes import channels, contract, events, files, joining, ledger, market, operations, tasks, tx
+from edgora.node.api.routes import (
+    channels,
+    contract,
+    events,
+    files,
+    joining,
+    kernels,
+    ledger,
+    market,
+    operations,
+    tasks,
+    tx,
+)
 from edgora.node.api.routes import work as work_routes
 from edgora.node.chain.parts import ChainParts
 from edgora.node.data.parts import DataParts
@@ -41,6 +53,7 @@ def create_app(
     prepare_schemas()
     routers = (
         bulk_routes.router(member, services.deliveries, data.bulk, runner, services.uploads),
+        kernels.router(),
         files.router(data.files.kept),
         tasks.router(
             member,

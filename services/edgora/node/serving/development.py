@@ -7,6 +7,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.node.chain.deposits import deposit_unless
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.limits.rate_limits import TokenBuckets
+from edgora.node.serving.idempotency import IdempotencyKeys
 from edgora.node.view.resources import hex_of, unhex
 from edgora.ports.chain import AccountView, Chain, Mined
 from edgora.ports.journal import Journal
@@ -44,6 +45,8 @@ class Faucet:
         self._chain, self._key, self._max_wei, self._on_mined = chain, key, most_wei, on_mined
         self._rate_limit = TokenBuckets(FAUCET_CALLS_PER_S, FAUCET_BURST, clock_s, "faucet calls")
         self._journal = journal
+        self._idempotency_keys = IdempotencyKeys("faucet", journal)
+        self._topping_up = asyncio.Lock()
         self._payments = BoundedMap[bytes, asyncio.Task[Mined | None]](_REMEMBERED_ORDERS)
 
     def _checked(self, order: rest.FaucetOrder) -> tuple[int, bytes]:
@@ -56,17 +59,22 @@ class Faucet:
         """Send an address what it lacks of so much ether."""
         wei, address = self._checked(order)
         self._rate_limit.take(key="all")
-        if (lacking := wei - await self._chain.balance(address)) > 0:
-            await self._chain.transfer(self._key, address, lacking)
+        async with self._topping_up:  # or a request and its repetition would both find the wallet empty
+            if (lacking := wei - await self._chain.balance(address)) > 0:
+                await self._chain.transfer(self._key, address, lacking)
 
-    async def give(self, order: rest.FaucetOrder, order_id: str = "") -> rest.FaucetReceipt:
-        """Make a deposit for an address, and return once it is mined. An order with an id is paid only once."""
+    async def give(
+        self, order: rest.FaucetOrder, order_id: str = "", idempotency_key: str | None = None
+    ) -> rest.FaucetReceipt:
+        """Make a deposit for an address, and return once it is mined. An order with an id or a key is paid only once."""
         wei, address = self._checked(order)
-        if order_id:
-            name = keccak(address + f"{wei} {order_id}".encode())
+        if order_id or idempotency_key:
+            name = keccak(address + f"{wei} {order_id or idempotency_key}".encode())
+            self._idempotency_keys.check(idempotency_key, name)
             payment = self._payments.get(name)
             if payment is None or (payment.done() and (payment.cancelled() or payment.exception())):
                 self._rate_limit.take(key="all")
+                self._idempotency_keys.bind(idempotency_key, name)
                 payment = self._payments[name] = asyncio.create_task(self._pay_once(name, address, wei))
             mined = await payment
         else:

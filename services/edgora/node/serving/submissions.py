@@ -8,30 +8,25 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-import msgspec
-
 from edgora.crypto.sign import recover
 from edgora.market.reasons import reason_sentence
 from edgora.node.data.uploads import parse_result_key
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.limits.load_shedding import LoadShedder
 from edgora.node.serving.gateway import Gateway, TxProgress, rule_refused
+from edgora.node.serving.idempotency import IDEMPOTENCY_KEYS, IdempotencyKeys
 from edgora.node.view import resources
 from edgora.node.view.member import Member
 from edgora.node.view.queries import Queries, consensus_sentence
+from edgora.ports.journal import Journal
 from edgora.ports.tracing import Stage
 from edgora.wire import rest
 from edgora.wire.encoding.codec import decode, encode
-from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import BadSignature, Conflict, EdgoraError, RuleRefused, Unknown
+from edgora.wire.errors import BadSignature, EdgoraError, RuleRefused, Unknown
 from edgora.wire.ledger.blocks import Kind, LedgerCode, OrderedTx, Receipt, SignedTx, Tx
 from edgora.wire.market.transactions import MAX_MODULE as MODULE_OCTETS
 from edgora.wire.market.transactions import Cancel, Code, Dispute, Offer, OfferFlag, Reason, Refute, Stored, TaskPayload
 
-__all__ = ["MODULE_OCTETS", "ChainWatch", "Submissions"]
-
-IDEMPOTENCY_KEYS = 4_096
-"""The number of recent Idempotency-Key headers that are remembered."""
+__all__ = ["IDEMPOTENCY_KEYS", "MODULE_OCTETS", "ChainWatch", "Submissions"]
 
 
 class ChainWatch(Protocol):
@@ -46,23 +41,19 @@ class Submissions:
     """Submits the transactions of UEs to the ledger."""
 
     def __init__(
-        self, member: Member, gateway: Gateway, chain_watch: ChainWatch, queries: Queries, shedder: LoadShedder
+        self,
+        member: Member,
+        gateway: Gateway,
+        chain_watch: ChainWatch,
+        queries: Queries,
+        shedder: LoadShedder,
+        journal: Journal | None = None,
     ) -> None:
         self._member, self._gateway, self._chain_watch = member, gateway, chain_watch
         self._queries, self._shedder = queries, shedder
-        self._idempotency_keys = BoundedMap[tuple[str, str], bytes](IDEMPOTENCY_KEYS)
+        self._idempotency_keys = IdempotencyKeys("tasks", journal)
         self._unordered: dict[bytes, int] = {}
         """The arrival time in ms of each task that is not ordered yet, by offer id."""
-
-    def _bind_key(self, key: str, body: rest.TaskSubmission) -> None:
-        """Bind a UE's Idempotency-Key to this request. Raises Conflict if the key is bound to a different request."""
-        scoped_key, digest = (body.offer.ue, key), keccak(msgspec.json.encode(body))
-        if self._idempotency_keys.setdefault(scoped_key, digest) != digest:
-            raise Conflict(
-                "this Idempotency-Key was used for another request",
-                field="header.Idempotency-Key",
-                fix="use a new key for a new task, the same bytes for a retry",
-            )
 
     async def why(self, task_id: str) -> rest.Why:
         """Explain why a task waits, even if it is not ordered yet."""
@@ -103,16 +94,16 @@ class Submissions:
         voucher = None if body.voucher is None else resources.voucher_of(body.voucher)
         signed = _signed_tx(Kind.TASK, offer.ue, body, encode(TaskPayload(offer, stored, voucher)))
         tx_hash = self._gateway.check(signed)
+        self._idempotency_keys.check(idempotency_key, tx_hash, offer.ue)
         offer_id = offer.digest(member.genesis.market_domain())
         start_ms = self._unordered[offer_id] = member.clock.now_ms()
         failure: str | None = "given up by the client"  # the span's error, unless it is replaced below
         try:
             if member.follower.receipt(tx_hash) is None:  # an executed transaction skips these checks (rule 2)
-                if idempotency_key is not None:
-                    self._bind_key(idempotency_key, body)
                 self._check_stored(offer, stored)
                 self._gateway.check_window(signed)
                 timeout_ms = await self._precheck(offer, signed.tx, tx_hash, timeout_ms)
+                self._idempotency_keys.bind(idempotency_key, tx_hash, offer.ue)
             ordered = await self._gateway.order(signed, tx_hash, "committed", timeout_ms)
             failure = None
         except EdgoraError as error:

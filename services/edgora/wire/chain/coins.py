@@ -10,7 +10,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.text import parse_decimal, plain
 from edgora.wire.units import ZERO_ADDRESS, Address, Wei, ceil_div
 
-__all__ = ["format_ether", "format_money", "parse_address", "parse_wei"]
+__all__ = ["format_ether", "format_money", "has_valid_case", "parse_address", "parse_wei"]
 
 _DECIMALS: Final = {"wei": 0, "gwei": 9, "ether": 18, "ethers": 18, "eth": 18, "\u03be": 18}
 """The decimals of each unit, by its name in lower case. The last is the sign of ether, a capital xi."""
@@ -54,6 +54,16 @@ def format_money(wei: int) -> str:
     return f"{Decimal(wei) / 10**9:,f} gwei" if wei >= 10**6 else f"{wei:,} wei"
 
 
+def has_valid_case(digits: str) -> bool:
+    """Return whether the 40 hex digits of an address are all in one case, or match its EIP-55 checksum."""
+    lower = digits.lower()
+    if digits in {lower, digits.upper()}:
+        return True
+    # A digit is upper case if the hash's nibble at its position is 8 or more.
+    pairs = zip(lower, keccak(lower.encode()).hex(), strict=False)
+    return digits == "".join(digit.upper() if nibble >= "8" else digit for digit, nibble in pairs)
+
+
 def parse_address(text: str, field: str) -> Address:
     """Parse a hex address. Mixed case must match the EIP-55 checksum. Raises Refused, naming `field`."""
     digits = re.sub(r"^(?:ethereum:|eth:)?(?:0[xX])?", "", plain(text))  # a wallet's QR code has the first prefix
@@ -62,15 +72,9 @@ def parse_address(text: str, field: str) -> Address:
         raise Refused(detail, field=field, fix="write it as 0x and 40 hex digits")
     if re.fullmatch(r"[0-9a-fA-F]{40}", digits) is None:
         raise Refused(f"{text!r} is not an address", field=field, fix="write it as 0x and 40 hex digits")
-    lower = digits.lower()
-    hashed = keccak(lower.encode()).hex()
-    # EIP-55: a digit is upper case if the hash's nibble at its position is 8 or more.
-    checksummed = "".join(
-        digit.upper() if nibble >= "8" else digit for digit, nibble in zip(lower, hashed, strict=False)
-    )
-    if digits not in {lower, lower.upper(), checksummed}:
+    if not has_valid_case(digits):
         raise Refused(f"{text} has a wrong check sum", field=field, fix="copy the address again")
-    address = Address(bytes.fromhex(lower))
+    address = Address(bytes.fromhex(digits))
     if address == ZERO_ADDRESS:
         raise Refused(f"{text} belongs to nobody", field=field, fix="give an address of yours")
     return address

@@ -5,6 +5,7 @@ SDK decodes them with msgspec, so one definition serves both ends. The JSON foll
 
 - Bytes are lower-case 0x-hex strings, and money (wei) is a decimal string. Timestamps and durations are integer
   milliseconds unless the name ends in _s. A task is identified by its offer id, a server by its number.
+  A request may also give an address in the mixed case of EIP-55.
 - Requests with unknown fields or wrong types are refused (no coercion). Responses may gain fields, so readers must
   ignore unknown ones.
 - Lists are paginated, with `items` and `cursor`. Pass `?cursor=` to get the next page. The last page has a null cursor.
@@ -26,7 +27,7 @@ tasks.py: a task from its sealed input to its proofs
 
     PUT    /v1/inputs/{digest}            InputUpload -> StoredInput (201; 200 if already stored)
     POST   /v1/tasks                      TaskSubmission -> TaskAccepted (202); Idempotency-Key honoured
-    GET    /v1/tasks                      TaskPage; ?cursor&limit&ue&state&server&kernel (kernel = module digest)
+    GET    /v1/tasks                      TaskPage; ?cursor&limit&ue&state&executor&source&module_digest
     GET    /v1/tasks/{id}                 Task
     GET    /v1/tasks/{id}/why             Why (the reasons for the task's state)
     GET    /v1/tasks/{id}/progress        TaskProgress (how far its run is); from any node
@@ -40,6 +41,12 @@ tasks.py: a task from its sealed input to its proofs
     POST   /v1/tasks/{id}/refute          RefuteOrder -> Task
     PUT    /v1/modules/{digest}           application/wasm -> Module (201; 200 if already stored)
     GET    /v1/modules/{digest}           application/wasm; HEAD and Range too
+
+kernels.py: the bundled kernels
+
+    GET    /v1/kernels                    KernelPage
+    GET    /v1/kernels/{name}             Kernel
+    GET    /v1/kernels/{name}/module      application/wasm
 
 files.py: files and large results, as raw bytes
 
@@ -108,6 +115,7 @@ from edgora.wire.rest.contract import Contract, TaskEvidence, evidence_body
 from edgora.wire.rest.development import FaucetOrder, FaucetReceipt, PaperPart, Position, PositionList, PositionReport
 from edgora.wire.rest.files import StoredFile
 from edgora.wire.rest.joining import Joining
+from edgora.wire.rest.kernels import Kernel, KernelPage
 from edgora.wire.rest.ledger import (
     Block,
     BlockPage,
@@ -257,6 +265,8 @@ __all__ = [
     "JweEnvelope",
     "JweRecipient",
     "JweRecipientHeader",
+    "Kernel",
+    "KernelPage",
     "KeyDocument",
     "Lane",
     "LedgerLevel",

@@ -70,6 +70,7 @@ class PositionList:
     items: list[Position]
     parts: list[PaperPart] = field(default_factory=list)
     """Sorted by the paper's name."""
+    cursor: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

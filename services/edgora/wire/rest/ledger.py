@@ -124,6 +124,7 @@ class Header:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeaderList:
     items: list[Header]
+    cursor: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -236,6 +237,7 @@ class EvidenceList:
     """The evidence that is on the ledger."""
     held: list[HeldEvidence]
     """The evidence that the answering node's replica holds. Empty while the node's consensus process is unreachable."""
+    cursor: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -267,6 +269,7 @@ class ViewHistory:
     primary: int
     view_changes: int
     items: list[ViewStep]
+    cursor: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -294,6 +297,7 @@ class CheckpointList:
     next: int
     """The height of the next checkpoint."""
     items: list[Checkpoint]
+    cursor: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -369,6 +369,7 @@ class ServerList:
     time_ms: int
     proof: Hex | None = None
     """For certified reads, the proofs of all servers' records and terms, as `wire.ledger.state_proof.StateProofs`."""
+    cursor: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

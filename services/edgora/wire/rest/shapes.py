@@ -5,6 +5,8 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
+from edgora.wire.chain.coins import has_valid_case
+
 __all__ = [
     "B64",
     "STRICT",
@@ -33,6 +35,7 @@ __all__ = [
     "VoucherBody",
     "WaitLevel",
     "Wei",
+    "WrongChecksum",
 ]
 
 
@@ -49,6 +52,24 @@ class Shape:
         return schema
 
 
+class WrongChecksum(ValueError):
+    """What pydantic reports for an address in mixed case that does not match its checksum."""
+
+
+class _AddressShape(Shape):
+    """The constraint of an address. It takes the mixed case that wallets print, and passes on lower case."""
+
+    def __get_pydantic_core_schema__(self, source: object, handler: Any) -> dict[str, object]:
+        text = super().__get_pydantic_core_schema__(source, handler)
+        return {"type": "function-after", "function": {"type": "no-info", "function": _lower_case}, "schema": text}
+
+
+def _lower_case(address: str) -> str:
+    if not has_valid_case(address[2:]):
+        raise WrongChecksum(f"{address} has a wrong checksum (EIP-55)")
+    return address.lower()
+
+
 def _hex_pattern(octets: int) -> str:
     return f"^0x[0-9a-f]{{{2 * octets}}}$"
 
@@ -57,7 +78,7 @@ def _hex_pattern(octets: int) -> str:
 _HEX_PATTERN = "^0x([0-9a-f]{2})*$"
 _WEI_PATTERN = "^(0|[1-9][0-9]{0,38})$"
 Hex = Annotated[str, msgspec.Meta(pattern=_HEX_PATTERN), Shape(pattern=_HEX_PATTERN)]
-Hex20 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(20)), Shape(pattern=_hex_pattern(20))]
+Hex20 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(20)), _AddressShape(pattern="^0x[0-9a-fA-F]{40}$")]
 Hex32 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(32)), Shape(pattern=_hex_pattern(32))]
 Hex65 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(65)), Shape(pattern=_hex_pattern(65))]
 Wei = Annotated[str, msgspec.Meta(pattern=_WEI_PATTERN), Shape(pattern=_WEI_PATTERN)]

@@ -20,6 +20,7 @@ from starlette.exceptions import HTTPException
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.problems import problem_from_error
 from edgora.wire.rest import Problem
+from edgora.wire.rest.shapes import WrongChecksum
 
 __all__ = [
     "PROBLEM_JSON",
@@ -126,6 +127,8 @@ def from_validation(found: Sequence[Any]) -> Problem:
         return problem(Refused("the body does not say that it is JSON", field="header.Content-Type", fix=fix))
     if field == "body" and kind == "missing":
         return problem(Refused("the body is empty", field=field, fix="send a JSON object"))
+    if isinstance(cause := first.get("ctx", {}).get("error"), WrongChecksum):
+        return problem(Refused(f"{field}: {cause}", field=field, fix="copy the address again"))
     if kind == "dataclass_type":
         message = "Input should be a JSON object"
     if kind not in _WITHOUT_VALUE and isinstance(value, (str, int, float, NoneType)):

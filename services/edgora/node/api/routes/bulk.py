@@ -26,14 +26,18 @@ from edgora.wire.errors import NotFound, Refused, TooLarge
 from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI
 
-__all__ = ["router"]
+__all__ = ["WASM_CONTENT", "WASM_MEDIA_TYPE", "router"]
 
-_WASM_MEDIA_TYPE = "application/wasm"
-_WASM_CONTENT = {_WASM_MEDIA_TYPE: {"schema": {"type": "string", "format": "binary"}}}
-_WASM_BODY: dict[str, Any] = {"requestBody": {"required": True, "content": _WASM_CONTENT}}
+WASM_MEDIA_TYPE = "application/wasm"
+_BINARY = {"schema": {"type": "string", "format": "binary"}}
+_BYTES_CONTENT = {"application/octet-stream": _BINARY}  # generators of clients know no other type of raw bytes
+WASM_CONTENT = {WASM_MEDIA_TYPE: _BINARY, **_BYTES_CONTENT}
+_WASM_BODY: dict[str, Any] = {
+    "requestBody": {"required": True, "description": f"also as {WASM_MEDIA_TYPE}", "content": _BYTES_CONTENT}
+}
 _WASM_RESPONSES: dict[int | str, dict[str, Any]] = {
-    200: {"description": "the module", "content": _WASM_CONTENT},
-    206: {"description": "up to 1 MiB of the module, for a request with a Range", "content": _WASM_CONTENT},
+    200: {"description": "the module", "content": WASM_CONTENT},
+    206: {"description": "up to 1 MiB of the module, for a request with a Range", "content": WASM_CONTENT},
     304: {"description": "the client has it already"},
 }
 _Runtime = Annotated[str, Query(max_length=64, description="the runtime that the module is for")]
@@ -133,11 +137,11 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
             size, part = await bulk.module_part(key, start, max(0, min(last + 1 - start, CHUNK_BYTES))) or (0, b"")
             if part:
                 headers = {"ETag": f'"{digest}"', "Content-Range": f"bytes {start}-{start + len(part) - 1}/{size}"}
-                return Response(part, 206, headers, _WASM_MEDIA_TYPE)
+                return Response(part, 206, headers, WASM_MEDIA_TYPE)
         wasm = await bulk.get(StorageArea.MODULES, key)
         if wasm is None:
             raise _no_module(digest)
-        return Response(wasm, media_type=_WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"'})
+        return Response(wasm, media_type=WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"'})
 
     @routes.head("/modules/{digest}", responses={200: {"description": "stored"}, 404: {"description": "not stored"}})
     async def head_module(digest: Hash) -> Response:
@@ -145,7 +149,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         octets = bulk.size_of(StorageArea.MODULES, resources.unhex(digest, "digest"))
         if octets is None:
             raise _no_module(digest)
-        return Response(media_type=_WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})
+        return Response(media_type=WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})
 
     return routes
 

@@ -8,7 +8,8 @@ from fastapi import APIRouter, Path, Query
 
 from edgora.ledger.execution.proofs import prove_value
 from edgora.node.api.middleware.problems import errors
-from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Hash, Height, Limit
+from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
+from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Hash, Height, Limit, OptionalLimit
 from edgora.node.data.peers import Peers
 from edgora.node.serving.linear_reads import LinearReads
 from edgora.node.view import resources
@@ -112,11 +113,22 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             )
         return resources.block(stored, certified=store.certificate_from(height) is not None)
 
-    @routes.get("/headers")
+    @routes.get("/headers", dependencies=known_query(*PAGING))
     async def list_headers(
-        from_: Annotated[int, Query(alias="from", ge=0, le=2**53)], to: Annotated[int, Query(ge=0, le=2**53)]
+        from_: Annotated[int | None, Query(alias="from", ge=0, le=2**53)] = None,
+        to: Annotated[int | None, Query(ge=0, le=2**53)] = None,
+        cursor: Cursor = None,
+        limit: OptionalLimit = None,
     ) -> rest.HeaderList:
-        """The headers of heights `from` to `to`, both included. At most 256 per request."""
+        """The headers of heights `from` to `to`, both included. Without `limit` or `cursor`, give both, for at most 256."""
+        if cursor is not None or limit is not None:
+            first, count = max(from_ or 1, int(cursor or 0)), limit or DEFAULT_LIMIT
+            last = follower.height if to is None else min(to, follower.height)
+            items = [resources.header(h) for h in store.headers(first, min(last, first + count - 1))]
+            return rest.HeaderList(items=items, cursor=str(first + count) if first + count <= last else None)
+        if from_ is None or to is None:
+            field = "query.from" if from_ is None else "query.to"
+            raise Refused(f"{field}: Field required", field=field, fix="add the field, or `limit`")
         if not 0 <= to - from_ < MAX_HEADERS:
             raise Refused(
                 f"{from_}..{to} is not a range of at most {MAX_HEADERS} headers",
@@ -180,8 +192,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
 
     # ---- the replica's history
 
-    @routes.get("/evidence")
-    async def list_evidence() -> rest.EvidenceList:
+    @routes.get("/evidence", dependencies=known_query(*PAGING))
+    async def list_evidence(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.EvidenceList:
         """Evidence of misbehaviour. `items` are on the ledger; `held` is what this node's replica has collected."""
         try:
             held = (await consensus.status()).evidence
@@ -191,26 +203,30 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             resources.build(rest.EvidenceItem, item, payload=resources.hex_of(item.payload))
             for item in follower.archive.evidence
         ]
-        return rest.EvidenceList(items=items, held=[_held_evidence(item) for item in held])
+        items, next_cursor = page_if_asked(items, lambda item: item.height, cursor, limit)
+        return rest.EvidenceList(items=items, held=[_held_evidence(item) for item in held], cursor=next_cursor)
 
-    @routes.get("/views", responses=errors(503))
-    async def list_views() -> rest.ViewHistory:
+    @routes.get("/views", dependencies=known_query(*PAGING), responses=errors(503))
+    async def list_views(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.ViewHistory:
         """The views that this validator entered or left, with the reasons for leaving, newest first."""
         status = await consensus.status()
-        steps = [_view_step(step) for step in reversed(status.steps)]
-        return resources.build(rest.ViewHistory, status, server=status.own_index, items=steps)
+        steps, next_cursor = page_if_asked(status.steps, lambda step: step.at_ms, cursor, limit, reverse=True)
+        items = [_view_step(step) for step in steps]
+        return resources.build(rest.ViewHistory, status, server=status.own_index, items=items, cursor=next_cursor)
 
-    @routes.get("/checkpoints", responses=errors(503))
-    async def list_checkpoints() -> rest.CheckpointList:
+    @routes.get("/checkpoints", dependencies=known_query(*PAGING), responses=errors(503))
+    async def list_checkpoints(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.CheckpointList:
         """The checkpoints (states that a quorum signed) that became stable on this node, newest first."""
         status = await consensus.status()
         every = genesis.consensus.checkpoint_every
+        stable, next_cursor = page_if_asked(status.checkpoints, lambda c: c.height, cursor, limit, reverse=True)
         return rest.CheckpointList(
             server=status.own_index,
             every=every,
             stable=status.stable_checkpoint,
             next=(status.executed_height // every + 1) * every,
-            items=[resources.build(rest.Checkpoint, c, stable_ms=c.at_ms) for c in reversed(status.checkpoints)],
+            items=[resources.build(rest.Checkpoint, c, stable_ms=c.at_ms) for c in stable],
+            cursor=next_cursor,
         )
 
     return routes

@@ -11,7 +11,8 @@ from edgora.ledger.execution.upgrades import Upgrades
 from edgora.market.model.records import Server
 from edgora.market.reasons import explain_winner, skipped_sentence
 from edgora.node.api.middleware.problems import errors
-from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Height, Limit
+from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
+from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Height, Limit, OptionalLimit
 from edgora.node.api.routes.tx import MAX_TXS
 from edgora.node.chain.receipts import Receipts
 from edgora.node.data.directory import Directory
@@ -157,8 +158,13 @@ def router(
             admission_votes=list(admission.votes),
         )
 
-    @routes.get("/servers", responses=errors(503))
-    async def list_servers(read: Annotated[Literal["local", "certified"], Query()] = "local") -> rest.ServerList:
+    @routes.get("/servers", responses=errors(503), dependencies=known_query(*PAGING, "live"))
+    async def list_servers(
+        read: Annotated[Literal["local", "certified"], Query()] = "local",
+        cursor: Cursor = None,
+        limit: OptionalLimit = None,
+        live: bool | None = None,
+    ) -> rest.ServerList:
         """All servers with their keys, adverts, load and reputation. With `read=certified` the list has a proof."""
         servers = list(member.market.servers())
         height, time_ms = follower.height, follower.header_time_ms
@@ -175,7 +181,9 @@ def router(
             height, time_ms = certified.height, certified.headers[-1].time_ms
             proof = resources.hex_of(encode(proofs))
         items = [server_resource(server, terms.get(server.id)) for server in servers]
-        return rest.ServerList(items=items, height=height, time_ms=time_ms, proof=proof)
+        items = [item for item in items if live in {None, item.live}]
+        items, next_cursor = page_if_asked(items, lambda item: item.id, cursor, limit)
+        return rest.ServerList(items=items, height=height, time_ms=time_ms, proof=proof, cursor=next_cursor)
 
     @routes.get("/servers/{id}", responses=errors(404))
     async def get_server(id: ServerId) -> rest.Server:

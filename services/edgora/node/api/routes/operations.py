@@ -6,6 +6,8 @@ from typing import Annotated
 from fastapi import APIRouter, Query, Response
 
 from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
+from edgora.node.api.routes.parameters import Cursor, IdempotencyKey, OptionalLimit
 from edgora.node.runs.builds import Builds
 from edgora.node.serving.development import Faucet, Positions
 from edgora.node.serving.roll_call import RollCall
@@ -52,10 +54,13 @@ def router(
         return Response(await render_metrics(), headers={"Content-Type": _METRICS_MEDIA_TYPE})
 
     # A fleet is a set of simulated UEs. They "follow" a research paper if they use its method.
-    @routes.get("/v1/positions")
-    async def list_positions() -> rest.PositionList:
+    @routes.get("/v1/positions", dependencies=known_query(*PAGING))
+    async def list_positions(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.PositionList:
         """The devices' positions and the papers that they follow, as a fleet reported them. They are not on the ledger."""
-        return positions.list()
+        known = positions.list()
+        # Pages follow the start of the address, because each report reorders the list.
+        items, next_cursor = page_if_asked(known.items, lambda item: int(item.ue[:12], 16), cursor, limit)
+        return rest.PositionList(items=items, parts=known.parts, cursor=next_cursor)
 
     @routes.put("/v1/dev/positions", responses=errors(404, 413))
     async def tell_positions(report: rest.PositionReport) -> rest.PositionList:
@@ -64,14 +69,16 @@ def router(
             raise NotFound("this is not a development chain", fix="nothing needs positions of devices: leave them out")
         return positions.update(report)
 
-    @routes.post("/v1/dev/faucet", responses=errors(404, 413, 504), name="faucet")
-    async def use_faucet(order: rest.FaucetOrder, id: _OrderId = "") -> rest.FaucetReceipt:
+    @routes.post("/v1/dev/faucet", responses=errors(404, 409, 413, 504), name="faucet")
+    async def use_faucet(
+        order: rest.FaucetOrder, id: _OrderId = "", idempotency_key: IdempotencyKey = None
+    ) -> rest.FaucetReceipt:
         """Deposit play money for an address. On development chains only."""
         if faucet is None:
             raise NotFound(
                 "this is not a development chain", fix="deposit with a transaction of your own: depositFor(address)"
             )
-        return await faucet.give(order, id)
+        return await faucet.give(order, id, idempotency_key)
 
     @routes.post("/v1/dev/coins", status_code=204, responses=errors(404, 413, 504))
     async def top_up_wallet(order: rest.FaucetOrder) -> None:

@@ -7,7 +7,17 @@ from fastapi import APIRouter, Header, Query, Request, Response
 from edgora.node.api.middleware.ingress import client_address
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.events import EVENT_STREAM, MAX_EVENT_ID, event_stream, resume_from
-from edgora.node.api.routes.parameters import DEFAULT_LIMIT, DEFAULT_TIMEOUT_MS, Address, Cursor, Hash, Limit, TimeoutMs
+from edgora.node.api.routes.lists import known_query
+from edgora.node.api.routes.parameters import (
+    DEFAULT_LIMIT,
+    DEFAULT_TIMEOUT_MS,
+    Address,
+    Cursor,
+    Hash,
+    IdempotencyKey,
+    Limit,
+    TimeoutMs,
+)
 from edgora.node.chain.exits import ExitRelay
 from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.node.serving.progress import Progresses
@@ -18,6 +28,7 @@ from edgora.node.view.member import Member
 from edgora.node.view.proofs import Proofs
 from edgora.node.view.queries import Queries, account_of, page
 from edgora.wire import rest
+from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import TaskState
 
 __all__ = ["progress_router", "router"]
@@ -53,7 +64,7 @@ def router(
         request: Request,
         response: Response,
         timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS,
-        idempotency_key: Annotated[str | None, Header(max_length=128, pattern="^[ -~]+$")] = None,
+        idempotency_key: IdempotencyKey = None,
     ) -> rest.TaskAccepted:
         """Submit a signed offer to the ledger.
 
@@ -65,26 +76,32 @@ def router(
         response.headers["Location"] = accepted.location
         return accepted
 
-    @routes.get("/tasks")
+    @routes.get("/tasks", dependencies=known_query("executor", "source", "module_digest"))
     async def list_tasks(
         cursor: Cursor = None,
         limit: Limit = DEFAULT_LIMIT,
-        ue: Annotated[str | None, Query(pattern="^0x[0-9a-f]{40}$")] = None,
+        ue: rest.Hex20 | None = None,
         state: Annotated[rest.TaskStateName | None, Query()] = None,
         server: Annotated[int | None, Query(ge=0, le=65_535, description="executor or source")] = None,
-        kernel: Annotated[str | None, Query(pattern="^0x[0-9a-f]{64}$", description="module digest")] = None,
+        kernel: Annotated[str | None, Query(pattern="^0x[0-9a-f]{64}$", description="as `module_digest`")] = None,
+        executor: Annotated[int | None, Query(ge=0, le=65_535)] = None,
+        source: Annotated[int | None, Query(ge=0, le=65_535)] = None,
+        module_digest: rest.Hex32 | None = None,
     ) -> rest.TaskPage:
         """Tasks that this node knows, newest first."""
-        labels: dict[str, int | bytes] = {}
+        if kernel and module_digest:
+            raise Refused("kernel is another name of module_digest", field="query.kernel", fix="give only one of them")
+        kernel = kernel or module_digest
+        roles = {"server": server, "executor": executor, "source": source}
+        servers = {role: number for role, number in roles.items() if number is not None}
+        labels: dict[str, int | bytes] = {**servers}
         if ue is not None:
             labels["ue"] = resources.unhex(ue, "query.ue")
         if kernel is not None:
             labels["kernel"] = resources.unhex(kernel, "query.kernel")
-        if server is not None:
-            labels["server"] = server
         if state is not None:  # the archive keeps CERTIFIED tasks as FINAL: certification has no event per task
             labels["state"] = TaskState.FINAL if state == "CERTIFIED" else TaskState[state]
-        unknown_server = server is not None and member.market.server(server) is None  # avoids a scan of all tasks
+        unknown_server = None in map(member.market.server, servers.values())  # avoids a scan of all tasks
         newest = iter(()) if unknown_server else archive.list_records(archive.tasks, cursor, labels)
         matching = ((number, task) for number, task in newest if state is None or queries.state(task).name == state)
         records, next_cursor = page(matching, cursor, limit)

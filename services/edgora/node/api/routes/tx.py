@@ -139,7 +139,10 @@ class PostTxs(_Handler):
 # ---- routes ----------------------------------------------------------------------------------------------------------
 
 
-_BINARY_BODY = {"content": {"application/msgpack": {"schema": {"type": "string", "format": "binary"}}}}
+_BINARY_BODY = {
+    "description": "JSON, or canonical MessagePack, which may also be sent as application/msgpack",
+    "content": {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}},
+}
 _REACHED_RESPONSE: dict[int | str, dict[str, Any]] = {200: {"description": "the level that was asked for is reached"}}
 _ADMITTED_RESPONSE = extra_response(202, rest.TxOutcome, "admitted to this node's pool, not yet committed")
 
