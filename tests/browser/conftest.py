@@ -4,6 +4,7 @@
                files. Look, do not disturb.
     own_platform   another one, to be disturbed: nodes may be stopped, paused and cut off, if they are healed again.
     selling_platform   one whose servers sell their processors, and have installed three small models that know colours.
+    own_site   the origin and folder of a developer's own pages, which selling_platform admits.
     page       a fresh page (dark or light as the system says, 1280 x 800). It fails its test on any console error, uncaught
                exception, breach of the Content-Security-Policy or request to a host that is neither board nor node.
     shot       `shot("name")` keeps run/browser/name.png
@@ -14,7 +15,10 @@ the tests here are plain functions.
 
 import json
 import re
+import threading
 from collections.abc import Callable, Iterator
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -62,11 +66,23 @@ def own_platform() -> Iterator[BoardPlatform]:
 
 
 @pytest.fixture(scope="session")
-def selling_platform(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BoardPlatform]:
+def own_site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]]:
+    folder = tmp_path_factory.mktemp("site")
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=folder)) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}", folder
+        server.shutdown()
+
+
+@pytest.fixture(scope="session")
+def selling_platform(tmp_path_factory: pytest.TempPathFactory, own_site: tuple[str, Path]) -> Iterator[BoardPlatform]:
     models = [str(small_models.ready(task, tmp_path_factory.mktemp(task))) for task in ("classify", "detect", "embed")]
-    with BoardPlatform(f"models={json.dumps(models)}", paced=False) as running:
-        wait_for_classes(running.urls, len(models))
-        yield running
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("EDGORA_CORS_ORIGINS", own_site[0])
+        with BoardPlatform(f"models={json.dumps(models)}", paced=False) as running:
+            patch.undo()
+            wait_for_classes(running.urls, len(models))
+            yield running
 
 
 @pytest.fixture(scope="session")
