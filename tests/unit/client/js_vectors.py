@@ -235,6 +235,8 @@ def calls() -> Iterator[Json]:
         ("hashpuzzle", b"header", {"bits": -1}),
         ("nftcheck", token % (b"11" * 32, b"22" * 32, b"33" * 20, b"44" * 32), {}),
         ("nftcheck", token % (b"11" * 31, b"22" * 32, b"33" * 20, b"44" * 32), {}),
+        ("nftcheck", token % (b"11" * 32, b"22" * 32, b"0x46C7fd0aA33F134eEF2Ad70eC0E2FB99C62A2f30", b"44" * 32), {}),
+        ("nftcheck", token % (b"11" * 32, b"22" * 32, b"0x46C7fd0aA33F134eEF2Ad70eC0E2FB99C62A2f31", b"44" * 32), {}),
         ("spin", b"", {"rounds": 1000, "seed": 2**64 - 1}),
         ("spin", b"", {"turns": 1000}),
         ("spin", b"", {"rounds": "many"}),
