@@ -3,7 +3,7 @@
 # Nothing is published beyond 127.0.0.1. Every container runs as a user of its own with a read-only root, no capability
 # and no way to gain one; each node sees its own secrets only, and no secret is in this file or in an image. Host ports
 # are settings: EDGORA_GATEWAY_PORT, EDGORA_BOARD_PORT, EDGORA_NODE0_PORT .. EDGORA_NODE3_PORT, EDGORA_CHAIN_PORT,
-# EDGORA_PROMETHEUS_PORT.
+# EDGORA_ALLOCATOR_PORT, EDGORA_PROMETHEUS_PORT.
 # EDGORA_SCENARIO=paper-tcr runs one paper's own system; likewise for mta, baas, dpe and privacy (docs/papers.md).
 # EDGORA_NODE<i>_INDEX is the number of the server that runs as node<i>, if it replaced another one.
 # Health checks are seconds apart, because each takes the engine about 0.16 s of a processor.
@@ -212,14 +212,18 @@ services:
     image: edgora-allocator
     build: { <<: *build, target: allocator }
     command: ["allocators", "--scenario=/scenario.toml", "--redis=redis://redis:6379/0", "--host=0.0.0.0", "--jobs=/jobs"]
-    environment: { <<: *trace }
+    ports: ["127.0.0.1:${EDGORA_ALLOCATOR_PORT:-8190}:8190"]
+    environment:
+      <<: [*trace, *pages]
+      EDGORA_HOST_NAMES: allocator # as the fleet and Prometheus call it; other names are refused
+      EDGORA_ALLOCATOR_TOKEN: ${EDGORA_ALLOCATOR_TOKEN:-}
     volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro", "jobs:/jobs"] # long runs: docs/papers.md
     depends_on:
       genesis: { condition: service_completed_successfully } # also so that its image is built on the node's layers
       redis: { condition: service_healthy }
     restart: unless-stopped
     stop_grace_period: 40s # a running job writes its checkpoint
-    mem_limit: 3500m # the workers, and 2 GiB for a job
+    mem_limit: 5500m # the workers, and 2 GiB each for a job and a short request
     healthcheck: # the workers' ports are first-port + node
       test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; [s.create_connection(('127.0.0.1', 8190 + i), 3).close() for i in range(4)]"]
       interval: 10s
@@ -316,6 +320,7 @@ services:
     command: [fleet, --inside, --scenario=/scenario.toml, "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000", "--allocator=http://allocator:8190"]
     environment: # empty: the scenario's 40 tasks and no more
       <<: [*trace, *direct]
+      EDGORA_ALLOCATOR_TOKEN: ${EDGORA_ALLOCATOR_TOKEN:-}
       EDGORA_FLEET_MINUTES: ${EDGORA_FLEET_MINUTES:-}
       EDGORA_FLEET_RATE: ${EDGORA_FLEET_RATE:-}
     volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro"]

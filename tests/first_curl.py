@@ -6,6 +6,7 @@ import subprocess
 from io import BytesIO
 from pathlib import Path
 
+import httpx2
 from PIL import Image
 
 from edgora.kernels.bundled import to_kernel_input, to_kernel_output, verify_output
@@ -33,3 +34,30 @@ def assert_curl_returns_edges(url: str, folder: Path) -> None:
         [*shlex.split(line.replace(URL_IN_THE_MANUAL, url)), "-sS", "--noproxy", "*"], cwd=folder, check=True
     )
     assert_edges(jpeg(), (folder / "edges.png").read_bytes())
+
+
+def assert_allocator_solves(url: str) -> None:
+    answer = httpx2.post(f"{url}/problems/baas/solve", content='{"solver": "ddqn"}', timeout=None, trust_env=False)
+    assert answer.json().get("objective"), answer.text
+    assert httpx2.get(f"{url}/jobs", headers={"Host": "site.invalid"}, timeout=None, trust_env=False).status_code == 403
+
+
+OWN_PAGE = "http://localhost:3000"
+"""A developer's page, for EDGORA_CORS_ORIGINS."""
+
+
+def assert_own_page_is_admitted(*, node: str, gateway: str, allocator: str, board: str, chain: str = "") -> None:
+    reads = (f"{node}/v1/info", f"{gateway}/v1/programs", f"{allocator}/jobs", f"{board}/static/edgora/page.js")
+    for origin in (OWN_PAGE, "http://localhost:3001"):
+        with httpx2.Client(headers={"Origin": origin}, timeout=None, trust_env=False) as http:
+            answers = [http.get(url) for url in reads]
+            if chain:
+                answers.append(http.post(chain, json={"jsonrpc": "2.0", "id": 1, "method": "eth_chainId"}))
+        for answer in answers:
+            is_read = answer.is_success and answer.headers.get("access-control-allow-origin") in {origin, "*"}
+            assert is_read == (origin == OWN_PAGE), (origin, answer.url, answer.status_code)
+
+
+def printed_urls(said: str) -> dict[str, str]:
+    """Return the URLs that `edgora up` or `edgora demo --serve` has printed, with the first node's."""
+    return dict(re.findall(r"^(node|gateway|allocator|board|chain)(?: 0)?: (http://[\d.:]+)", said, re.MULTILINE))

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 EDGORA = Path(sys.executable).parent / "edgora"
 _ENDLESS_S = 180
-_FREE_PORTS = ("ports.board=0", "ports.api=0", "ports.gateway=0")
+_FREE_PORTS = ("ports.board=0", "ports.api=0", "ports.gateway=0", "ports.allocator=0")
 
 
 class Served(NamedTuple):

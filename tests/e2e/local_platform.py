@@ -22,7 +22,7 @@ def platform(folder: Path, log: Path, *more: str) -> Iterator[tuple["subprocess.
     """`edgora up` with more arguments until the block ends. Yields the process and the nodes' URLs once it names them."""
     with log.open("wb") as out:
         settings = ["--set", "ports.api=0", "--set", f"ports.chain={free_port()}", "--set", "ports.board=0"]
-        settings += ["--set", "ports.gateway=0"]
+        settings += ["--set", "ports.gateway=0", "--set", "ports.allocator=0"]
         if (folder / "scenario.json").exists():  # a folder keeps the scenario that it was laid out from
             settings[3] = f"ports.chain={json.loads((folder / 'scenario.json').read_bytes())['ports']['chain']}"
         process = subprocess.Popen([*EDGORA, "up", "--folder", str(folder), *settings, *more], stdout=out, stderr=out)

@@ -27,6 +27,7 @@ from edgora.adapters.net.loopback import free_port
 from edgora.client import AsyncClient, Wallet
 from edgora.client.keys.trust import unhex
 from edgora.wire import rest
+from first_curl import OWN_PAGE
 from waiting import eventually
 
 T = TypeVar("T")
@@ -94,7 +95,7 @@ class Stack:
         self.project = f"edgora-e2e-{os.getpid()}-{secrets.token_hex(3)}"
         self.ports = [free_port() for _ in NODES]
         self.chain_port, self.board_port, self.prometheus_port = free_port(), free_port(), free_port()
-        self.gateway_port = free_port()
+        self.gateway_port, self.allocator_port = free_port(), free_port()
         lines = "".join((ROOT / "deploy" / name).read_text() for name in env_files).splitlines()
         self.env = {
             **os.environ,
@@ -103,6 +104,8 @@ class Stack:
             "EDGORA_CHAIN_PORT": str(self.chain_port),
             "EDGORA_BOARD_PORT": str(self.board_port),
             "EDGORA_GATEWAY_PORT": str(self.gateway_port),
+            "EDGORA_ALLOCATOR_PORT": str(self.allocator_port),
+            "EDGORA_CORS_ORIGINS": OWN_PAGE,
             "EDGORA_PROMETHEUS_PORT": str(self.prometheus_port),
         }
         self.env["COMPOSE_PROFILES"] = ",".join((self.env["COMPOSE_PROFILES"], *profiles))

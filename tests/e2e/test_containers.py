@@ -39,7 +39,7 @@ from edgora.compute.runtimes.environments.guest.confinement import lack
 from edgora.kernels.bundled import verify_output
 from edgora.kernels.images import photo
 from edgora.wire import rest
-from first_curl import assert_curl_returns_edges
+from first_curl import assert_allocator_solves, assert_curl_returns_edges, assert_own_page_is_admitted
 from waiting import eventually
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
@@ -113,6 +113,7 @@ def test_every_container_is_hardened(stack: Stack) -> None:
         ("chain-door", "8545/tcp"): stack.chain_port,
         ("board", "8080/tcp"): stack.board_port,
         ("gateway", "8070/tcp"): stack.gateway_port,
+        ("allocator", "8190/tcp"): stack.allocator_port,
         ("prometheus", "9090/tcp"): stack.prometheus_port,
     }
 
@@ -185,6 +186,14 @@ async def test_a_photo_is_computed_and_paid(stack: Stack) -> None:
 
 def test_one_curl_without_a_token_returns_the_edges_of_a_photo(stack: Stack, tmp_path: Path) -> None:
     assert_curl_returns_edges(f"http://127.0.0.1:{stack.gateway_port}", tmp_path)
+
+
+def test_the_allocator_solves_and_every_service_admits_a_developers_page(stack: Stack) -> None:
+    gateway, allocator = (f"http://127.0.0.1:{port}" for port in (stack.gateway_port, stack.allocator_port))
+    assert_allocator_solves(allocator)
+    assert_own_page_is_admitted(
+        node=stack.urls[0], gateway=gateway, allocator=allocator, board=stack.board_url, chain=stack.chain_url
+    )
 
 
 def test_a_node_in_a_container_serves_its_reference(stack: Stack) -> None:

@@ -17,7 +17,7 @@ import pytest
 from e2e.core_dumps import may_dump
 from e2e.local_platform import EDGORA, platform, submit
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
-from first_curl import assert_curl_returns_edges
+from first_curl import OWN_PAGE, assert_curl_returns_edges, assert_own_page_is_admitted, printed_urls
 
 pytestmark = [
     pytest.mark.slow,
@@ -54,7 +54,8 @@ def ended(pid: int) -> bool:
 
 
 @pytest.mark.usefixtures("dumps_allowed")
-def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path) -> None:
+def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("EDGORA_CORS_ORIGINS", OWN_PAGE)
     folder, home = tmp_path / "run", tmp_path / "home"
     home.mkdir()
     with platform(folder, tmp_path / "first.log") as (process, urls):
@@ -72,6 +73,7 @@ def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path) -> None:
         asked = urllib.request.Request(f"{urls[0]}/v1/info", headers={"Origin": board[1]})
         with urllib.request.urlopen(asked, timeout=60) as answer:
             assert answer.headers["Access-Control-Allow-Origin"] == board[1]
+        assert_own_page_is_admitted(**printed_urls((tmp_path / "first.log").read_text()))
         again = subprocess.run([*EDGORA, "up", "--folder", str(folder)], capture_output=True, check=False)
         assert (again.returncode, f"kill -INT {process.pid}" in again.stderr.decode()) == (2, True)
         left = children(process)

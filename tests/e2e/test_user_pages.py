@@ -60,7 +60,13 @@ def addresses(tmp_path_factory):
             assert_shown("docs/operating.md", said.read_text().replace(f"{folder}/", ""), varying=PORT)
             gateway = re.search(r"^gateway: (http://[\d.:]+)", said.read_text(), re.MULTILINE)[1]
             chain = re.search(r"^chain: (http://[\d.:]+)", said.read_text(), re.MULTILINE)[1]
-            yield {"http://127.0.0.1:8545": chain, "http://127.0.0.1:8100": urls[0], "http://127.0.0.1:8070": gateway}
+            allocator = re.search(r"^allocator: (http://[\d.:]+)", said.read_text(), re.MULTILINE)[1]
+            yield {
+                "http://127.0.0.1:8190": allocator,
+                "http://127.0.0.1:8545": chain,
+                "http://127.0.0.1:8100": urls[0],
+                "http://127.0.0.1:8070": gateway,
+            }
     assert '"level"' not in said.read_text(), "the nodes' logs would scroll the addresses away"
     assert '"level"' in (folder / "run/logs/node0.api.log").read_text()
 

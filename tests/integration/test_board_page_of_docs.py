@@ -48,7 +48,7 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
     words = command.split()
     assert words[0] == "edgora"
     quiet = ["--set", "ports.board=0", "--set", "ports.api=0", "--set", "fleet.ues=2", "--rate", "6"]
-    quiet += ["--set", "ports.gateway=0"]
+    quiet += ["--set", "ports.gateway=0", "--set", "ports.allocator=0"]
     log = (tmp_path_factory.mktemp("served") / "log").open("w+")
     process = subprocess.Popen([BIN / words[0], *words[1:], *quiet], stdout=log, stderr=subprocess.PIPE, text=True)
     said: list[str] = []

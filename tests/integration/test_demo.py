@@ -21,6 +21,7 @@ from edgora.deploy.reports.rounds import RoundLine
 from edgora.deploy.reports.run import Latency, Report
 from edgora.kernels import names
 from edgora.ue.miner import MinedSlot
+from first_curl import OWN_PAGE, assert_allocator_solves, assert_own_page_is_admitted, printed_urls
 
 DEMO_KERNELS = {"sobel", "blur", "matmul", "hashpuzzle", "nftcheck"}
 
@@ -156,16 +157,28 @@ def test_all_papers_run_at_once_and_every_balance_adds_up() -> None:
 
 
 @pytest.mark.slow
-def test_ctrl_c_ends_a_served_demo_without_waiting_for_its_tasks() -> None:
+def test_ctrl_c_ends_a_served_demo_without_waiting_for_its_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its servers settle once in half an hour, so a demo that waited would not end."""
-    settings = ("market.batch_ms=1800000", "fleet.ues=1", "ports.api=0", "ports.board=0", "ports.gateway=0")
+    monkeypatch.setenv("EDGORA_CORS_ORIGINS", f'["{OWN_PAGE}"]')
+    settings = (
+        "market.batch_ms=1800000",
+        "fleet.ues=1",
+        "ports.api=0",
+        "ports.board=0",
+        "ports.gateway=0",
+        "ports.allocator=0",
+    )
     words = ["demo", "--serve", "--rate", "120", *(part for setting in settings for part in ("--set", setting))]
     command = [sys.executable, "-c", "from edgora.cli import main; main()", *words]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as demo:
         try:
             assert demo.stderr is not None
-            node = next(line.split()[2] for line in demo.stderr if line.startswith("node 0:"))
-            next(line for line in demo.stderr if line.startswith("board:"))
+            urls: dict[str, str] = {}
+            while "board" not in urls:
+                urls |= printed_urls(next(demo.stderr))
+            node = urls["node"]
+            assert_own_page_is_admitted(**urls)
+            assert_allocator_solves(urls["allocator"])
             while not httpx2.get(f"{node}/v1/tasks", timeout=60, trust_env=False).json()["items"]:
                 time.sleep(0.1)
             demo.send_signal(signal.SIGTERM)  # the same as Ctrl-C, which a runner in the background may ignore

@@ -105,6 +105,10 @@ class Paper:
     environments: tuple[EnvBenchmark, ...] = ()
     compared: tuple[str, ...] = ()
     """The paper's own algorithm and our solver, for `edgora bench solvers`."""
+    about: str = ""
+    """The problem in one sentence, for the allocator's REST API."""
+    example: tuple[tuple[str, object], ...] = ()
+    """The settings that draw the instance of that API's examples, if the default one takes long to solve."""
 
 
 @cache

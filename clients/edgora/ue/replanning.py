@@ -20,6 +20,7 @@ from typing import Protocol
 import httpx2
 import msgspec
 
+from edgora.allocator.access_token import token_headers
 from edgora.allocator.fleet.plan_messages import (
     Costs,
     PlanRequest,
@@ -82,9 +83,9 @@ class PlanService:
             async with async_http_client(
                 transport=self._transport, timeout=request.budget_s + _TIMEOUT_MARGIN_S
             ) as http:
-                reply = await http.post(self._url, content=msgspec.json.encode(request))
+                reply = await http.post(self._url, content=msgspec.json.encode(request), headers=token_headers())
             if reply.status_code == 200:
-                return msgspec.json.decode(reply.content, type=RadioPlan)
+                return msgspec.json.decode(reply.content, type=RadioPlan, strict=False)  # large integers are text
             problem = msgspec.json.decode(reply.content, type=dict[str, object])
         except (httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Unavailable(f"the allocator at {self._url} gave no plan: {describe(error, self._url)}") from None

@@ -16,8 +16,8 @@ from edgora.allocator.learn.card import read_card
 from edgora.allocator.registry import shipped_policies
 from edgora.cli import app
 
-BELOW_THEIR_BASELINE = {"baas:qlearning", "privacy:RLO-1x1", "privacy:RL-privacy-1x1"}
-"""The papers' tabular learners, as printed. The manual says so."""
+BELOW_THEIR_BASELINE = {"baas:ddqn", "baas:qlearning", "privacy:RLO-1x1", "privacy:RL-privacy-1x1"}
+"""The papers' tabular learners and flat network, as printed. The manual says so."""
 
 
 def edgora(*words: object) -> click.testing.Result:

@@ -9,6 +9,7 @@ Solvers and models belong in the package above; this one only runs them and talk
     planner    computes radio plans for fleets and sends each server its part
     jobs       long-running training, evaluation and solver jobs
     child      a child process for work that may hang or crash; used by engine, planner and jobs
+    rest       what all routes share: bodies, guards and the OpenAPI document
     app        the REST API: health, status, metrics and plans
     __main__   `python -m edgora.allocator.allocd`
 """

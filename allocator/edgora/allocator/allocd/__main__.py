@@ -30,9 +30,9 @@ from edgora.allocator.allocd.engine import ProcessEngine
 from edgora.allocator.allocd.jobs import Jobs, Limits
 from edgora.allocator.allocd.jobs.routes import create_jobs_app
 from edgora.allocator.allocd.planner import Planner, solve_in_child
+from edgora.allocator.allocd.rest.guards import add_guards, read_access
 from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker, Role
 from edgora.node.host.process import stop_on_signal
-from edgora.own_hosts import NAMES_FIX, NAMES_VARIABLE, OwnHosts, OwnHostsMiddleware, is_loopback
 from edgora.telemetry import logs
 from edgora.telemetry.tracing import from_environment, open_tracing
 from edgora.wire.errors import EdgoraError, Refused
@@ -72,6 +72,9 @@ def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
     )
     parser.add_argument("--host", default="127.0.0.1", help="address that the REST API listens on")
     parser.add_argument("--port", type=int, default=8190, help="port that the REST API listens on")
+    parser.add_argument(
+        "--listen-fd", type=int, metavar="FD", help="inherited socket that listens on that port already"
+    )
     parser.add_argument("--jobs", type=Path, metavar="DIR", help="accept long-running jobs and store them in DIR")
     limits = Limits()
     parser.add_argument(
@@ -94,12 +97,14 @@ def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
 
 async def serve(settings: argparse.Namespace) -> None:
     """Run the service until SIGINT or SIGTERM. Raises EdgoraError."""
-    jobs = None
+    access, jobs = read_access(settings.host), None
     if settings.jobs is not None:
         jobs = Jobs(settings.jobs, Limits(running=settings.jobs_running, memory_mb=settings.jobs_memory_mb))
         await jobs.open()
         if settings.redis is None:
-            await _serve_until_signal(settings, create_jobs_app(jobs), jobs)
+            app = create_jobs_app(jobs)
+            add_guards(app, access)
+            await _serve_until_signal(settings, app, jobs)
             return
     bus = open_bus(settings.redis, settings.prefix)
     tracing = open_tracing("allocator", str(settings.node), from_environment(os.environ))
@@ -121,6 +126,7 @@ async def serve(settings: argparse.Namespace) -> None:
         for role, policy in roles
     ]
     app = create_app(lambda: workers[0].status, metrics, Planner(bus, solve_in_child, own=settings.allocation), jobs)
+    add_guards(app, access)
     try:
         await _serve_until_signal(settings, app, jobs, *(worker.run() for worker in workers))
     finally:
@@ -132,20 +138,18 @@ async def _serve_until_signal(
     settings: argparse.Namespace, app: FastAPI, jobs: Jobs | None, *work: Coroutine[Any, Any, object]
 ) -> None:
     """Serve `app` and run the `work` coroutines until a signal arrives or one of them ends. Re-raises its exception."""
-    if is_loopback(settings.host):
-        names = os.environ.get(NAMES_VARIABLE, "").replace(",", " ").split()
-        app.add_middleware(OwnHostsMiddleware, hosts=OwnHosts("allocator", NAMES_FIX, names))
+    where = (settings.host, settings.port) if settings.listen_fd is None else socket.socket(fileno=settings.listen_fd)
     tasks = [asyncio.create_task(coroutine) for coroutine in (stop_on_signal().wait(), *work)]
-    web = None
+    servers: list[WebServer] = []
     try:
-        web = await WebServer.serve(app, (settings.host, settings.port), has_websockets=False)
-        done, _ = await asyncio.wait((web.serving, *tasks), return_when=asyncio.FIRST_COMPLETED)
+        servers.append(await WebServer.serve(app, where, has_websockets=False))
+        done, _ = await asyncio.wait((servers[0].serving, *tasks), return_when=asyncio.FIRST_COMPLETED)
     finally:
         for task in tasks:
             task.cancel()
         if jobs is not None:
             await jobs.close()  # also ends the open event streams
-        await asyncio.gather(*tasks, *([web.stop()] if web else []), return_exceptions=True)
+        await asyncio.gather(*tasks, *(web.stop() for web in servers), return_exceptions=True)
     for task in done:
         task.result()
 

@@ -214,7 +214,7 @@ _header_fields: list[Any] = [
     ("profile", Profile),
     ("params", Params),  # only the values that differ from the defaults
 ]
-_InstanceFile: Any = msgspec.defstruct(
+InstanceFile: Any = msgspec.defstruct(
     "InstanceFile", [*_header_fields, *_slot_fields, ("slots", list[_SlotFile] | None, None)], **_struct_options
 )
 """The JSON document. It holds either the arrays of one slot or a list `slots`."""
@@ -225,6 +225,10 @@ class DrawSettings(StrictStruct, frozen=True):
 
     slots: Count | None = None
     """Number of slots to draw, at most one episode. If unset, one slot is drawn and the file has no list `slots`."""
+
+
+DRAW_SETTINGS = (Params, DrawSettings)
+"""The types whose fields are the settings of `draw`."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -324,7 +328,7 @@ def draw(seed: int, settings: Settings | None = None) -> Instance:
 
 def load(data: bytes) -> Instance:
     """Parse and validate an instance file. Raises Refused."""
-    document = read_instance(data, _InstanceFile, "baas instance")
+    document = read_instance(data, InstanceFile, "baas instance")
     if document.params.profile not in {"hetero", document.profile}:  # hetero is the default, so it may be unset
         detail = f"params.profile is {document.params.profile}: profile is {document.profile}"
         raise Refused(detail, field="params.profile")
@@ -373,7 +377,7 @@ def dump(instance: Instance) -> bytes:
     rows[0] |= {"A": instance.A.tolist(), "B": instance.B.tolist()}
     params = msgspec.structs.replace(instance.params, profile="hetero")  # the default, so not written twice
     body = {"slots": [_SlotFile(**row) for row in rows]} if instance.listed else rows[0]
-    return write_json(_InstanceFile("baas", 1, instance.seed, instance.params.profile, params, **body))
+    return write_json(InstanceFile("baas", 1, instance.seed, instance.params.profile, params, **body))
 
 
 def _freeze(instance: Instance) -> Instance:

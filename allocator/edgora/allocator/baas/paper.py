@@ -11,6 +11,7 @@ PAPER = Paper(
     problem="edgora.allocator.baas.problem:BAAS",
     rounds="edgora.allocator.baas.rounds:BAAS_ROUNDS",
     learners="edgora.allocator.baas.learning:LEARNING",
+    about="Assign users to servers and hash power to miners, in each time slot.",
     compared=("ddqn", "priced"),
     goals="edgora.allocator.baas.goals:measure",
     reproduction="edgora.allocator.baas.reproduction",

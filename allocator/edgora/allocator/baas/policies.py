@@ -2,8 +2,8 @@
 
 A solver is an immutable record of options that creates a `Policy`. A policy observes one slot in any number of copies
 of the environment and decides for all of them. Solving an instance, evaluation and the paper's figures all use the same
-policy objects. Learned policies are loaded from a policy.npz. Weights for `pair-q` and `struct-ddqn` ship with the
-package.
+policy objects. Learned policies are loaded from a policy.npz. Weights for `pair-q`, `struct-ddqn` and `qlearning` ship
+with the package, and those of `ddqn` for the default size.
 
 Array shapes use B for copies, U for UEs and M for servers. A pair is one UE and one server.
 
@@ -227,7 +227,8 @@ class FlatPolicy:
         params = slots.params
         if (params.U, params.M, params.profile, params.obs) != self._trained_for:
             trained = "U={} M={} profile={} obs={}".format(*self._trained_for)
-            raise Refused(f"{self.name} was trained for {trained}: a flat network fits no other", field="policy")
+            detail = f"{self.name} was trained for {trained}: a flat network fits no other"
+            raise Refused(detail, field="policy", fix="train it with the instance's settings, and set `file`")
         return self.network(flat_features(slots))
 
 
@@ -380,7 +381,7 @@ class LearnedSolver(Solver, frozen=True):
             raise Refused(
                 f"{self.algo} ships no weights for instances: train it, and name its policy.npz",
                 field="file",
-                fix=f"edgora train baas --algo {self.algo} --out DIR, then --set file=DIR/policy.npz",
+                fix=f"edgora train baas --algo {self.algo} --out DIR, then --set file=DIR/policy.npz; or as a job, then file=job:ID",
             )
         loaded = load_policy(shipped_path if self.file is None else Path(self.file), seed)
         if loaded.name != self.algo:

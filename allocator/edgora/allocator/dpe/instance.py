@@ -54,6 +54,9 @@ _FIELDS: Mapping[str, FieldRule] = {
 """Each field's axes ("" for a scalar), minimum and maximum. `Instance` explains the fields."""
 
 _FORMAT = InstanceFormat("dpe", DrawSettings, _FIELDS)
+InstanceFile = _FORMAT.document_type
+DRAW_SETTINGS = (DrawSettings,)
+"""The types whose fields are the settings of `draw`."""
 
 
 def make_instance(

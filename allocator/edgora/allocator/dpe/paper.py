@@ -10,6 +10,7 @@ __all__ = ["PAPER"]
 PAPER = Paper(
     problem="edgora.allocator.dpe.problem:DPE",
     plans="edgora.allocator.dpe.plans:DPE_PLANS",
+    about="Choose each device's server, offloaded share and resources for the best processing efficiency.",
     compared=("daur", "priced"),
     goals="edgora.allocator.dpe.goals:measure",
     reproduction="edgora.allocator.dpe.reproduction",

@@ -14,6 +14,7 @@ import msgspec
 
 from edgora.allocator.formats.arrays import NotNegative, Positive, Seed, Share, StrictStruct
 from edgora.allocator.formats.files import read_json
+from edgora.wire.chain.coins import has_valid_case
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -38,7 +39,7 @@ PPM = 1_000_000
 
 Metres = Annotated[float, msgspec.Meta(ge=-1e6, le=1e6)]
 Fuel = Annotated[int, msgspec.Meta(ge=1, le=2**48 - 1)]
-Address = Annotated[str, msgspec.Meta(pattern="^0x[0-9a-f]{40}$")]
+Address = Annotated[str, msgspec.Meta(pattern="^0x[0-9a-fA-F]{40}$")]
 Policy = Annotated[str, msgspec.Meta(min_length=1, max_length=200)]
 
 
@@ -141,7 +142,7 @@ class PlanRequest(StrictStruct, frozen=True, kw_only=True):
     """Whether a task keeps its server until its block is made too, with the part of the clock that is left for that."""
 
     def __post_init__(self) -> None:
-        for field, ids in (("users", [u.ue for u in self.users]), ("servers", [s.id for s in self.servers])):
+        for field, ids in (("users", [u.ue.lower() for u in self.users]), ("servers", [s.id for s in self.servers])):
             if len(set(ids)) != len(ids):
                 raise ValueError(f"{field} contains a duplicate")
         if any(len(user.fading) not in {0, len(self.servers)} for user in self.users):
@@ -246,4 +247,8 @@ def read_request(data: bytes) -> PlanRequest:
     request = read_json(data, PlanRequest, "plan request")
     if not all(request.policy.partition(":")):  # the paper, the colon and the solver must all be there
         raise Refused(f"policy is {request.policy!r}: must be PAPER:SOLVER, as tcr:priced", field="policy")
-    return request
+    for i, user in enumerate(request.users):
+        if not has_valid_case(user.ue[2:]):
+            raise Refused(f"{user.ue} has a wrong checksum", field=f"users[{i}].ue", fix="copy the address again")
+    users = tuple(msgspec.structs.replace(user, ue=user.ue.lower()) for user in request.users)
+    return msgspec.structs.replace(request, users=users)

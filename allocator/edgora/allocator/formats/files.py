@@ -20,6 +20,7 @@ import numpy as np
 from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Floats, Ints, Seed, Settings, checked_array
 from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
 from edgora.fsync import sync
+from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.errors import Refused
 from edgora.wire.text import check_json_depth, decode_text, with_line_number
 
@@ -35,6 +36,7 @@ __all__ = [
     "read_instance",
     "read_json",
     "read_settings",
+    "unquote_integers",
     "write_atomically",
     "write_json",
     "write_trace_arrays",
@@ -49,6 +51,12 @@ _ERROR_PATH = re.compile(r"(?P<detail>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.D
 _JSON_START = re.compile(r"\s*+(?:(?://|```).*+\s*+)?(?:[{\[]|$)")
 """Also after a comment or a fence of Markdown, and an empty file: `read_json` names those."""
 _ERROR_FIELD = re.compile(r"field `(?P<name>[^`]+)`")
+_QUOTED_INTEGER = re.compile(rb'"(?<!\\")(-?[1-9][0-9]{15,39})"(?=\s*[,\]}])')
+
+
+def unquote_integers(data: bytes) -> bytes:
+    """Undo `exact_json`, with which the allocator's service writes a large integer, such as a seed, as a string."""
+    return _QUOTED_INTEGER.sub(lambda token: token[1] if abs(int(token[1])) > MAX_EXACT else token[0], data)
 
 
 def read_json(data: bytes, kind: type[T], what: str) -> T:
@@ -60,6 +68,8 @@ def read_json(data: bytes, kind: type[T], what: str) -> T:
     try:
         return msgspec.json.decode(text, type=kind)
     except msgspec.ValidationError as error:
+        if (unquoted := unquote_integers(data)) != data:
+            return read_json(unquoted, kind, what)
         raise _refusal(str(error), what) from None
     except (msgspec.DecodeError, UnicodeError) as error:
         detail = f"{what} is not a JSON document: {with_line_number(text, str(error))}"
@@ -102,19 +112,19 @@ class InstanceFormat:
         self._sizes = sizes
         head = [("problem", Literal[problem]), ("version", Literal[1]), ("seed", Seed | None), ("params", params)]
         body = [(name, _JSON_TYPES[rule.is_integer, len(rule.shape)]) for name, rule in fields.items()]
-        self._document_type: Any = msgspec.defstruct(
+        self.document_type: Any = msgspec.defstruct(
             "InstanceFile", [*head, *body], frozen=True, forbid_unknown_fields=True
         )
 
     def read(self, data: bytes) -> tuple[int | None, Any, dict[str, Any]]:
         """Decode an instance and return its seed, its params, and its fields by name. Raises Refused."""
-        document = read_instance(data, self._document_type, f"{self._problem} instance", self._sizes)
+        document = read_instance(data, self.document_type, f"{self._problem} instance", self._sizes)
         return document.seed, document.params, {name: getattr(document, name) for name in self._fields}
 
     def write(self, instance: Any) -> bytes:
         """Encode the instance as JSON. `read` restores every float exactly."""
         fields = {name: np.asarray(getattr(instance, name)).tolist() for name in self._fields}
-        return write_json(self._document_type(self._problem, 1, instance.seed, instance.params, **fields))  # version 1
+        return write_json(self.document_type(self._problem, 1, instance.seed, instance.params, **fields))  # version 1
 
 
 _JSON_TYPES: Mapping[tuple[bool, int], Any] = {

@@ -58,7 +58,8 @@ def _solutions(problem: str, solver: str, seeds: int, note: Note) -> list[Any]:
         return solutions
 
     try:
-        return solve()
+        if f"{problem}:{solver}" not in registry.shipped_policies():  # else its training would not be counted
+            return solve()
     except Refused as error:
         if error.field != "file":  # that of a learner which ships no weights
             raise

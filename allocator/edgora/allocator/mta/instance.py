@@ -51,6 +51,9 @@ _FIELDS: Mapping[str, FieldRule] = {
 }
 """Shape ("" for a scalar), minimum and maximum of each field, in the order of the JSON document (mta.md 2)."""
 _FORMAT = InstanceFormat("mta", Params, _FIELDS, n="capacity", m="price")  # the fields whose lengths give n and m
+InstanceFile = _FORMAT.document_type
+DRAW_SETTINGS = (DrawSettings,)
+"""The types whose fields are the settings of `draw`."""
 
 
 def checked_instance(seed: int | None, params: Params, values: Mapping[str, Any]) -> Instance:

@@ -7,6 +7,7 @@ __all__ = ["PAPER"]
 PAPER = Paper(
     problem="edgora.allocator.mta.problem:MTA",
     rounds="edgora.allocator.mta.problem:MTA",
+    about="Assign tasks to servers within capacities and deadlines.",
     compared=("qlearning", "priced"),
     goals="edgora.allocator.mta.goals:measure",
     reproduction="edgora.allocator.mta.reproduction",

@@ -281,6 +281,8 @@ class SystemSettings(StrictStruct, frozen=True):
     slots: Count = 10_000
 
 
+DRAW_SETTINGS = (SystemSettings, Constants)
+"""The types whose fields are the settings of `draw`."""
 _Given = msgspec.defstruct(
     "_Given",
     [(field.encode_name, Any, msgspec.UNSET) for field in msgspec.structs.fields(Constants)],

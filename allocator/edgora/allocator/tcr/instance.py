@@ -53,6 +53,9 @@ _FIELDS: Mapping[str, FieldRule] = {
 """The arrays, in the order of the JSON document (tcr.md 2), with their shapes and ranges. `Instance` explains each."""
 
 _FORMAT = InstanceFormat("tcr", Params, _FIELDS, N="d", M="score")  # `d` has one entry per user, `score` one per server
+InstanceFile = _FORMAT.document_type
+DRAW_SETTINGS = (DrawSettings,)
+"""The types whose fields are the settings of `draw`."""
 
 
 def make_instance(seed: int | None, params: Params, arrays: Mapping[str, object]) -> Instance:

@@ -7,6 +7,7 @@ __all__ = ["PAPER"]
 PAPER = Paper(
     problem="edgora.allocator.tcr.problem:TCR",
     plans="edgora.allocator.tcr.plans:TCR_PLANS",
+    about="Choose each device's server, offloaded share and resources for the best trust per cost.",
     compared=("dashf", "priced"),
     goals="edgora.allocator.tcr.goals:measure",
     reproduction="edgora.allocator.tcr.reproduction",

@@ -275,11 +275,12 @@ def _stream_request(
     """
     import httpx2
 
+    from edgora.allocator.access_token import token_headers
     from edgora.outbound.clients import ENDLESS, describe, http_client
 
     try:
         with (
-            http_client(base_url=base_url(allocator), timeout=timeout_s) as http,
+            http_client(base_url=base_url(allocator), timeout=timeout_s, headers=token_headers()) as http,
             http.stream(method, path, extensions=ENDLESS if endless else None, **options) as reply,
         ):
             if reply.status_code >= 300:

@@ -22,6 +22,7 @@ from edgora.board.settings import Rival
 from edgora.client import AsyncClient
 from edgora.client.account.sellers import advertisers
 from edgora.deploy.demo.all_papers import grants_policy, paper_settings
+from edgora.deploy.launch.allocator_port import describe_allocator
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
 from edgora.deploy.launch.play_gateway import describe_gateway, play_gateway
@@ -315,10 +316,11 @@ async def serve(
         url = await gateway.enter_async_context(
             play_gateway(scenario.ports.gateway, [*cluster.urls.values()], cluster.setup.genesis.id, progress.print)
         )
+        allocator_url = await cluster.serve_allocator(scenario.ports.allocator, progress.print)
         await _announce_when_live(cluster, progress)
         await await_environments([*cluster.urls.values()])
         interrupted = _on_interrupt()
-        for line in describe_gateway(url):
+        for line in (describe_allocator(allocator_url), *describe_gateway(url)):
             progress.print(line, highlight=False, soft_wrap=True)
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phone_address:

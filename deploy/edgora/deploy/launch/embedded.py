@@ -25,7 +25,7 @@ from edgora.adapters.net.loopback import free_port
 from edgora.adapters.net.web_server import Uvicorn, WebServer
 from edgora.adapters.system_clock import SystemClock
 from edgora.allocator.allocd.engine import WARM_UP_ROUND, ThreadEngine
-from edgora.allocator.allocd.planner import Planner, solve_in_thread
+from edgora.allocator.allocd.planner import Planner, solve_in_child, solve_in_thread
 from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker, Role
 from edgora.allocator.live import LivePolicy
 from edgora.allocator.policies import live_policy
@@ -40,6 +40,7 @@ from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.compute.runtimes.installed.in_use import BuildsInUse
 from edgora.compute.runtimes.own_models.folder import AnyCard
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
+from edgora.deploy.launch.allocator_port import listen_for_allocator
 from edgora.deploy.launch.phones import ensure_certificate, phones_url
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, fitted_to_ganache, open_chain
@@ -61,7 +62,7 @@ from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.runs.pacing import Pace
 from edgora.node.runs.task_run import TaskRunner
 from edgora.own_hosts import stated_origins
-from edgora.ports.bus import Skipped
+from edgora.ports.bus import Answer, Skipped
 from edgora.ports.runner import Runner
 from edgora.ports.tracing import Tracing
 from edgora.ports.transport import Transport
@@ -147,6 +148,8 @@ class Cluster:
         self.policy = SolePolicy(scenario.policy, seed=scenario.seed) if scenario.policy and allocators else None
         """The scenario's sole policy. A wrong name is refused here, before anything has started."""
         self._deciding: asyncio.Task[None] | None = None
+        self._first_allocator: AllocatorWorker | None = None
+        self._on_answer: Callable[[Answer], None] = lambda _: None
         self._board_port = free_port() if board == 0 else board
         own_page = () if self._board_port is None else board_origins("127.0.0.1", self._board_port)
         self._origins = (*own_page, *stated_origins())
@@ -340,12 +343,38 @@ class Cluster:
         engine = ThreadEngine(policy, floor_bps=self.setup.genesis.market.floor_bps)
         solve_ms = self.setup.genesis.market.solve_ms
         spans = self._open_tracing("allocator", str(index))
-        worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, tracing=spans, role=role)
+
+        def observe(answer: Answer) -> None:
+            if worker is self._first_allocator:
+                self._on_answer(answer)
+
+        worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, observe=observe, tracing=spans, role=role)
+        self._first_allocator = self._first_allocator or worker
         task = asyncio.create_task(worker.run())
         # Callbacks run in reverse order: cancel the task, then wait for it.
         self._cleanup.push_async_callback(asyncio.wait, [task])
         self._cleanup.callback(task.cancel)
         return task
+
+    async def serve_allocator(self, port: int, report: Callable[[str], None]) -> str:
+        """Serve the first allocator's REST API until the platform stops, on a free port if need be. Return its URL."""
+        from edgora.allocator.allocd.app import Metrics, create_app
+        from edgora.allocator.allocd.jobs import Jobs
+        from edgora.allocator.allocd.rest.guards import add_guards, read_access
+
+        worker = self._first_allocator
+        assert worker is not None, "the platform has started without allocators"
+        metrics, jobs = Metrics(worker.status.policy, worker.status.node), Jobs(self.folder / "jobs")
+        self._on_answer = metrics.observe
+        planner = Planner(self._bus, solve_in_child, own=self.scenario.fleet.allocation)
+        app = create_app(lambda: worker.status, metrics, planner, jobs)
+        add_guards(app, read_access("127.0.0.1"))
+        await jobs.open()
+        self._cleanup.push_async_callback(jobs.close)
+        listener = self._cleanup.enter_context(listen_for_allocator(port, report))
+        web = await WebServer.serve(app, listener, has_websockets=False)
+        self._cleanup.push_async_callback(web.stop, at_once=True)
+        return f"http://127.0.0.1:{listener.getsockname()[1]}"
 
     async def unless_policy_fails(self, work: Coroutine[Any, Any, T]) -> T:
         """Return what `work` returns. If the sole policy fails first, cancel the work and raise its PolicyError."""

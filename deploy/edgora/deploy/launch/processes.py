@@ -31,6 +31,7 @@ from edgora.adapters.net.loopback import describe_listener, free_port, is_port_f
 from edgora.adapters.net.web_server import bind_socket
 from edgora.board.settings import CLIENT_HEADER, board_origins, ready_models
 from edgora.compute.runtimes.children.system import forbid_core_dumps
+from edgora.deploy.launch.allocator_port import describe_allocator, listen_for_allocator
 from edgora.deploy.launch.folder_lock import FolderLock
 from edgora.deploy.launch.log_files import LogFiles
 from edgora.deploy.launch.phones import (
@@ -262,6 +263,7 @@ def start_services(
     group: ChildGroup | None = None,
     reroute: Callable[[LaunchConfig], LaunchConfig] | None = None,
     with_allocators: bool = True,
+    allocator_listener: socket.socket | None = None,
 ) -> Services:
     """Start chain and bus until `stack` closes, and deploy the contract. The caller starts nodes and allocators.
 
@@ -269,6 +271,7 @@ def start_services(
 
     With `accept_jobs`, the first allocator serves the command `edgora jobs`. Chain and bus run in `group`, by
     default the group that ends with this process. `reroute` may change each node's launch configuration.
+    The first allocator serves on `allocator_listener`, or else on a free port.
     """
     group = group or default_group()
     program = _chain_program(setup.scenario)
@@ -302,8 +305,12 @@ def start_services(
     if not redis_url:
         return Services(chain_url, None, parts, backing)
     allocator_ports = [free_port() for _ in setup.nodes]
+    descriptor = None
+    if allocator_listener is not None:
+        descriptor, allocator_ports[0] = allocator_listener.fileno(), allocator_listener.getsockname()[1]
     jobs_folder = folder / "jobs" if accept_jobs else None
-    for i, child in enumerate(allocator_children(setup.scenario, redis_url, allocator_ports, jobs=jobs_folder)):
+    allocators = allocator_children(setup.scenario, redis_url, allocator_ports, jobs=jobs_folder, listener=descriptor)
+    for i, child in enumerate(allocators):
         parts[f"allocator {i}"] = _single_process(child)
     return Services(chain_url, f"http://127.0.0.1:{allocator_ports[0]}", parts, backing)
 
@@ -368,6 +375,7 @@ def run_platform(
         chain_port = 0
         if not _external_chain_url(setup.scenario):
             chain_port = _choose_port(ports.chain or _ANVIL_PORT, "the chain", report)
+        listener = stack.enter_context(listen_for_allocator(ports.allocator, report)) if with_allocators else None
         services = start_services(
             setup,
             folder,
@@ -377,6 +385,7 @@ def run_platform(
             accept_jobs=True,
             group=lock.group,
             with_allocators=with_allocators,
+            allocator_listener=listener,
         )
         board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in node_urls)]
         board_args += [f"--model={model}" for model in ready_models(setup.scenario.models)]
@@ -409,7 +418,9 @@ def run_platform(
                 return
             for i, url in enumerate(node_urls):
                 print_line(f"node {i}: {url}  (API: {url}/docs)")
-            print_line(f"allocator: {locations['allocator'] or 'none, as asked'}")
+            print_line(
+                describe_allocator(services.allocator_url) if services.allocator_url else "allocator: none, as asked"
+            )
             print_line(f"board: {locations['board']}")
             for line in describe_gateway(gateway_url):
                 print_line(line)

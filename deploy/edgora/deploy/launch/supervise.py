@@ -70,6 +70,8 @@ class Child:
     """Whether it needs the others while it stops: a node's API process files what it still owes."""
     log: Path | None = None
     """The file to which its standard error is appended."""
+    descriptors: tuple[int, ...] = ()
+    """The open files and sockets that it inherits."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -187,12 +189,19 @@ def node_children(plan: LaunchConfig) -> list[Child]:
 
 
 def allocator_children(
-    scenario: Scenario, redis_url: str, ports: Sequence[int], host: str = "127.0.0.1", jobs: Path | None = None
+    scenario: Scenario,
+    redis_url: str,
+    ports: Sequence[int],
+    host: str = "127.0.0.1",
+    jobs: Path | None = None,
+    listener: int | None = None,
 ) -> list[Child]:
     """Return one allocator process per node, with that server's policy. Each allocator also makes plans for UEs.
 
     If `jobs` is given, the first allocator accepts jobs (long computations) and keeps them in that folder.
+    `listener` is the descriptor of a socket that listens on its port already.
     """
+    inherited = () if listener is None else (listener,)
     params = scenario.market_params()
     return [
         Child(
@@ -209,8 +218,10 @@ def allocator_children(
                 f"--port={ports[i]}",
                 f"--allocation={scenario.fleet.allocation}",
                 *((f"--jobs={jobs}",) if jobs is not None and i == 0 else ()),
+                *(f"--listen-fd={descriptor}" for descriptor in inherited if i == 0),
             ),
             {"EDGORA_REDIS_URL": redis_url},
+            descriptors=inherited if i == 0 else (),
         )
         for i in range(scenario.consortium.nodes)
     ]
@@ -236,7 +247,7 @@ async def start_children(
                     *child.arguments,
                     env={**os.environ, **child.environment},
                     stderr=stderr,
-                    **options,
+                    **{**options, "pass_fds": (*options.get("pass_fds", ()), *child.descriptors)},
                 )
             running.append(process)
     except BaseException:

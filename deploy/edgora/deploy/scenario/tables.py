@@ -79,6 +79,7 @@ class Ports(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     chain: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 0  # with 0, `edgora up` tries 8545 first
     board: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8080  # the platform's web page
     gateway: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8070  # plain REST, with play money
+    allocator: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8190  # the papers' solvers and jobs, by REST
 
 
 class Faults(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):

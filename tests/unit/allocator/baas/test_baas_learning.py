@@ -258,9 +258,9 @@ def test_single_and_double_targets_differ(tmp_path: Path) -> None:
 
 def test_a_learner_without_weights_says_what_to_do() -> None:
     with pytest.raises(Refused, match="ships no weights") as refusal:
-        solve("baas", "ddqn", draw(1))
+        solve("baas", "dqn", draw(1))
     assert refusal.value.fix is not None
-    assert "edgora train baas --algo ddqn" in refusal.value.fix
+    assert "edgora train baas --algo dqn" in refusal.value.fix
 
 
 def test_names_that_nobody_has(tmp_path: Path) -> None:

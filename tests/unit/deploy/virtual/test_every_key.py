@@ -29,7 +29,7 @@ OTHER: dict[str, dict[str, Any]] = {
     "consortium.": {"id": 2, "nodes": 5},
     "chain.": {"kind": "evm", "rpc_url": "http://chain.invalid", "chain_id": 5, "min_stake_gwei": 5, "unbond_delay_s": 5,
                "regions": "new"},
-    "ports.": dict.fromkeys(("api", "api_step", "links", "chain", "board", "gateway"), 9_000),
+    "ports.": dict.fromkeys(("api", "api_step", "links", "chain", "board", "gateway", "allocator"), 9_000),
     "faults.": {"allowed": True},
     "chaos.": {"seconds": 5, "every_s": 2, "programs": 2, "faults": [{"at_s": 0, "for_s": 9, "kind": "kill", "nodes": [0]}]},
     "plan.": {"cancelled": 2, "expired": 2},

@@ -7,6 +7,13 @@ requests   the JSON types of requests, job records and events
 folder     the files of a job on disk
 process    the child process that runs a job
 routes     the REST API
+
+Work that takes seconds needs no job:
+
+problem_routes   the REST API that lists, draws, solves and scores
+short_runner     the child process that answers it
+short_work       the requests' types, and the code in that process
+catalogue        what the installed papers offer
 """
 
 from edgora.allocator.allocd.jobs.queue import Jobs, Limits

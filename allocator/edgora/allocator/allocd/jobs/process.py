@@ -1,13 +1,14 @@
 """The child process of a job: how the service starts it, and the code that runs inside it.
 
 A process either checks a request, by running only the job's setup, or runs the job. It has operating system limits on
-memory and file size. A job also runs at a lower priority, so that live rounds on the same cores come first.
+memory and file size. It also runs at a lower priority, so that live rounds on the same cores come first.
 
 `root` is the folder that holds one folder per job, named by the job's id.
 """
 
 import asyncio
 import contextlib
+import math
 import os
 import resource
 import sys
@@ -38,9 +39,20 @@ from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.allocator.learn.card import train_with_card
 from edgora.allocator.learn.problem import Learning, Note, Progress, Stopped, ignore_progress
+from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-__all__ = ["GRACE_S", "JobOutcome", "check_in_child", "run_in_child", "validate_request"]
+__all__ = [
+    "GRACE_S",
+    "JobOutcome",
+    "call_limited",
+    "check_in_child",
+    "field_prefix",
+    "resolve_settings",
+    "run_in_child",
+    "start_child",
+    "validate_request",
+]
 
 T = TypeVar("T")
 GRACE_S = 30.0
@@ -49,6 +61,7 @@ _CHECK_TIMEOUT_S = 120.0
 """Timeout of a check, in seconds. A check has to start Python, import libraries and draw a random instance."""
 _MAX_FILE_OCTETS = 2**31
 """Maximum size, in bytes, of any file that a job writes."""
+_NICENESS = 10
 _ONE_THREAD = {f"{library}_NUM_THREADS": "1" for library in ("OMP", "OPENBLAS", "MKL", "RAYON", "NUMBA")}
 """Limits a job to one thread, so that its results do not depend on the core count and other cores stay free."""
 
@@ -70,10 +83,10 @@ class _EvaluationStopped(Exception):
 
 async def check_in_child(request: JobRequest, root: Path, memory_mb: int) -> None:
     """Validate a request in a child process, with a timeout. Raises the errors that the job's setup would raise."""
-    child = await _start("check")
+    child = await start_child("check")
     try:
         async with asyncio.timeout(_CHECK_TIMEOUT_S):
-            await child.call(_call_limited, memory_mb, validate_request, request, root)
+            await child.call(call_limited, memory_mb, validate_request, request, root)
     except TimeoutError:
         detail = f"checking the request took more than {_CHECK_TIMEOUT_S:.0f} s"
         raise Refused(detail, field="job", fix="ask for less") from None
@@ -90,9 +103,9 @@ async def run_in_child(
 ) -> JobOutcome:
     """Run a job until it ends or `stop` is set. Raises the job's own errors, and ChildDied if its process dies."""
     with folder.log.open("wb") as log:
-        child = await _start(str(folder.path), log)
+        child = await start_child(str(folder.path), log)
     working = asyncio.create_task(
-        child.call(_call_limited, memory_mb, _execute_job, folder.path, on_message=on_progress)
+        child.call(call_limited, memory_mb, _execute_job, folder.path, on_message=on_progress)
     )
     stopping = asyncio.create_task(stop.wait())
     try:
@@ -109,7 +122,7 @@ async def run_in_child(
         await child.kill()
 
 
-async def _start(name: str, log: IO[bytes] | None = None) -> ChildProcess:
+async def start_child(name: str, log: IO[bytes] | None = None) -> ChildProcess:
     # `name` only labels the child in process listings.
     return await ChildProcess.start(name, stderr=log, env={**os.environ, **_ONE_THREAD}, start_new_session=True)
 
@@ -117,8 +130,9 @@ async def _start(name: str, log: IO[bytes] | None = None) -> ChildProcess:
 # ---- in the child process --------------------------------------------------------------------------------------------
 
 
-def _call_limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
-    """Apply a job's memory and file size limits to this process, then call `work`."""
+def call_limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
+    """Apply a job's priority and its memory and file size limits to this process, then call `work`."""
+    os.nice(max(0, _NICENESS - os.nice(0)))
     memory = memory_mb * 2**20
     with contextlib.suppress(ValueError, OSError):  # macOS refuses limits on memory
         resource.setrlimit(resource.RLIMIT_DATA, (memory, memory))
@@ -132,35 +146,35 @@ def _call_limited(memory_mb: int, work: Callable[..., T], *arguments: object) ->
 
 def validate_request(request: JobRequest, root: Path) -> None:
     """Run a job's setup without starting the actual work. Raises EdgoraError if the request is invalid."""
-    settings = _resolve_settings(request.settings, root)
+    settings = resolve_settings(request.settings, root)
     match request:
         case TrainJob():
             # Training validates all its inputs before the first time slot, so start it and stop it at once.
-            with tempfile.TemporaryDirectory() as folder, _field_prefix("settings", settings):
+            with tempfile.TemporaryDirectory() as folder, field_prefix("settings", settings):
                 learning = registry.learning(request.problem)
                 out = Path(folder) / "run"
                 settings = _in_numpy_by_default(learning, request.algo, settings)
                 learning.train(request.algo, out, request.seed, settings, ignore_progress, lambda: True)
         case EvaluateJob():
             learning = registry.learning(request.problem)
-            with _field_prefix("settings", settings):
+            with field_prefix("settings", settings):
                 learning.check_evaluation(str(_policy_path(request.policy, root, "policy")), _seeds(request), settings)
         case SolveJob():
             problem = registry.problem(request.problem)
             if request.trace:
                 settings["trace"] = str(root / "trace.npz")  # a solver that cannot write a trace refuses this
-            with _field_prefix("settings", request.settings):
+            with field_prefix("settings", request.settings):
                 registry.policy(request.problem, request.solver, seed=request.seed, settings=settings)
             if request.instance is None:
-                with _field_prefix("draw", request.draw):
+                with field_prefix("draw", request.draw):
                     problem.draw(request.draw_seed, request.draw)
             else:
-                with _field_prefix("instance"):
+                with field_prefix("instance"):
                     problem.load_instance(msgspec.json.encode(request.instance))
 
 
 @contextlib.contextmanager
-def _field_prefix(prefix: str, keys: Mapping[str, object] | None = None) -> Iterator[None]:
+def field_prefix(prefix: str, keys: Mapping[str, object] | None = None) -> Iterator[None]:
     """Rewrite the field name of a Refused error to its path in the request: `U` becomes `settings.U`.
 
     `keys` holds the keys of the part of the request that `prefix` names. A field that is not in `keys`
@@ -177,14 +191,14 @@ def _field_prefix(prefix: str, keys: Mapping[str, object] | None = None) -> Iter
 
 def _execute_job(folder: Path) -> JobOutcome:
     """Run the job that is stored in `folder`."""
-    os.nice(10)
     stop = threading.Event()
     threading.Thread(target=_watch_stdin, args=(stop,), daemon=True).start()
 
     def note(progress: Progress) -> None:
-        send_to_parent(Step(done=progress.done, total=progress.total, figures=progress.figures))
+        figures = {name: value for name, value in progress.figures.items() if math.isfinite(value)}  # JSON has no NaN
+        send_to_parent(Step(done=progress.done, total=progress.total, figures=figures))
 
-    with exclusive(folder / "lock", wait=True):
+    with exclusive(folder / "lock", wait=True), _exact_files(folder / "files"):
         job = msgspec.json.decode((folder / "job.json").read_bytes(), type=Job)
         match job.request:
             case TrainJob():
@@ -193,6 +207,19 @@ def _execute_job(folder: Path) -> JobOutcome:
                 return _evaluate(job.request, folder, note, stop.is_set)
             case SolveJob():
                 return _solve(job.request, folder, note, stop.is_set)
+
+
+@contextlib.contextmanager
+def _exact_files(files: Path) -> Iterator[None]:
+    """After the block, rewrite those JSON files that have an integer which JavaScript would round."""
+    try:
+        yield
+    finally:
+        for path in files.glob("*.json"):
+            with contextlib.suppress(msgspec.DecodeError):  # a user's paper may write anything
+                compact = msgspec.json.format(path.read_bytes(), indent=-1)
+                if (exact := exact_json(msgspec.Raw(compact))) != compact:
+                    write_atomically(path, exact + b"\n")
 
 
 def _watch_stdin(stop: threading.Event) -> None:
@@ -216,7 +243,7 @@ def _in_numpy_by_default(learning: Learning, algo: str, settings: dict[str, obje
 
 def _train(request: TrainJob, folder: Path, note: Note, stopped: Stopped) -> JobOutcome:
     learning = registry.learning(request.problem)
-    settings = _in_numpy_by_default(learning, request.algo, _resolve_settings(request.settings, folder.parent))
+    settings = _in_numpy_by_default(learning, request.algo, resolve_settings(request.settings, folder.parent))
     trained, _ = train_with_card(learning, request.algo, folder / "files", request.seed, settings, note, stopped)
     policy = "policy.npz" if trained.finished else None
     return JobOutcome(trained.finished, {**to_json_object(trained), "policy": policy})
@@ -229,7 +256,7 @@ def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) 
         note(progress)
 
     learning = registry.learning(request.problem)
-    settings = _resolve_settings(request.settings, folder.parent)
+    settings = resolve_settings(request.settings, folder.parent)
     policy = str(_policy_path(request.policy, folder.parent, "policy"))
     files = folder / "files"
     trace = files / "trace.npz" if request.trace else None
@@ -249,7 +276,7 @@ def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> Job
     improvements = count(1)
     if request.instance is None:  # otherwise the queue has written the given instance to this file
         write_atomically(instance_file, problem.dump_instance(problem.draw(request.draw_seed, request.draw)))
-    settings = _resolve_settings(request.settings, folder.parent)
+    settings = resolve_settings(request.settings, folder.parent)
     if request.trace:
         settings["trace"] = str(files / "trace.npz")
 
@@ -283,7 +310,7 @@ def _seeds(request: EvaluateJob) -> range:
     return range(request.seeds[0], request.seeds[1] + 1)
 
 
-def _resolve_settings(settings: Settings, root: Path) -> dict[str, object]:
+def resolve_settings(settings: Settings, root: Path) -> dict[str, object]:
     return {key: _policy_path(value, root, f"settings.{key}") for key, value in settings.items()}
 
 

@@ -27,6 +27,7 @@ from typing import Any
 import msgspec
 
 from edgora.allocator.allocd.child import ChildDied
+from edgora.allocator.allocd.jobs.catalogue import Catalogue, read_catalogue
 from edgora.allocator.allocd.jobs.folder import Folder, exclusive, folders
 from edgora.allocator.allocd.jobs.process import check_in_child, run_in_child
 from edgora.allocator.allocd.jobs.requests import (
@@ -42,6 +43,7 @@ from edgora.allocator.allocd.jobs.requests import (
     TrainJob,
     label,
 )
+from edgora.allocator.allocd.jobs.short_runner import ShortRunner
 from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.wire.errors import Broken, Conflict, EdgoraError, NotFound, Refused, TooMany, Unavailable
 from edgora.wire.problems import problem_from_error
@@ -72,6 +74,8 @@ class Limits:
     """Memory limit of each job's process, in MiB."""
     streams: int = 64
     """Maximum number of open event streams."""
+    request_cpu_s: float = 60.0
+    """Seconds of a processor after which a request that is answered at once is ended."""
 
 
 @dataclass(slots=True, eq=False)
@@ -89,6 +93,8 @@ class _JobEntry:
     """Wakes the job's event streams after each event, and when the queue closes."""
     last_milestone: int = -1
     """How far the job had come at its last progress event. The next event waits for a higher milestone."""
+    saving: asyncio.Event | None = None
+    """Present while its next state goes to the disk. Meanwhile `job` has the old state, on which nobody may act."""
 
     def update(self, **fields: Any) -> None:
         self.job = msgspec.structs.replace(self.job, **fields)
@@ -101,7 +107,7 @@ class Jobs:
     """
 
     def __init__(self, root: Path, limits: Limits | None = None, *, now_ms: Callable[[], int] | None = None) -> None:
-        self._root = root.resolve()
+        self.root = root.resolve()
         self.limits = limits or Limits()
         self._now_ms = now_ms or (lambda: time.time_ns() // 1_000_000)
         self._entries: dict[str, _JobEntry] = {}
@@ -110,6 +116,9 @@ class Jobs:
         self._root_lock = ExitStack()
         self._closing = False
         self._open_streams = 0
+        self.short = ShortRunner(self.limits.memory_mb, self.limits.request_cpu_s)
+        """Runs what is too short to be a job."""
+        self._catalogue: Catalogue | None = None
 
     async def open(self) -> None:
         """Lock the root folder and load its jobs. Raises Refused if the folder cannot be used.
@@ -117,11 +126,11 @@ class Jobs:
         Jobs that were running are marked as interrupted. Queued jobs are started.
         """
         try:
-            self._root.mkdir(parents=True, exist_ok=True)
-            self._root_lock.enter_context(exclusive(self._root / "lock", wait=False))
+            self.root.mkdir(parents=True, exist_ok=True)
+            self._root_lock.enter_context(exclusive(self.root / "lock", wait=False))
         except OSError as error:
-            raise Refused(f"--jobs {self._root} cannot be used: {error}", field="--jobs") from None
-        for folder in folders(self._root):
+            raise Refused(f"--jobs {self.root} cannot be used: {error}", field="--jobs") from None
+        for folder in folders(self.root):
             try:
                 job = folder.load()
             except Broken as error:
@@ -142,10 +151,17 @@ class Jobs:
             entry.stop.set()
             async with entry.changed:
                 entry.changed.notify_all()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await asyncio.gather(*tasks, self.short.close(), return_exceptions=True)
         self._root_lock.close()
 
     # ---- client requests ----
+
+    async def catalogue(self) -> Catalogue:
+        """Return what can be solved and trained. The first call takes seconds."""
+        if self._catalogue is None:
+            found = await self.short.call(read_catalogue)
+            self._catalogue = found
+        return self._catalogue
 
     async def submit(self, request: JobRequest) -> Job:
         """Validate a request and queue it. Raises Refused naming the field, TooMany, Conflict, Unavailable."""
@@ -155,14 +171,17 @@ class Jobs:
         self._pending_checks += 1
         try:
             async with self._check_lock:
-                await check_in_child(request, self._root, self.limits.memory_mb)
+                await check_in_child(request, self.root, self.limits.memory_mb)
+                return await self._store(request)
         finally:
             self._pending_checks -= 1
+
+    async def _store(self, request: JobRequest) -> Job:
         self._check_limits()  # again, because other jobs may have been submitted during the check
-        folder = Folder.make(self._root)
+        folder = await asyncio.to_thread(Folder.make, self.root)
         try:
             if isinstance(request, SolveJob) and request.instance is not None:
-                write_atomically(folder.files / "instance.json", write_json(request.instance))
+                await asyncio.to_thread(write_atomically, folder.files / "instance.json", write_json(request.instance))
                 request = msgspec.structs.replace(request, instance={"file": "instance.json"})
             now = self._now_ms()
             job = Job(id=folder.id, request=request, state="queued", why="", submitted_ms=now, queued_ms=now)
@@ -185,7 +204,7 @@ class Jobs:
 
     async def cancel(self, name: str) -> Job:
         """Cancel a job, and wait until it has saved any checkpoint and stopped. Raises NotFound, Conflict."""
-        entry = self._find(name)
+        entry = await self._find_saved(name)
         if entry in self._queue:
             await self._set_state(entry, "cancelled", "cancelled before it was started: it can be resumed")
         elif entry.task is not None:
@@ -198,7 +217,7 @@ class Jobs:
 
     async def resume(self, name: str) -> Job:
         """Queue a failed, cancelled or interrupted job again. Raises NotFound, Conflict, TooMany."""
-        entry = self._find(name)
+        entry = await self._find_saved(name)
         if entry.job.state not in ENDED or entry.job.state == "finished":
             fix = "watch it" if entry.job.state != "finished" else "its files hold the result; submit a new job"
             raise Conflict(f"job {name} is {entry.job.state}: nothing to resume", field="path.id", fix=fix)
@@ -209,7 +228,7 @@ class Jobs:
     def remove(self, name: str) -> None:
         """Delete a job that has ended, and its files. Raises NotFound, Conflict."""
         entry = self._find(name)
-        if entry.job.state not in ENDED:
+        if entry.job.state not in ENDED or entry.saving is not None:
             raise Conflict(f"job {name} is {entry.job.state}: cancel it first", field="path.id")
         del self._entries[name]
         entry.folder.remove()
@@ -267,7 +286,7 @@ class Jobs:
     def _queue(self) -> list[_JobEntry]:
         """The queued jobs, in the order in which they will start."""
         waiting = (entry for entry in self._entries.values() if entry.job.state == "queued" and entry.task is None)
-        return sorted(waiting, key=lambda entry: entry.job.queued_ms)
+        return sorted((entry for entry in waiting if entry.saving is None), key=lambda entry: entry.job.queued_ms)
 
     def _start_queued(self) -> None:
         while self._queue and self._running_count < self.limits.running and not self._closing:
@@ -316,6 +335,11 @@ class Jobs:
             raise NotFound(f"no job {name}", field="path.id", fix="see GET /jobs")
         return self._entries[name]
 
+    async def _find_saved(self, name: str) -> _JobEntry:
+        while (entry := self._find(name)).saving is not None:
+            await entry.saving.wait()
+        return entry
+
     def _describe(self, entry: _JobEntry) -> Job:
         why = entry.job.why
         queue = self._queue
@@ -348,8 +372,13 @@ class Jobs:
     async def _set_state(self, entry: _JobEntry, state: JobState, why: str) -> None:
         """Change a job's state: save the record first, then emit the event."""
         ended_ms = self._now_ms() if state in ENDED else None
-        entry.update(state=state, why=why, ended_ms=ended_ms)
-        entry.folder.save(entry.job)
+        changed = msgspec.structs.replace(entry.job, state=state, why=why, ended_ms=ended_ms)
+        saved = entry.saving = asyncio.Event()
+        try:
+            await asyncio.to_thread(entry.folder.save, changed)  # live rounds share this loop, and wait for no disk
+        finally:
+            entry.job, entry.saving = changed, None
+            saved.set()
         await self._emit(entry, state=state, why=why, error=entry.job.error)
 
     async def _record_progress(self, entry: _JobEntry, step: Step) -> None:

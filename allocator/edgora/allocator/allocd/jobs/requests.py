@@ -16,7 +16,7 @@ import msgspec
 
 from edgora.allocator import papers
 from edgora.allocator.formats.arrays import Seed, StrictStruct
-from edgora.allocator.formats.files import read_json
+from edgora.allocator.formats.files import read_json, unquote_integers
 from edgora.wire.errors import Refused
 from edgora.wire.rest import Problem
 
@@ -29,6 +29,7 @@ __all__ = [
     "JobEvent",
     "JobId",
     "JobList",
+    "JobPage",
     "JobRequest",
     "JobState",
     "SolveJob",
@@ -38,6 +39,7 @@ __all__ = [
     "label",
     "read_job",
     "referenced_job_id",
+    "refuse_paths",
     "to_json_object",
 ]
 
@@ -164,6 +166,13 @@ class JobList(msgspec.Struct, frozen=True):
     most_kept: int  # the limit on stored jobs, in any state
 
 
+class JobPage(msgspec.Struct, frozen=True):
+    """A page of jobs, newest first. `cursor` asks for the next one, and is null on the last."""
+
+    items: list[Job]
+    cursor: str | None
+
+
 class JobEvent(msgspec.Struct, frozen=True, omit_defaults=True):
     """A state change or a progress update. Ids count from 1 within a job, and a stream can resume after any id."""
 
@@ -179,24 +188,29 @@ class JobEvent(msgspec.Struct, frozen=True, omit_defaults=True):
 def read_job(data: bytes) -> JobRequest:
     """Parse and validate a request body. Raises Refused naming the invalid field."""
     try:
-        request: JobRequest = read_json(data, cast("type[JobRequest]", JobRequest), "job")
+        request: JobRequest = read_json(unquote_integers(data), cast("type[JobRequest]", JobRequest), "job")
     except Refused as error:
         about_seeds = error.__context__ is not None and isinstance(error.__context__.__cause__, _WrongSeeds)
         field = "seeds" if about_seeds else (error.field or "$").removesuffix("[...]")
         raise Refused(error.detail, field=field) from None
     if request.problem not in papers.names():
         raise Refused(f"problem is {request.problem!r}: use one of {', '.join(papers.names())}", field="problem")
+    refuse_paths(request.settings)
+    if isinstance(request, SolveJob) and request.instance is not None and (request.draw or request.draw_seed):
+        raise Refused("an instance is given, so none is drawn: leave out draw and draw_seed", field="draw")
+    return request
+
+
+def refuse_paths(settings: Settings) -> None:
+    """Raise Refused if a setting names a file of this machine."""
     # On the command line, two settings take a path: `trace` to write a trace, and `file` to read a trained policy.
-    for key, value in request.settings.items():
+    for key, value in settings.items():
         if key == "trace" or (key == "file" and referenced_job_id(value) is None):
             raise Refused(
                 f"settings.{key} is {value!r}: a job names no path of this machine",
                 field=f"settings.{key}",
                 fix="set the job's own field trace to true" if key == "trace" else "give job:ID of a training job",
             )
-    if isinstance(request, SolveJob) and request.instance is not None and (request.draw or request.draw_seed):
-        raise Refused("an instance is given, so none is drawn: leave out draw and draw_seed", field="draw")
-    return request
 
 
 def referenced_job_id(text: object) -> str | None:

@@ -1,7 +1,7 @@
 """The REST API for jobs.
 
 POST   /jobs                     queue a JobRequest; 201 with the Job, or 400 with the field, its value and a fix
-GET    /jobs                     the JobList, optionally filtered by ?state=
+GET    /jobs                     the JobList, or a JobPage with ?limit or ?cursor; filtered by ?state
 GET    /jobs/{id}                the Job
 GET    /jobs/{id}/events         a text/event-stream of JobEvent; resume with Last-Event-ID or ?after
 POST   /jobs/{id}/cancel         stop a running or queued job; a training job saves a checkpoint
@@ -15,29 +15,39 @@ A request body must have the Content-Type application/json, which a web page can
 preflight. Errors are problem documents (RFC 9457).
 """
 
-from collections.abc import AsyncIterator, Mapping
-from typing import Annotated, Any
+import asyncio
+import importlib.metadata
+from collections.abc import AsyncIterator
+from typing import Annotated
 
 import msgspec
 from fastapi import APIRouter, FastAPI, Header, Query, Request, Response
-from fastapi.openapi.utils import get_openapi
 from starlette.responses import FileResponse, StreamingResponse
 
+from edgora.allocator.allocd.jobs.problem_routes import describe_papers, problems_router
 from edgora.allocator.allocd.jobs.queue import Jobs
 from edgora.allocator.allocd.jobs.requests import (
     MAX_REQUEST_OCTETS,
     Job,
     JobEvent,
     JobList,
+    JobPage,
     JobRequest,
     JobState,
     check_id,
     read_job,
 )
+from edgora.allocator.allocd.jobs.short_work import read_large_job
+from edgora.allocator.allocd.rest.bodies import json_response, read_body
+from edgora.allocator.allocd.rest.document import SCHEMAS, build_document, content, request_body, responses
+from edgora.api_pages import api_pages
+from edgora.node.api.middleware.http_methods import HttpMethodsMiddleware
 from edgora.node.api.middleware.problems import PROBLEM_JSON, errors, install, problem
 from edgora.node.api.routes.events import SSE_MEDIA_TYPE, resume_from
-from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.rest import Problem
+from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
+from edgora.node.api.routes.parameters import Cursor, OptionalLimit
+from edgora.wire.encoding.exact_json import exact_json
+from edgora.wire.errors import Refused
 
 __all__ = ["base_app", "create_jobs_app", "install_problems", "jobs_router", "read_body"]
 
@@ -45,33 +55,11 @@ _DEFAULT_FIX = "see /openapi.json for what the field may be"
 _MAX_ECHO_OCTETS = 100
 """An error response echoes the invalid value only if its JSON has at most this many bytes."""
 
-_REF = "#/components/schemas/{name}"
-_SCHEMAS, _COMPONENTS = msgspec.json.schema_components([JobRequest, Job, JobList, JobEvent, Problem], ref_template=_REF)
-_REQUEST_SCHEMA, _JOB_SCHEMA, _LIST_SCHEMA, _EVENT_SCHEMA, _ = _SCHEMAS
+_MAX_INLINE_BYTES = 256 * 1024
+"""A larger request is parsed in a child process, because live rounds would wait for it here."""
 _JOB_ID_ERRORS = (400, 404)
-
-
-def _content(media: str, schema: Mapping[str, Any]) -> dict[str, Any]:
-    return {"content": {media: {"schema": dict(schema)}}}
-
-
-def _responses(status: int, schema: Mapping[str, Any], *refusals: int) -> dict[int | str, dict[str, Any]]:
-    """Build the OpenAPI responses of a route: the success response and the given error statuses."""
-    return {status: {"description": "ok", **_content("application/json", schema)}, **errors(*refusals)}
-
-
-def _json(value: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
-    return Response(msgspec.json.encode(value), status, headers, "application/json")
-
-
-async def read_body(request: Request, max_octets: int, what: str) -> bytes:
-    """Read the request body. Raises TooLarge as soon as it exceeds `max_octets`; `what` names it in the error."""
-    body = bytearray()
-    async for chunk in request.stream():
-        body += chunk
-        if len(body) > max_octets:
-            raise TooLarge(f"{what} has at most {max_octets} bytes", field="body")
-    return bytes(body)
+_ABOUT = "Edgora's allocator decides who computes what. Errors are problem documents (RFC 9457)."
+_LINKS = {"problems": "what it solves", "solvers": "with which algorithms", "jobs": "its long runs"}
 
 
 async def _read_json_body(request: Request) -> bytes:
@@ -88,27 +76,37 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     @router.post(
         "/jobs",
         status_code=201,
-        responses=_responses(201, _JOB_SCHEMA, 400, 409, 413, 429, 503),
-        openapi_extra={"requestBody": {"required": True, **_content("application/json", _REQUEST_SCHEMA)}},
+        responses=responses(201, Job, 400, 408, 409, 413, 429, 503),
+        openapi_extra=request_body(SCHEMAS.of(JobRequest), {}),
     )
     async def submit(request: Request) -> Response:
         """Submit a training, evaluation or solver job."""
-        body = await _read_json_body(request)
-        try:
-            job = await jobs.submit(read_job(body))
-        except Refused as error:
-            return _refusal(error, body)
-        return _json(job, 201, {"Location": f"/jobs/{job.id}"})
+        with jobs.short.admitted():
+            body = await _read_json_body(request)
+            is_small = len(body) <= _MAX_INLINE_BYTES
+            try:
+                job = await jobs.submit(read_job(body) if is_small else await jobs.short.call(read_large_job, body))
+            except Refused as error:
+                return _refusal(error, body if is_small else b"")
+        return json_response(job, 201, {"Location": f"/jobs/{job.id}"})
 
-    @router.get("/jobs", responses=_responses(200, _LIST_SCHEMA, 400))
-    async def listing(state: Annotated[JobState | None, Query()] = None) -> Response:
-        """List the jobs, newest first."""
-        return _json(jobs.listing(state))
+    lists = content({"anyOf": [SCHEMAS.of(JobList), SCHEMAS.of(JobPage)]})
 
-    @router.get("/jobs/{id}", responses=_responses(200, _JOB_SCHEMA, *_JOB_ID_ERRORS))
+    @router.get("/jobs", responses={200: lists, **errors(400)}, dependencies=known_query(*PAGING))
+    async def listing(
+        state: Annotated[JobState | None, Query()] = None, cursor: Cursor = None, limit: OptionalLimit = None
+    ) -> Response:
+        """List the jobs, newest first: a page with `limit` or `cursor`, and else all, with the queue's counts."""
+        found = jobs.listing(state)
+        if cursor is None and limit is None:
+            return json_response(found)
+        page = page_if_asked(found.items[::-1], lambda job: job.submitted_ms, cursor, limit, reverse=True)
+        return json_response(JobPage(*page))
+
+    @router.get("/jobs/{id}", responses=responses(200, Job, *_JOB_ID_ERRORS))
     async def job(id: str) -> Response:
         """Get the current state of a job."""
-        return _json(jobs.job(check_id(id)))
+        return json_response(jobs.job(check_id(id)))
 
     @router.get(
         "/jobs/{id}/events",
@@ -117,14 +115,12 @@ def jobs_router(jobs: Jobs) -> APIRouter:
             **errors(*_JOB_ID_ERRORS, 429),
             200: {
                 "description": "id: event id; event: its type; data: a JobEvent",
-                **_content(SSE_MEDIA_TYPE, _EVENT_SCHEMA),
+                **content({"type": "string", "contentSchema": SCHEMAS.of(JobEvent)}, SSE_MEDIA_TYPE),
             },
         },
     )
     async def events(
-        id: str,
-        last_event_id: Annotated[str | None, Header()] = None,
-        after: Annotated[int | None, Query(ge=0, le=2**62)] = None,
+        id: str, last_event_id: Annotated[str | None, Header()] = None, after: Annotated[int | None, Query(ge=0)] = None
     ) -> Response:
         """Stream a job's events, starting after the given event id, or from the beginning if none is given."""
         job_id = check_id(id)
@@ -135,20 +131,23 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # proxies must not hold events back
         return StreamingResponse(_sse_frames(jobs.events(job_id, start)), media_type=SSE_MEDIA_TYPE, headers=headers)
 
-    @router.post("/jobs/{id}/cancel", responses=_responses(200, _JOB_SCHEMA, *_JOB_ID_ERRORS, 409))
+    @router.post("/jobs/{id}/cancel", responses=responses(200, Job, *_JOB_ID_ERRORS, 409))
     async def cancel(id: str) -> Response:
         """Cancel a queued or running job. A running training job saves a checkpoint first."""
-        return _json(await jobs.cancel(check_id(id)))
+        return json_response(await jobs.cancel(check_id(id)))
 
-    @router.post("/jobs/{id}/resume", responses=_responses(200, _JOB_SCHEMA, *_JOB_ID_ERRORS, 409, 429))
+    @router.post("/jobs/{id}/resume", responses=responses(200, Job, *_JOB_ID_ERRORS, 409, 429))
     async def resume(id: str) -> Response:
         """Queue a failed, cancelled or interrupted job again."""
-        return _json(await jobs.resume(check_id(id)))
+        return json_response(await jobs.resume(check_id(id)))
 
     @router.get(
         "/jobs/{id}/files/{name}",
         responses={
-            200: {"description": "the file", **_content("application/octet-stream", {"type": "string"})},
+            200: {
+                "description": "the file",
+                **content({"type": "string", "format": "binary"}, "application/octet-stream"),
+            },
             **errors(*_JOB_ID_ERRORS),
         },
     )
@@ -173,32 +172,39 @@ def create_jobs_app(jobs: Jobs) -> FastAPI:
     return base_app("Edgora jobs", jobs)
 
 
-def base_app(title: str, jobs: Jobs | None) -> FastAPI:
-    """Create an application with /healthz, problem documents, and the routes of `jobs` if there are any."""
-    app = FastAPI(title=title, docs_url=None, redoc_url=None)
+def base_app(title: str, jobs: Jobs | None, *more: APIRouter) -> FastAPI:
+    """Create an application with /docs, /healthz and `more`. With `jobs`, it also serves them and the problems."""
+    app = FastAPI(title=title, version=importlib.metadata.version("edgora"), description=_ABOUT, openapi_url=None)
     install_problems(app)
-    if jobs is not None:
-        app.include_router(jobs_router(jobs))
+    own = APIRouter(tags=["service"])
+    document = b""
 
-    @app.get("/healthz")
+    @own.get("/healthz")
     async def healthz() -> dict[str, str]:
         return {"status": "alive"}
 
+    @own.get("/openapi.json", include_in_schema=False)
+    async def openapi() -> Response:
+        nonlocal document
+        if not document:
+            described = await asyncio.to_thread(app.openapi)
+            if jobs is not None:
+                describe_papers(described, await jobs.catalogue())
+            document = exact_json(described)
+        return Response(document, media_type="application/json")
+
+    pages = api_pages(title, _ABOUT, {"docs": "every request, to try out", **({} if jobs is None else _LINKS)})
+    routers = [*(() if jobs is None else (problems_router(jobs), jobs_router(jobs))), *more, own, pages]
+    for router in routers:
+        app.include_router(router)
+    app.add_middleware(HttpMethodsMiddleware, routes=[route for router in routers for route in router.routes])
     return app
 
 
 def install_problems(app: FastAPI) -> None:
     """Make the application report every error as a problem document, and add the job types to /openapi.json."""
     install(app)
-
-    def openapi() -> dict[str, Any]:
-        if app.openapi_schema is None:
-            schema = get_openapi(title=app.title, version=app.version, routes=app.routes)
-            schema.setdefault("components", {}).setdefault("schemas", {}).update(_COMPONENTS)
-            app.openapi_schema = schema
-        return app.openapi_schema
-
-    app.openapi = openapi  # type: ignore[method-assign]  # FastAPI's way to extend it
+    app.openapi = lambda: build_document(app)  # type: ignore[method-assign]  # FastAPI's way to extend it
 
 
 async def _sse_frames(events: AsyncIterator[JobEvent | None]) -> AsyncIterator[bytes]:
@@ -206,17 +212,18 @@ async def _sse_frames(events: AsyncIterator[JobEvent | None]) -> AsyncIterator[b
         if event is None:
             yield b": still here\n\n"  # an SSE comment, as a keepalive
         else:
-            yield b"id: %d\nevent: %s\ndata: %s\n\n" % (event.id, event.type.encode(), msgspec.json.encode(event))
+            yield b"id: %d\nevent: %s\ndata: %s\n\n" % (event.id, event.type.encode(), exact_json(event))
 
 
 def _refusal(error: Refused, body: bytes) -> Response:
     """Build the problem document for a refused request, including the invalid value if it can be shown."""
-    content = msgspec.to_builtins(problem(error))
-    content["fix"] = content["fix"] or _DEFAULT_FIX
+    document = msgspec.to_builtins(problem(error))
+    document["fix"] = document["fix"] or _DEFAULT_FIX
     value = _value_at(body, error.field)
     if value is not msgspec.UNSET:
-        content["value"] = value
-    return Response(msgspec.json.encode(content), error.status, media_type=PROBLEM_JSON)
+        document["value"] = value
+    headers = {"Retry-After": str(document["retry_after_s"])} if document.get("retry_after_s") else None
+    return Response(exact_json(document), error.status, headers, PROBLEM_JSON)
 
 
 def _value_at(body: bytes, field: str | None) -> object:

@@ -1,0 +1,116 @@
+"""What the installed papers offer over REST: their problems and solvers, and the types and examples of their bodies.
+
+It is read in a child process, because that imports every solver's libraries.
+"""
+
+import logging
+import pkgutil
+from functools import cache
+from typing import Any
+
+import msgspec
+
+from edgora.allocator import papers, registry
+from edgora.allocator.allocd.jobs.short_work import DrawRequest, ScoreRequest, SolveRequest
+from edgora.allocator.allocd.rest.document import Json, Schemas, request_body
+
+__all__ = ["Catalogue", "ProblemEntry", "SolverEntry", "read_catalogue"]
+
+_log = logging.getLogger(__name__)
+
+
+class ProblemEntry(msgspec.Struct, frozen=True, kw_only=True):
+    """A paper's problem. `algorithm` is the paper's own solver, and a job can train the `learners`.
+
+    `settings` has the JSON schema of each setting with which an instance is drawn.
+    """
+
+    name: str
+    about: str
+    algorithm: str | None
+    solvers: tuple[str, ...]
+    learners: tuple[str, ...]
+    settings: Json
+
+
+class SolverEntry(msgspec.Struct, frozen=True, kw_only=True):
+    """A solver of a problem. `settings` has the JSON schema of each of its settings."""
+
+    problem: str
+    name: str
+    settings: Json
+
+
+class Catalogue(msgspec.Struct):
+    """The lists of problems and solvers, and the papers' parts of the OpenAPI document."""
+
+    problems: list[ProblemEntry] = []
+    solvers: list[SolverEntry] = []
+    components: Json = {}
+    operations: dict[tuple[str, str], tuple[Json, Json]] = {}
+    """The request's body and the answer's schema, by problem and verb."""
+    job_examples: Json = {}
+
+
+@cache
+def read_catalogue() -> Catalogue:
+    catalogue = Catalogue()
+    for name in papers.names():
+        try:
+            _add_paper(catalogue, name)
+        except Exception as error:  # a user's paper may raise anything, and must not hide the others
+            _log.warning("passed over %s: %s", name, error)
+    return catalogue
+
+
+def _add_paper(catalogue: Catalogue, name: str) -> None:
+    paper, problem = papers.paper(name), registry.problem(name)
+    entry = ProblemEntry(
+        name=name,
+        about=paper.about,
+        algorithm=next(iter(paper.compared), None),
+        solvers=problem.solvers,
+        learners=tuple(registry.learning(name).algorithms) if paper.learners else (),
+        settings=_settings(*getattr(getattr(problem, "instances", None), "DRAW_SETTINGS", ())),
+    )
+    classes = getattr(problem, "solver_classes", {})
+    catalogue.problems.append(entry)
+    catalogue.solvers += [
+        SolverEntry(problem=name, name=solver, settings=_settings(classes.get(solver))) for solver in problem.solvers
+    ]
+    solve = {"solver": entry.algorithm or problem.solvers[0], "draw": dict(paper.example)}
+    catalogue.job_examples[f"solve {name}"] = {"kind": "solve", "problem": name, **solve}
+    if entry.algorithm in entry.learners:
+        train = {"kind": "train", "problem": name, "algo": entry.algorithm, "settings": {"slots": 400}}
+        catalogue.job_examples[f"train {name}"] = train
+    _add_operations(catalogue, name, problem, solve)
+
+
+def _add_operations(catalogue: Catalogue, name: str, problem: registry.Problem, solve: Json) -> None:
+    schemas = Schemas(name.title())
+    instance, solution, score = (
+        schemas.of(getattr(getattr(problem, module, None), kind, Json))  # a user's paper need not name its types
+        for module, kind in (("instances", "InstanceFile"), ("solutions", "Solution"), ("solutions", "Score"))
+    )
+    typed = {"instance": instance, "solution": solution, "solver": {"type": "string", "enum": list(problem.solvers)}}
+    drawn = problem.draw(0, solve["draw"])
+    trivial = problem.dump_solution(problem.solution(drawn, "trivial", 0, problem.nothing(drawn), 0.0, 0.0))
+    for verb, kind, example, answer in (
+        ("draw", DrawRequest, {"seed": 0, "settings": solve["draw"]}, instance),
+        ("solve", SolveRequest, solve, solution),
+        ("score", ScoreRequest, {"draw": solve["draw"], "solution": msgspec.json.decode(trivial)}, score),
+    ):
+        catalogue.operations[name, verb] = request_body(schemas.of(kind), {name: example}), answer
+        fields = schemas.components[name.title() + kind.__name__]["properties"]
+        fields |= {field: schema for field, schema in typed.items() if field in fields}
+    catalogue.components |= schemas.components
+
+
+def _settings(*kinds: Any) -> Json:
+    """Return the schemas of the fields of these Structs. Each is a class, its `module:object`, or None."""
+    fields: Json = {}
+    for kind in filter(None, kinds):
+        schemas = Schemas()
+        reference = schemas.of(pkgutil.resolve_name(kind) if isinstance(kind, str) else kind)["$ref"]
+        fields |= schemas.components[reference.rpartition("/")[2]]["properties"]
+    return fields
