@@ -176,6 +176,13 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         other._limits = self._limits.tightened(limits)  # noqa: SLF001 - of the same class
         return other
 
+    def detach(self) -> None:
+        """Prepare for a restart. From now on, runs and maps that are interrupted leave their tasks running.
+
+        Once this client is closed, the next one with its `Journal` takes up its tasks and results, as after a kill.
+        """
+        self.session.is_detached = True
+
     def _new_maps(self) -> OpenMaps:
         raise NotImplementedError  # each of the two clients has its own kind
 
@@ -190,9 +197,9 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         return self.session.known()[0]
 
     def _close_journal(self) -> None:
-        """From now on, an equal call does not take up the results that this client has got."""
+        """From now on, an equal call does not take up the results that this client has got, unless it is detached."""
         if self._handover is not None:
-            self._handover.close()
+            self._handover.close(leaves_results=self.session.is_detached)
         if self._own_journal is not None:
             self._own_journal.close()
 

@@ -1,5 +1,6 @@
 """What a tool around the SDK needs beside a client: keys, pins, amounts, inputs, tiles and proofs."""
 
+from edgora.client.account.budget import NamedBill
 from edgora.client.account.exits import other_region_address
 from edgora.client.account.orders import Price, exact_limit, exact_price
 from edgora.client.account.sellers import advertisers, live_sellers
@@ -24,6 +25,7 @@ from edgora.client.programs.environments import SANDBOX
 from edgora.client.programs.program import MAX_MODULE_FILE, read_file
 from edgora.client.proofs import Check, ProofDocument, check_document, document_of, read_documents, with_payment
 from edgora.client.shell import node_urls
+from edgora.client.tasks.stored.handover import forget_results
 from edgora.client.tasks.ticket import ticket_of
 from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
 
@@ -40,6 +42,7 @@ __all__ = [
     "KernelWork",
     "Limits",
     "LocalFile",
+    "NamedBill",
     "NamedProof",
     "OpenLock",
     "Part",
@@ -59,6 +62,7 @@ __all__ = [
     "exact_limit",
     "exact_price",
     "export_wallet",
+    "forget_results",
     "format_bytes",
     "format_money",
     "format_ms",

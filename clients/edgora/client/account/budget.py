@@ -11,7 +11,7 @@ from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import OverBudget, Refused, TooMany
 from edgora.wire.market.transactions import Offer
 
-__all__ = ["Bill", "Budget", "BudgetHeld", "BudgetSpent", "Hold", "Spending", "require_budget"]
+__all__ = ["Bill", "Budget", "BudgetHeld", "BudgetSpent", "Hold", "NamedBill", "Spending", "require_budget"]
 
 _RETRY_S = 2
 
@@ -71,6 +71,20 @@ class Bill:
     """What each of its tasks has cost so far, in wei."""
     promised: int = 0
     """Set aside for tasks that are still to be signed."""
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class NamedBill(Bill):
+    """The bill of one run or map, which the journal knows by a name and not by its inputs.
+
+    After an interruption, the next operation under that name takes up its tasks. An equal one under another name does not.
+    """
+
+    name: str
+    may_sign: bool = True
+    """Without this, the operation gets the results of the tasks that it has, and fails if it needs another."""
+    is_sharing: bool = False
+    """Whether it waits for a shared task, which gets into `costs` only when it has ended."""
 
 
 @dataclass(slots=True)
@@ -146,8 +160,13 @@ class Budget:
 
     # ---- for the flows of a task
 
+    def named_bill(self) -> NamedBill | None:
+        return bill if isinstance(bill := self._bill.get(), NamedBill) else None
+
     def hold(self, task: bytes, offer: Offer, fee: int) -> None:
         bill, most = self._bill.get(), offer.max_cost + fee
+        if isinstance(bill, NamedBill) and not bill.may_sign:
+            raise BudgetSpent(0, most)
         with self._lock:
             if task not in self._holds:  # an offer that is signed again is still executed once
                 covered = min(most, bill.promised if bill else 0)

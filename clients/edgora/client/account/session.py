@@ -126,6 +126,8 @@ class Session(Nodes):
     """The servers whose native results have failed such a check."""
     next_contact_check_ms: int = 0
     """When `leave_if_cut_off` may ask again (`Now`)."""
+    is_detached: bool = False
+    """Whether the tasks of interrupted operations go on (`Shell.detach`)."""
 
     def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale."""

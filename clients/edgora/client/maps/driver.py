@@ -11,6 +11,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol, TypeVar
 
+from edgora.client.account.budget import NamedBill
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import Session, get_listing
 from edgora.client.amounts import format_money
@@ -122,8 +123,11 @@ class Alone(NamedTuple):
 class Sharing(Protocol):
     """The way of a map of one item into a task with other calls (`client.sharing`)."""
 
-    def take(self, attempts: Attempts, attempt: Attempt) -> Flow[bool]:
-        """Return whether it takes the attempt, for which it then posts `Shared`, `Alone` or an exception."""
+    def take(self, attempts: Attempts, attempt: Attempt, *, may_sign: bool) -> Flow[bool]:
+        """Return whether it takes the attempt, for which it then posts `Shared`, `Alone` or an exception.
+
+        Without `may_sign`, the attempt can only take up its place in an interrupted task.
+        """
 
     def pass_turn(self) -> None:
         """Note that no task of this map is being submitted."""
@@ -184,6 +188,7 @@ class Driver:
         self._claims: list[str] = []
         self.sharing: Sharing | None = None
         self._shared_tasks: list[bytes] = []
+        self._bill: NamedBill | None = None
 
     @property
     def is_single(self) -> bool:
@@ -225,7 +230,7 @@ class Driver:
         for first, last, task in self._delivered if self._raised is not None else ():
             if self._raised in range(first, last + 1):  # going on must try it again, and not replay its exception
                 yield WriteJournal(task, "delivered", {"units": units_field(0, ())})
-        if attempts is None or self._settings.detach:
+        if attempts is None or self._settings.detach or self._session.is_detached:
             return
         if tasks := list(attempts.signed.values()):
             yield from self._abandon(attempts, tasks)
@@ -271,8 +276,13 @@ class Driver:
     def _begin(self, first: Unit, post: Callable[[Any], None]) -> Flow[tuple[Schedule, Attempts]]:
         session, work = self._session, self._work
         platform = session.listing or (yield from get_listing(session))
-        key = sha256(work.fingerprint.encode() + first.digest).hexdigest()[:32]
+        if session.budget is not None:  # not earlier: a shared task is made by one of its calls, and runs on no bill
+            self._bill = session.budget.named_bill()
+        name = work.fingerprint.encode() + first.digest if self._bill is None else f"bill {self._bill.name}".encode()
+        key = sha256(name).hexdigest()[:32]
         earlier = yield from self._recall(key, first)
+        if self._bill is not None:
+            self._bill.costs |= {task: int(one["cost"]) for task, one in earlier.entries.items() if "cost" in one}
         settings = self._settings
         if tasks := [recalled.task for recalled in earlier.recalled]:
             yield Tell("resumed", f"going on with {_named(tasks)} of an interrupted run; nothing is paid twice")
@@ -339,8 +349,11 @@ class Driver:
             self._show(now_ms - began_ms)
 
     def _start(self, attempts: Attempts, attempt: Attempt) -> MapFlow[None]:
-        if self.sharing is None or not (yield Perform(self.sharing.take(attempts, attempt))):
+        may_sign = self._bill is None or self._bill.may_sign
+        if self.sharing is None or not (yield Perform(self.sharing.take(attempts, attempt, may_sign=may_sign))):
             yield Spawn(attempts.perform(attempt))
+        elif self._bill is not None:
+            self._bill.is_sharing = True
 
     # ---- items in
 
@@ -427,6 +440,8 @@ class Driver:
                 raise report
 
     def _note_share(self, task: bytes | None, cost: int) -> None:
+        if self._bill is not None:
+            self._bill.is_sharing = False
         if task is not None:
             self._shared_tasks.append(task)
             if self._session.budget is not None:
@@ -445,6 +460,8 @@ class Driver:
             elif not count:
                 yield Tell("repeated", f"{loss}, and it starts again")
         if ticket is not None:
+            if self._bill is not None and attempt.recalled is not None:  # the budget has no hold for it
+                self._bill.costs[ticket.task] = ending.cost
             finished = units_field(attempt.start, units if delivery is not None else ())
             fields = {"units": finished, "cost": str(ending.cost), "most": str(ending.most)}
             if attempt.is_outgrown or "raised" in ticket.fields:

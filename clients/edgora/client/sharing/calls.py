@@ -69,14 +69,15 @@ class Sharer:
     attempts: Attempts = field(init=False)
     attempt: Attempt = field(init=False)
 
-    def take(self, attempts: Attempts, attempt: Attempt) -> Flow[bool]:
+    def take(self, attempts: Attempts, attempt: Attempt, *, may_sign: bool) -> Flow[bool]:
         is_first, unit = self.state is _State.NEW, attempt.units[0]
         self.pass_turn()
         self.state = _State.DONE
         if not is_first or attempts.earlier or unit.place.parts > 1 or isinstance(unit.payload, Exception):
             return False
         self.attempts, self.attempt = attempts, attempt
-        yield from self._prepare()
+        if may_sign:
+            yield from self._prepare()
         yield from self.calls.read_journal()
         self.calls.place([self])
         return True

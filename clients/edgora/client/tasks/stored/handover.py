@@ -18,7 +18,7 @@ from edgora.client.tasks.records import RETENTION_MS
 from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 
-__all__ = ["RESULTS_KEPT_MS", "Handover", "is_held", "orphans", "results_folder"]
+__all__ = ["RESULTS_KEPT_MS", "Handover", "forget_results", "is_held", "orphans", "results_folder"]
 
 RESULTS_KEPT_MS = 7 * 86_400_000
 """Results that nobody has taken up for this long are removed."""
@@ -28,6 +28,12 @@ _HELD_MAPS, _HELD_BYTES = 64, 2**30
 
 def results_folder(journal: Path, map_id: str) -> Path:
     return Path(f"{journal}.maps") / map_id
+
+
+def forget_results(journal: Path) -> None:
+    """Remove the results that killed clients have left beside a journal. No client may be using it."""
+    for folder in (_markers(journal), results_folder(journal, "")):
+        shutil.rmtree(folder, ignore_errors=True)
 
 
 def is_held(journal: Path, map_id: str) -> bool:
@@ -73,7 +79,7 @@ class Handover:
         self._database, self._journal, self._clock_ms = database, database.journal, clock_ms
         self._held: dict[str, _Held] = {}
         self._name, self._pid = "", 0
-        self._close: Callable[[], object] = lambda: None
+        self._close: weakref.finalize[..., Handover] | None = None
 
     def add(self, task: bytes) -> None:
         """Call this before the task's map is noted as closed."""
@@ -98,9 +104,14 @@ class Handover:
                 self._held[map_id] = _Held(size, now_ms)
                 self._make_room()
 
-    def close(self) -> None:
+    def close(self, *, leaves_results: bool = False) -> None:
+        """With `leaves_results`, it does only what a kill would do."""
         self._pid = 0
-        self._close()
+        if self._close is not None and not leaves_results:
+            self._close()
+        elif self._close is not None and self._close.detach():
+            for claim in (self._name, *map(_results_claim, self._held)):
+                claims_of(self._journal).discard(claim)
 
     def _mark_open(self) -> None:
         if self._pid != os.getpid():  # a forked child answers only for its own results
