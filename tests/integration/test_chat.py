@@ -445,6 +445,15 @@ def test_a_caller_that_hangs_up_cancels_its_job(platform, gateway):
     assert (len(job["tasks"]), job["proof"]) == (1, None)
 
 
+def test_a_keyed_stream_goes_on_without_its_caller_and_is_sent_again_whole(gateway):
+    how = {"model": "chat", "messages": FRANCE, "max_tokens": 3, "temperature": 0, "stream": True}
+    with gateway.chat.completions.create(**how, extra_headers={"Idempotency-Key": "a"}) as first:
+        next(first)
+    with gateway.chat.completions.create(**how, extra_headers={"Idempotency-Key": "a"}) as again:
+        assert "".join(chunk.choices[0].delta.content or "" for chunk in again) == "The capital of"
+    assert again.response.headers["Edgora-Job"] == first.response.headers["Edgora-Job"]
+
+
 def test_responses_and_completions_give_the_answer_of_chat(gateway):
     question, how = FRANCE[0]["content"], {"model": "chat", "temperature": 0}
     cut = gateway.responses.create(input=question, max_output_tokens=3, **how)

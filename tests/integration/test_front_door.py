@@ -27,7 +27,8 @@ import small_models
 from edgora.client.models.cards import DEFAULTS, folder_for
 from first_curl import URL_IN_THE_MANUAL, assert_edges, jpeg
 from gateways import url_of
-from integration.test_gateway import verify
+from integration.test_gateway import charged, verify
+from integration.test_gateway_jobs import address, billed, tasks
 from integration.test_manual import blocks
 from onnx_runtime import onnx_offered
 from python_runtime import INSTALL_S, python_offered
@@ -95,6 +96,21 @@ def test_only_the_owners_script_takes_files_of_this_machine_along(http, owned, m
     failed = http.post("/v1/run/theirs.py")
     assert failed.status_code == 422
     assert "No module named 'helper'" in failed.json()["detail"]
+
+
+def test_the_jobs_of_other_protocols_outlive_a_gateway_too(platform, owned, http, tmp_path):
+    x = {"name": "x", "shape": [1, 8], "datatype": "FP32", "data": [1] * 8}
+    asked = {"/v2/models/dense.onnx/infer": {"inputs": [x]}, "/v1/embeddings": {"input": "red"}}
+    with platform.runs_held(), platform.gateway(is_play=True, limit=10**18, folder=tmp_path) as first:
+        first.put("/v1/programs/dense.onnx", content=small_models.dense().SerializeToString())
+        for path, body in asked.items():
+            first.post(path, json=body, headers={"Idempotency-Key": path, "Prefer": "respond-async"})
+        platform.until(lambda: len(tasks(platform, first)) >= 2)
+    with platform.gateway(is_play=True, limit=10**18, folder=tmp_path) as second:
+        for path, body in asked.items():
+            answer = second.post(path, json=body, headers={"Idempotency-Key": path}).raise_for_status()
+            assert answer.json() == http.post(path, json=body).json()
+        assert charged(platform, address(second)) == billed(second)
 
 
 def test_an_uploaded_model_cannot_name_files_of_this_machine(http, owned):

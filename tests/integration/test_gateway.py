@@ -121,7 +121,7 @@ def test_a_job_tells_its_events_and_keeps_its_result(http, platform):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("how", ["delete", "hang up"])
+@pytest.mark.parametrize("how", ["delete", "cancel", "hang up"])
 def test_a_cancelled_job_ends_on_the_ledger_and_frees_its_money(http, platform, how):
     known = len(http.get("/v1/jobs").json())
     with (
@@ -135,13 +135,17 @@ def test_a_cancelled_job_ends_on_the_ledger_and_frees_its_money(http, platform, 
         assert http.get("/v1/budget").json()["held_wei"] != "0"
         if how == "delete":
             pool.submit(http.delete, f"/v1/jobs/{job['id']}")
+        elif how == "cancel":
+            pool.submit(http.post, f"/v1/jobs/{job['id']}/cancel")
         else:
             caller.close()
         platform.until(
             lambda: (seen := platform.get(f"/v1/tasks/{task}").json()).get("cancelling") or seen.get("reason")
         )
-    assert list(events(http, job))[-1]["stage"] == "cancelled"
+    end = list(events(http, job))[-1]["stage"]
     money = settled_budget(platform, http)
+    is_too_late = how == "cancel" and (platform.get(f"/v1/tasks/{task}").json()["result"] or {}).get("code") == "OK"
+    assert end == ("succeeded" if is_too_late else "cancelled")
     assert int(money["spent_wei"]) == charged(platform, money["address"])
 
 

@@ -118,11 +118,10 @@ class Virtual(Hosted):
             async with self._time_passes():
                 await asyncio.wait([task])
 
-        def start_followed(*args: Any, **options: Any) -> GatewayJob:
+        def start_followed(jobs: Jobs, job: GatewayJob, plan: Any) -> None:
             """Nothing tells that a caller waits at its socket. If time always passed, a slow one would be timed out."""
-            job = start(*args, **options)
+            start(jobs, job, plan)
             self.loop.create_task(follow(job.task))
-            return job
 
         with (
             mock.patch.object(Jobs, "start", start_followed),

@@ -29,7 +29,8 @@ _MODULES = (
     "edgora.client.maps.blocking",
     "edgora.client.maps.executor",
     "edgora.client.tasks.journal",
-    "edgora.gateway.jobs",
+    "edgora.gateway.jobs.job",
+    "edgora.gateway.jobs.runner",
 )
 """Those that wait or read the clock. Others compare it with the dates of files, and keep the real one."""
 

@@ -10,18 +10,19 @@ from urllib.parse import quote
 import msgspec
 from pydantic import BaseModel, Field
 from starlette.requests import Request
-from starlette.responses import Response, StreamingResponse
+from starlette.responses import JSONResponse, Response, StreamingResponse
 
 from edgora.client.tools import format_money
-from edgora.gateway.jobs import GatewayJob, JobPlan, Jobs, JobState
-from edgora.gateway.problems import problem_of, problem_response
-from edgora.gateway.spool import Folder
-from edgora.wire.errors import Conflict
+from edgora.gateway.jobs import GatewayJob, JobRequest, Jobs, JobState
+from edgora.gateway.jobs.job import unix_ms
+from edgora.gateway.preferences import Preferences
+from edgora.gateway.problems import cancelled, ending, problem_of, problem_response
 from edgora.wire.rest import Problem
 
-__all__ = ["JOB_HEADERS", "JobBody", "answer_when_done", "describe", "event_stream", "file_response"]
+__all__ = ["ACCEPTED", "JOB_HEADERS", "JobBody", "answer", "describe", "event_stream", "file_response"]
 
-JOB_HEADERS = ("Edgora-Job", "Edgora-Cost-Wei")
+JOB_HEADERS = ("Edgora-Job", "Edgora-Cost-Wei", "Idempotent-Replayed", "Preference-Applied")
+_JOB, _COST, _REPLAYED, _APPLIED = JOB_HEADERS
 _CHUNK_BYTES = 2**18
 _KEEP_ALIVE_S = 15
 
@@ -32,6 +33,10 @@ class JobBody(BaseModel):
     state: JobState
     progress: str = Field(description="The newest event, in words.")
     seconds: float
+    submitted_ms: int = Field(description="Unix time, like the next two.")
+    started_ms: int | None
+    ended_ms: int | None
+    idempotency_key: str | None
     cost: str
     cost_wei: str = Field(description="Of all its tasks so far, without settlement fees.")
     tasks: list[str] = Field(description="Their ids on the ledger.")
@@ -44,20 +49,30 @@ class JobBody(BaseModel):
     files: dict[str, str] = Field(description="The path of each file that a program wrote.")
 
 
+ACCEPTED: dict[int | str, dict[str, Any]] = {
+    202: {"description": "The job, for a caller that does not wait.", "model": JobBody}
+}
+
+
 def describe(job: GatewayJob) -> JobBody:
+    record = job.record
     path, output, cost = f"/v1/jobs/{job.id}", job.output, sum(job.costs.values())
     return JobBody(
         id=job.id,
-        name=job.name,
-        state=job.state,
-        progress=job.events[-1].sentence,
-        seconds=job.seconds,
+        name=record.name,
+        state=record.state,
+        progress=record.events[-1].sentence,
+        seconds=max(0, (record.ended_ms or unix_ms()) - record.submitted_ms) / 1000,
+        submitted_ms=record.submitted_ms,
+        started_ms=record.started_ms,
+        ended_ms=record.ended_ms,
+        idempotency_key=record.key,
         cost=format_money(cost),
         cost_wei=str(cost),
         tasks=[f"0x{task.hex()}" for task in job.costs],
         exit_status=output.exit_status,
         stderr=output.stderr,
-        error=job.problem,
+        error=record.problem,
         events=f"{path}/events",
         result=None if output.content is None else f"{path}/result",
         proof=None
@@ -67,25 +82,70 @@ def describe(job: GatewayJob) -> JobBody:
     )
 
 
-async def answer_when_done(request: Request, jobs: Jobs, name: str, work: JobPlan, body: Folder) -> Response:
-    """Run a job, and answer with its result or its error. A caller that hangs up cancels it."""
-    job = jobs.start(name, work, body, is_awaited=True)
-    hung_up = asyncio.ensure_future(request.receive())  # the body is read, so nothing else can come
-    ends: list[asyncio.Future[Any]] = [job.task, hung_up]
+async def answer(request: Request, jobs: Jobs, asked: JobRequest, preferred: Preferences) -> Response:
+    """Answer a request that pays, whose body is read: with its result or error, or with its job."""
     try:
-        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-        await job.cancel()
-        if job.state == "succeeded" and job.output.content is not None:
-            response = file_response(job.output.content, job.output.media_type)
-            response.headers.update(job.output.headers)
-        else:
-            problem = job.problem or problem_of(Conflict("the job was cancelled"))
-            response = problem_response(problem, request.scope["path"])
-    finally:
-        hung_up.cancel()
-        job.is_awaited = False
-    response.headers.update(dict(zip(JOB_HEADERS, (job.id, str(sum(job.costs.values()))), strict=True)))
+        job, is_repeat = await jobs.accept(asked, preferred.key, is_awaited=preferred.wait_s is None)
+    except Exception:
+        asked.body.remove()
+        raise
+    headers = {_JOB: job.id} | ({_REPLAYED: "true"} if is_repeat else {})
+    if preferred.wait_s != 0 and await _has_answer(request, job, preferred.wait_s):
+        response = _outcome(job, request.scope["path"])
+    else:
+        response = JSONResponse(describe(job).model_dump(), 202, {"Location": f"/v1/jobs/{job.id}"})
+        headers |= {_APPLIED: preferred.applied} if preferred.applied else {}
+    response.headers.update(headers | ({_COST: str(sum(job.costs.values()))} if job.has_ended else {}))
     return response
+
+
+async def _has_answer(request: Request, job: GatewayJob, wait_s: int | None) -> bool:
+    """Wait for the job's end, or for its first piece, so that a refusal has its status.
+
+    A caller that hangs up cancels the job, unless it has a way to come back for it.
+    """
+    if not job.is_active:
+        return True
+
+    async def begins() -> None:
+        while not job.has_answer:
+            await job.changed()
+
+    hung_up = asyncio.ensure_future(request.receive())  # the body is read, so nothing else can come
+    if not job.record.is_detached:
+        hung_up.add_done_callback(lambda _: job.interrupt())
+    job.task.add_done_callback(lambda _: hung_up.cancel())
+    ends: list[asyncio.Future[Any]] = [asyncio.create_task(begins()), hung_up]
+    job.callers += 1
+    try:
+        await asyncio.wait(ends, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        job.callers -= 1
+        ends[0].cancel()
+    return job.has_answer
+
+
+def _outcome(job: GatewayJob, path: str) -> Response:
+    output = job.output
+    if output.stream is not None:
+        headers = {"X-Accel-Buffering": "no"}  # or nginx holds the pieces back
+        return StreamingResponse(
+            _pieces(job, output.stream.open("rb")), headers=headers, media_type="text/event-stream"
+        )
+    if job.record.state != "succeeded" or output.content is None:
+        return problem_response((job.record.problem or cancelled()) if job.has_ended else problem_of(ending()), path)
+    response = file_response(output.content, output.media_type)
+    response.headers.update(output.headers)
+    return response
+
+
+async def _pieces(job: GatewayJob, file: BinaryIO) -> AsyncIterator[bytes]:
+    with file:
+        while (piece := file.read(_CHUNK_BYTES)) or job.is_active:
+            if piece:
+                yield piece
+            else:
+                await job.changed()
 
 
 def file_response(path: Path, media_type: str) -> Response:
@@ -106,7 +166,7 @@ def _chunks(file: BinaryIO) -> Iterator[bytes]:
 
 async def event_stream(job: GatewayJob, last: int) -> AsyncIterator[bytes]:
     """Server-sent events after the id `last`, until the job has ended."""
-    while not job.has_ended or last < job.events[-1].id:
+    while job.is_active or last < job.record.events[-1].id:
         events = await job.events_after(last, _KEEP_ALIVE_S)
         for event in events:
             data = msgspec.json.encode({"stage": event.stage, "sentence": event.sentence})

@@ -2,18 +2,20 @@
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
+
+import msgspec
 
 from edgora import kernels
 from edgora.client.tools import CARD, DEFAULTS, purpose_of, read_card
 from edgora.gateway.spool import Folder
 from edgora.wire.errors import Conflict, NotFound, Refused
 
-__all__ = ["READY_MODELS", "Catalogue", "Entry", "Kind"]
+__all__ = ["READY_MODELS", "Catalogue", "Entry", "Kind", "Upload"]
 
 Kind = Literal["kernel", "module", "script", "model", "classify", "detect", "embed", "weights"]
 
@@ -23,6 +25,20 @@ _KINDS: Mapping[str, Kind] = {".wasm": "module", ".py": "script", ".pyz": "scrip
 _WEIGHTS = (".data", ".onnx_data")
 """How torch and optimum end the name of a model's second file."""
 _MOST_UPLOADS = 256
+
+
+class Upload(msgspec.Struct, frozen=True):
+    """What is stored of an `Entry` that a caller has sent."""
+
+    kind: Kind
+    path: Path
+    folder: Folder
+    weights: tuple[str, ...]
+    is_outdated: bool
+
+    def entry(self) -> "Entry":
+        name = self.path.name
+        return Entry(name, self.kind, self.path, self.folder, weights=self.weights, is_outdated=self.is_outdated)
 
 
 @dataclass(slots=True)
@@ -42,6 +58,11 @@ class Entry:
     is_outdated: bool = False
     """Whether other weights were uploaded since."""
 
+    def as_upload(self) -> Upload | None:
+        if self.path is None or self.upload is None:
+            return None
+        return Upload(self.kind, self.path, self.upload, self.weights, self.is_outdated)
+
 
 def _as_ready(name: str, folder: Path) -> Entry | None:
     if (folder / "modules.json").is_file():
@@ -57,8 +78,11 @@ def _kind_of(name: str) -> Kind | None:
 
 
 class Catalogue:
-    def __init__(self, offered: Mapping[str, Path]) -> None:
-        """`offered` are the owner's files. Raises Refused."""
+    def __init__(
+        self, offered: Mapping[str, Path], uploads: Sequence[Upload], save: Callable[[Sequence[Upload]], None]
+    ) -> None:
+        """`offered` are the owner's files, which replace `uploads` of the same name. Raises Refused."""
+        self._save = save
         self.entries = {name: Entry(name, "kernel") for name in kernels.names()}
         self.entries |= {name: Entry(name, name) for name in READY_MODELS}
         for name, path in offered.items():
@@ -76,6 +100,13 @@ class Catalogue:
             else:
                 self.entries[name] = Entry(name, kind, path, ready=_as_ready(name, path) if kind == "model" else None)
         self._built_in = len(self.entries)
+        for upload in uploads:
+            self.entries.setdefault(upload.path.name, upload.entry())
+
+    def uploaded(self, upload: Upload) -> Entry:
+        """Return the entry of an upload, although it may have been replaced or deleted."""
+        entry = self.entries.get(upload.path.name)
+        return entry if entry is not None and entry.upload is upload.folder else upload.entry()
 
     def get(self, name: str) -> Entry:
         if name not in self.entries:
@@ -113,15 +144,21 @@ class Catalogue:
 
     def add(self, entry: Entry) -> None:
         self.check_upload(entry.name)
-        self.entries[entry.name] = entry
+        entries = self.entries | {entry.name: entry}
         for name in entry.weights:  # so that a later model never gets an earlier one's
-            self.entries.pop(name, None)
-        for other in self.entries.values():
+            entries.pop(name, None)
+        for other in entries.values():
             other.is_outdated |= entry.name in other.weights
+        self._replace(entries)
 
     def delete(self, name: str) -> None:
         self._check_uploaded(name)
-        del self.entries[name]
+        self._replace({other: entry for other, entry in self.entries.items() if other != name})
+
+    def _replace(self, entries: dict[str, Entry]) -> None:
+        """Save first, since the file of an entry goes with its last reference."""
+        self._save([upload for entry in entries.values() if (upload := entry.as_upload())])
+        self.entries = entries
 
     def _check_uploaded(self, name: str) -> None:
         if self.get(name).upload is None:

@@ -3,14 +3,16 @@
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterator
+from contextlib import contextmanager
 from contextvars import Context
 from dataclasses import dataclass, field
 from typing import Any
 
 from edgora.client import AsyncChannel, AsyncClient, ProgramFailed
 from edgora.gateway.options import Limits
-from edgora.wire.errors import EdgoraError, Refused
+from edgora.gateway.problems import Gone
+from edgora.wire.errors import EdgoraError, NoServers, OverBudget, Refused, TooMany
 
 __all__ = ["ChannelUse", "Channels"]
 
@@ -28,6 +30,25 @@ class ChannelUse:
     channel: AsyncChannel | None = None
     costs: Counter[bytes] = field(default_factory=Counter)
     """By pack."""
+    prefers_task: bool = False
+    """Whether it uses a channel only if it asks for one. A task's result outlives the gateway, and an answer does not."""
+    may_send: bool = True
+    has_begun: bool = False
+    """Whether a call may have reached a server."""
+    is_generating: bool = False
+    """Whether its call is paid by its length, so that stopping it saves money."""
+
+    @contextmanager
+    def sending(self) -> Iterator[None]:
+        """A `with` block around a call. Raises Gone if that could pay for the same answer again."""
+        if not self.may_send:
+            raise Gone("the job was interrupted in a channel, and may have paid for an answer that is gone")
+        self.has_begun = True
+        try:
+            yield
+        except (OverBudget, TooMany, NoServers):  # no pack has taken it
+            self.has_begun = bool(self.costs)
+            raise
 
     def add_cost(self, task: bytes, wei: int) -> None:
         self.costs[task] += wei
@@ -40,7 +61,7 @@ class Channels:
         """The one that was used last comes last."""
         self._closing: set[asyncio.Task[None]] = set()
 
-    def are_for(self, limits: Limits, *, has_files: bool = False) -> bool:
+    def are_for(self, use: ChannelUse, limits: Limits, *, has_files: bool = False) -> bool:
         """Whether a request goes through a channel. Raises Refused if it asks for one, and for what only a task has."""
         needs = {"verify": limits.verify, "deadline": limits.deadline, "max_cost": limits.max_cost, "files": has_files}
         need = next((name for name, value in needs.items() if value), None)
@@ -48,7 +69,7 @@ class Channels:
             raise Refused(
                 f"a request in a channel cannot have {need}", field=need, fix="leave that out, or channel=true"
             )
-        return not need and (self._by_default if limits.channel is None else limits.channel)
+        return not need and (self._by_default and not use.prefers_task if limits.channel is None else limits.channel)
 
     async def call(self, use: ChannelUse, key: Hashable, what: Any, item: Any, **options: Any) -> Any:
         """Equal keys stand for an equal `what` with equal options."""
@@ -56,7 +77,8 @@ class Channels:
         use.channel = self._open[key] = near
         try:
             # Packs outlive the request that has led to them, and must not get on its bill.
-            answer = await asyncio.create_task(near(item), context=Context())
+            with use.sending():
+                answer = await asyncio.create_task(near(item), context=Context())
         except ProgramFailed as failed:
             use.costs[failed.result.task] += failed.result.cost
             raise

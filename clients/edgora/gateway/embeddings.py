@@ -7,16 +7,18 @@ from typing import Annotated, Any, Literal
 
 from fastapi import APIRouter, Query, Request, Response
 from pydantic import AliasChoices, Field
+from starlette.datastructures import QueryParams
 
-from edgora.gateway.answers import answer_when_done
+from edgora.gateway.answers import ACCEPTED, answer
 from edgora.gateway.catalogue import Catalogue
 from edgora.gateway.fields import mended_json, sort_fields
 from edgora.gateway.generation import generating_names
-from edgora.gateway.jobs import JobPlan, Jobs, Output
+from edgora.gateway.jobs import JobPlan, JobRequest, Jobs, Output
 from edgora.gateway.models import Models, TextOptions, keep_json
 from edgora.gateway.options import Limits
+from edgora.gateway.preferences import PreferencesFromHeaders
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
-from edgora.gateway.spool import MAX_JSON_BYTES
+from edgora.gateway.spool import MAX_JSON_BYTES, Part
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["router"]
@@ -61,30 +63,40 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
                 raise
         return described(name)
 
-    @routes.post("/embeddings", openapi_extra={"requestBody": {"content": {"application/json": _EXAMPLE}}})
-    async def create_embeddings(request: Request, limits: Annotated[Limits, Query()]) -> Response:
+    async def plan(request: JobRequest) -> JobPlan:
+        file, limits = request.parts[0].path, Limits.model_validate(request.options)
+
+        async def run(_: Jobs, output: Output) -> None:
+            asked = await asyncio.to_thread(_read_request, file)
+            entry, others = catalogue.among("embed", name=asked.model), dict(asked.model_extra or {})
+            prompts = (await models.card(entry)).prompts
+            for key in ("input_type", "task"):  # what other servers call a prompt's name
+                if others.get(key) and any(prompts.values()) and asked.prompt is asked.prompt_name is None:
+                    asked.prompt_name = str(others.pop(key))
+            if asked.normalize is False:  # a model that normalises does so within its graph
+                others["normalize"] = False
+            given = sort_fields(limits, QueryParams(request.query), others.items(), output)
+            if asked.dimensions is not None:
+                _check_dimensions(asked.dimensions, await models.open(entry, Limits()))
+            vectors = await models.embed(entry, given, asked.input, output, asked)
+            await asyncio.to_thread(_keep_response, output, asked, vectors)
+
+        return JobPlan(run, MEMORY_PER_JSON_BYTE * request.body.size)
+
+    jobs.planners["embeddings"] = plan
+
+    @routes.post(
+        "/embeddings", openapi_extra={"requestBody": {"content": {"application/json": _EXAMPLE}}}, responses=ACCEPTED
+    )
+    async def create_embeddings(
+        request: Request, limits: Annotated[Limits, Query()], preferred: PreferencesFromHeaders
+    ) -> Response:
         """A vector for each text of `input`."""
-        jobs.check_room()
+        jobs.check_room(preferred.key)
         with jobs.spool.incoming() as body:
-            file = await body.receive(request, MAX_JSON_BYTES)
-
-            async def run(_: Jobs, output: Output) -> None:
-                asked = await asyncio.to_thread(_read_request, file)
-                entry, others = catalogue.among("embed", name=asked.model), dict(asked.model_extra or {})
-                prompts = (await models.card(entry)).prompts
-                for key in ("input_type", "task"):  # what other servers call a prompt's name
-                    if others.get(key) and any(prompts.values()) and asked.prompt is asked.prompt_name is None:
-                        asked.prompt_name = str(others.pop(key))
-                if asked.normalize is False:  # a model that normalises does so within its graph
-                    others["normalize"] = False
-                given = sort_fields(limits, request.query_params, others.items(), output)
-                if asked.dimensions is not None:
-                    _check_dimensions(asked.dimensions, await models.open(entry, Limits()))
-                vectors = await models.embed(entry, given, asked.input, output, asked)
-                await asyncio.to_thread(_keep_response, output, asked, vectors)
-
-            work = JobPlan(run, MEMORY_PER_JSON_BYTE * body.size)
-            return await answer_when_done(request, jobs, "embeddings", work, body)
+            part = Part("", "", await body.receive(request, MAX_JSON_BYTES))
+        asked = JobRequest.of("embeddings", "embeddings", request, limits, body, [part])
+        return await answer(request, jobs, asked, preferred)
 
     return routes
 

@@ -3,30 +3,31 @@
 import asyncio
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from contextvars import Context
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
 
 from fastapi import APIRouter, Query, Request, Response
-from fastapi.responses import StreamingResponse
 from pydantic import ConfigDict
 
 from edgora.client import ChatReply
-from edgora.gateway.answers import JOB_HEADERS, answer_when_done
+from edgora.gateway.answers import ACCEPTED, answer
 from edgora.gateway.channels import ChannelUse
+from edgora.gateway.document import EVENTS
 from edgora.gateway.fields import IGNORED_HEADER, listed, mended_json
-from edgora.gateway.jobs import GatewayJob, JobPlan, Jobs, Output
+from edgora.gateway.jobs import GatewayJob, JobPlan, JobRequest, Jobs, Output
 from edgora.gateway.models import keep_json
 from edgora.gateway.openai_api.completions import ChatCompletion, TextCompletion
 from edgora.gateway.openai_api.requests import ChatProtocol
 from edgora.gateway.openai_api.responses import ModelResponse
 from edgora.gateway.openai_api.transcriptions import keep_transcription, read_form
 from edgora.gateway.options import Limits
-from edgora.gateway.problems import openai_error, problem_of, problem_response
-from edgora.wire.errors import Conflict, NoRuntime, NotFound, Refused
-from edgora.wire.rest import Problem
+from edgora.gateway.preferences import Preferences, PreferencesFromHeaders
+from edgora.gateway.problems import openai_error
+from edgora.gateway.spool import Part
+from edgora.wire.errors import NoRuntime, NotFound, Refused
 from edgora.wire.text import parse_json
 
 __all__ = ["generating_names", "router"]
@@ -38,6 +39,12 @@ _MAX_FIELDS = 32
 _LOADING_S = 60
 """A gateway with play money starts with its platform, whose servers may still be loading their models for this long."""
 _QUESTION = "Why is the sky blue?"
+_PROTOCOLS: dict[str, Callable[[Any], ChatProtocol]] = {
+    "chat": ChatCompletion,
+    "responses": ModelResponse,
+    "completions": TextCompletion,
+}
+_ANSWERS: dict[int | str, dict[str, Any]] = {200: {"content": {**EVENTS, "text/*": {"schema": {}}}}, **ACCEPTED}
 _FORM_BODY = {
     "multipart/form-data": {
         "schema": {"type": "object", "properties": {"file": {"type": "string", "format": "binary"}}}
@@ -55,6 +62,9 @@ class _GenerationLimits(Limits):
         return super().keywords(*without)
 
 
+_LimitsInUrl = Annotated[_GenerationLimits, Query()]
+
+
 def _example(**fields: object) -> dict[str, Any]:
     content = {"schema": {"type": "object"}, "example": {"model": "chat", **fields}}
     return {"requestBody": {"content": {"application/json": content}}}
@@ -67,10 +77,10 @@ async def generating_names(jobs: Jobs) -> list[str]:
 
 
 def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
-    routes, edge = APIRouter(prefix="/v1", tags=["OpenAI"]), jobs.client
+    routes, edge = APIRouter(prefix="/v1", tags=["OpenAI"], responses=_ANSWERS), jobs.client
     loaded_s = time.monotonic() + _LOADING_S * is_play
 
-    async def generated(ask: Callable[[], Awaitable[T]]) -> T:
+    async def generated(use: ChannelUse, ask: Callable[[], Awaitable[T]]) -> T:
         async def once_loaded() -> T:
             while time.monotonic() < loaded_s:
                 try:
@@ -79,55 +89,76 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
                     await asyncio.sleep(0.5)
             return await ask()
 
-        # Packs outlive the request that has led to them, and must not get on its bill.
-        return await asyncio.create_task(once_loaded(), context=Context())
+        use.is_generating = True
+        with use.sending():  # packs outlive the request that has led to them, and must not get on its bill
+            return await asyncio.create_task(once_loaded(), context=Context())
 
-    async def answer(request: Request, limits: _GenerationLimits, kind: Callable[[Any], ChatProtocol]) -> Response:
-        jobs.check_room()
-        with jobs.spool.incoming() as body:
-            protocol = kind(await asyncio.to_thread(_read_object, await body.receive(request, _MAX_CHAT_BYTES)))
-            options, events = protocol.asked.keywords() | limits.keywords(), asyncio.Queue[bytes]()
+    async def plan_chat(request: JobRequest) -> JobPlan:
+        protocol = _PROTOCOLS[request.route](await asyncio.to_thread(_read_object, request.parts[0].path))
+        options = protocol.asked.keywords() | _GenerationLimits.model_validate(request.options).keywords()
 
-            async def ask(use: ChannelUse) -> ChatReply:
-                if not protocol.asked.stream:
-                    return await edge.chat(on_cost=use.add_cost, **options)
-                async for text in (stream := edge.chat_stream(on_cost=use.add_cost, **options)):
-                    events.put_nowait(b"".join(protocol.text_events(text)))
-                assert stream.reply is not None
-                return stream.reply
+        async def ask(job: GatewayJob) -> ChatReply:
+            on_cost = job.output.in_channel.add_cost
+            if not protocol.asked.stream:
+                return await edge.chat(on_cost=on_cost, **options)
+            async for text in (stream := edge.chat_stream(on_cost=on_cost, **options)):
+                job.send(b"".join(protocol.text_events(text)))
+            assert stream.reply is not None
+            return stream.reply
 
-            async def run(_: Jobs, output: Output) -> None:
-                try:
-                    reply = await generated(partial(ask, output.in_channel))
-                except Refused as error:
-                    error.field = protocol.field_names.get((error.field or "").partition("[")[0], error.field)
-                    raise
-                output.in_channel = ChannelUse(reply.channel, Counter({reply.task: reply.cost}))
-                if ignored := protocol.ignored(reply):
-                    output.headers[IGNORED_HEADER] = listed(ignored)
-                keep_json(output, protocol.document(reply))
-                if protocol.asked.stream:
-                    events.put_nowait(b"".join(protocol.last_events(reply)))
-
+        async def run(_: Jobs, output: Output) -> None:
+            try:
+                reply = await generated(output.in_channel, partial(ask, jobs.current()))
+            except Refused as error:
+                error.field = protocol.field_names.get((error.field or "").partition("[")[0], error.field)
+                raise
+            output.in_channel = ChannelUse(reply.channel, Counter({reply.task: reply.cost}))
+            if ignored := protocol.ignored(reply):
+                output.headers[IGNORED_HEADER] = listed(ignored)
+            keep_json(output, protocol.document(reply))
             if protocol.asked.stream:
-                job = jobs.start("chat", JobPlan(run, 0), body, is_awaited=False)
-                return await _streamed(request, job, protocol, events)
-            return await answer_when_done(request, jobs, "chat", JobPlan(run, 0), body)
+                jobs.current().send(b"".join(protocol.last_events(reply)))
+
+        return JobPlan(run, 0, lambda problem: protocol.error_event(openai_error(problem)))
+
+    async def plan_transcription(request: JobRequest) -> JobPlan:
+        asked, file = read_form(request.fields), request.parts[0].path
+        options = asked.keywords() | _GenerationLimits.model_validate(request.options).keywords()
+
+        async def run(_: Jobs, output: Output) -> None:
+            use = output.in_channel
+            heard = await generated(use, lambda: edge.transcribe(file, on_cost=use.add_cost, **options))
+            if heard.segments:  # the ledger rounds each task's cost up
+                use.add_cost(heard.segments[-1].task, heard.cost - use.costs.total())
+            use.channel = heard.channel
+            keep_transcription(output, heard, asked.response_format)
+
+        return JobPlan(run, 0)
+
+    jobs.planners |= {**dict.fromkeys(_PROTOCOLS, plan_chat), "transcriptions": plan_transcription}
+
+    async def chat(route: str, request: Request, limits: _GenerationLimits, preferred: Preferences) -> Response:
+        jobs.check_room(preferred.key)
+        with jobs.spool.incoming() as body:
+            part = Part("", "", await body.receive(request, _MAX_CHAT_BYTES))
+        return await answer(request, jobs, JobRequest.of(route, "chat", request, limits, body, [part]), preferred)
 
     @routes.post("/chat/completions", openapi_extra=_example(messages=[{"role": "user", "content": _QUESTION}]))
-    async def create_chat_completion(request: Request, limits: Annotated[_GenerationLimits, Query()]) -> Response:
+    async def create_chat_completion(
+        request: Request, limits: _LimitsInUrl, preferred: PreferencesFromHeaders
+    ) -> Response:
         """A language model's answer to `messages`. With `stream`, it comes as it is made."""
-        return await answer(request, limits, ChatCompletion)
+        return await chat("chat", request, limits, preferred)
 
     @routes.post("/responses", openapi_extra=_example(input=_QUESTION))
-    async def create_response(request: Request, limits: Annotated[_GenerationLimits, Query()]) -> Response:
+    async def create_response(request: Request, limits: _LimitsInUrl, preferred: PreferencesFromHeaders) -> Response:
         """A language model's answer to `input`, which has the whole conversation."""
-        return await answer(request, limits, ModelResponse)
+        return await chat("responses", request, limits, preferred)
 
     @routes.post("/completions", openapi_extra=_example(prompt=_QUESTION))
-    async def create_completion(request: Request, limits: Annotated[_GenerationLimits, Query()]) -> Response:
+    async def create_completion(request: Request, limits: _LimitsInUrl, preferred: PreferencesFromHeaders) -> Response:
         """A language model's answer to `prompt`, which it reads as a user's message."""
-        return await answer(request, limits, TextCompletion)
+        return await chat("completions", request, limits, preferred)
 
     @routes.post("/audio/translations", include_in_schema=False)
     async def refuse_translation() -> Response:
@@ -136,56 +167,23 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
         )
 
     @routes.post("/audio/transcriptions", openapi_extra={"requestBody": {"content": _FORM_BODY}})
-    async def create_transcription(request: Request, limits: Annotated[_GenerationLimits, Query()]) -> Response:
+    async def create_transcription(
+        request: Request, limits: _LimitsInUrl, preferred: PreferencesFromHeaders
+    ) -> Response:
         """What is said in the form's `file`, a recording of any length."""
-        jobs.check_room()
+        jobs.check_room(preferred.key)
         with jobs.spool.incoming() as body:
             parts, fields = await body.receive_form(request, _MAX_AUDIO_BYTES, _MAX_FIELDS)
             if [part.field for part in parts] != ["file"]:
                 raise Refused(
                     "the body is not a form with one file", field="file", fix="send it as curl -F file=@talk.mp3 does"
                 )
-            asked = read_form(fields)
-            options = asked.keywords() | limits.keywords()
-
-            async def run(_: Jobs, output: Output) -> None:
-                file = parts[0].path.rename(body.path / "file")  # errors name it
-                heard = await generated(lambda: edge.transcribe(file, on_cost=output.in_channel.add_cost, **options))
-                if heard.segments:  # the ledger rounds each task's cost up
-                    output.in_channel.add_cost(heard.segments[-1].task, heard.cost - output.in_channel.costs.total())
-                output.in_channel.channel = heard.channel
-                keep_transcription(output, heard, asked.response_format)
-
-            return await answer_when_done(request, jobs, "transcribe", JobPlan(run, 0), body)
+            part = parts[0]._replace(path=parts[0].path.rename(body.path / "file"))  # errors name it
+        asked = JobRequest.of("transcriptions", "transcribe", request, limits, body, [part], fields=fields)
+        return await answer(request, jobs, asked, preferred)
 
     return routes
 
 
 def _read_object(file: Path) -> dict[str, Any]:
     return parse_json(mended_json(file.read_bytes()), dict[str, Any], "the body", "body", "a JSON object")
-
-
-async def _streamed(
-    request: Request, job: GatewayJob, protocol: ChatProtocol, events: asyncio.Queue[bytes]
-) -> Response:
-    """The head waits for the first event, so that a refusal has its status. A caller that hangs up cancels the job."""
-    hung_up = asyncio.ensure_future(request.receive())  # the body is read, so nothing else can come
-    hung_up.add_done_callback(lambda _: job.task.cancelling() or job.task.cancel())
-    job.task.add_done_callback(lambda _: events.put_nowait(b""))
-    job.task.add_done_callback(lambda _: hung_up.cancel())
-
-    async def lines(event: bytes) -> AsyncIterator[bytes]:
-        while event:
-            yield event
-            event = await events.get()
-        if job.state != "succeeded":
-            yield protocol.error_event(openai_error(_problem(job)))
-
-    if not (first := await events.get()):
-        return problem_response(_problem(job), request.scope["path"])
-    headers = {JOB_HEADERS[0]: job.id, "X-Accel-Buffering": "no"}  # or nginx holds the pieces back
-    return StreamingResponse(lines(first), headers=headers, media_type="text/event-stream")
-
-
-def _problem(job: GatewayJob) -> Problem:
-    return job.problem or problem_of(Conflict("the job was cancelled"))

@@ -9,15 +9,18 @@ from typing import Annotated, Any
 import msgspec
 from fastapi import APIRouter, Header, Query, Request, Response
 from pydantic import Field
+from starlette.datastructures import QueryParams
 
-from edgora.gateway.answers import answer_when_done
+from edgora.gateway.answers import ACCEPTED, answer
 from edgora.gateway.catalogue import READY_MODELS, Catalogue, Entry
+from edgora.gateway.document import BINARY
 from edgora.gateway.fields import NullAsAbsent, mended_json, sort_fields
-from edgora.gateway.jobs import JobPlan, Jobs, Output
+from edgora.gateway.jobs import JobPlan, JobRequest, Jobs, Output
 from edgora.gateway.models import Models, keep_answer, keep_json
 from edgora.gateway.options import Limits
+from edgora.gateway.preferences import PreferencesFromHeaders
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
-from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE
+from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE, Part
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 __all__ = ["JSON_LENGTH", "router"]
@@ -141,31 +144,41 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
         await models.open(entry_of(request, name), Limits())
         return {"name": name, "ready": True}
 
-    @routes.post("/models/{name}/infer", openapi_extra=_JSON_BODY)
+    async def plan(request: JobRequest) -> JobPlan:
+        name, upload, file = request.name, request.upload, request.parts[0].path
+        entry = catalogue.uploaded(upload) if upload else catalogue.among("model", *READY_MODELS, name=name)
+        limits, head = Limits.model_validate(request.options), int(dict(request.fields)[JSON_LENGTH])
+
+        async def run(_: Jobs, output: Output) -> None:
+            asked, arrays = await asyncio.to_thread(_read_request, file, head)
+            given = sort_fields(limits, QueryParams(request.query), asked.others(), output)
+            model = await models.open(entry, given)
+            outputs = await models.run(model, given, output, arrays, [wanted.name for wanted in asked.outputs])
+            await asyncio.to_thread(_keep_response, output, name, asked, outputs)
+            await asyncio.to_thread(keep_answer, output, outputs)
+
+        return JobPlan(run, MEMORY_PER_JSON_BYTE * head + _MEMORY_PER_BINARY_BYTE * request.body.size)
+
+    jobs.planners["infer"] = plan
+
+    @routes.post("/models/{name}/infer", openapi_extra=_JSON_BODY, responses={200: {"content": BINARY}, **ACCEPTED})
     @routes.post("/models/{name}/versions/{version}/infer", include_in_schema=False)
     async def infer(
         name: str,
         request: Request,
         limits: Annotated[Limits, Query()],
+        preferred: PreferencesFromHeaders,
         json_bytes: Annotated[int | None, Header(alias=JSON_LENGTH, ge=0, le=MAX_JSON_BYTES)] = None,
     ) -> Response:
         """Run a model on `inputs`, each with `name`, `shape`, `datatype` and `data`."""
-        entry = entry_of(request, name)
-        jobs.check_room()
+        is_deleted = name not in catalogue.entries and jobs.table.has_key(preferred.key)  # its job is still there
+        upload = None if is_deleted else entry_of(request, name).as_upload()
+        jobs.check_room(preferred.key)
         with jobs.spool.incoming() as body:
-            file = await body.receive(request, MAX_JSON_BYTES if json_bytes is None else MAX_READ_WHOLE)
-            head = body.size if json_bytes is None else json_bytes
-
-            async def run(_: Jobs, output: Output) -> None:
-                asked, arrays = await asyncio.to_thread(_read_request, file, head)
-                given = sort_fields(limits, request.query_params, asked.others(), output)
-                model = await models.open(entry, given)
-                outputs = await models.run(model, given, output, arrays, [wanted.name for wanted in asked.outputs])
-                await asyncio.to_thread(_keep_response, output, name, asked, outputs)
-                await asyncio.to_thread(keep_answer, output, outputs)
-
-            memory = MEMORY_PER_JSON_BYTE * head + _MEMORY_PER_BINARY_BYTE * body.size
-            return await answer_when_done(request, jobs, name, JobPlan(run, memory), body)
+            part = Part("", "", await body.receive(request, MAX_JSON_BYTES if json_bytes is None else MAX_READ_WHOLE))
+        fields = [(JSON_LENGTH, str(body.size if json_bytes is None else json_bytes))]
+        asked = JobRequest.of("infer", name, request, limits, body, [part], fields=fields, upload=upload)
+        return await answer(request, jobs, asked, preferred)
 
     return routes
 

@@ -108,13 +108,13 @@ class Models:
     async def run(
         self, model: "AsyncModel", limits: Limits, output: Output, inputs: Mapping[str, Any], wanted: Sequence[str] = ()
     ) -> Any:
-        if self._channels.are_for(limits):
+        if self._channels.are_for(output.in_channel, limits):
             return await self._channels.call(output.in_channel, (model, *wanted), model, inputs, outputs=wanted)
         return await model.run(inputs, wanted)
 
     async def _way(self, entry: Entry, limits: Limits, output: Output, **of_a_task: Any) -> Mapping[str, Any]:
         """Return the options of `classify`, `detect` and `embed`."""
-        if self._channels.are_for(limits):
+        if self._channels.are_for(output.in_channel, limits):
             return {"channel": partial(self.run, await self.open(entry, limits), limits, output)}
         return {**limits.keywords(), **of_a_task}
 

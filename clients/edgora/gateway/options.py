@@ -1,13 +1,20 @@
 """The options of a request, which stand in its URL."""
 
-from typing import Annotated, Any
+from collections.abc import Callable
+from typing import Annotated, Any, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from edgora import kernels
 from edgora.client.tools import LIMITS
 from edgora.wire.errors import Refused
 
-__all__ = ["Limits", "RunOptions"]
+__all__ = ["KernelOption", "Limits", "ListQuery", "RunOptions", "kernel_options"]
+
+T = TypeVar("T")
+
+_PAGE, _MAX_PAGE = 50, 200
+"""As on a node."""
 
 _Seconds = Annotated[float, Field(gt=0, le=86_400)]
 
@@ -55,3 +62,41 @@ class RunOptions(Limits):
         for name in names:
             if getattr(self, name, None) not in (None, []) or name in (self.model_extra or {}):
                 raise Refused(f"{what} has no option {name[:80]!r}", field=name[:80], fix="/docs lists the options")
+
+
+class KernelOption(BaseModel):
+    """A whole number that a kernel takes."""
+
+    name: str
+    description: str
+    default: int
+    minimum: int
+    maximum: int | None = Field(description="Null if it is that of the option's type.")
+
+
+def kernel_options(kernel: str) -> list[KernelOption]:
+    """Arguments without a default are no options: they follow from the body."""
+    return [
+        KernelOption(name=one.name, description=one.meaning, default=one.default, minimum=one.least, maximum=one.most)
+        for one in kernels.load(kernel).manifest.arguments
+        if one.default is not None
+    ]
+
+
+class ListQuery(BaseModel, extra="forbid"):
+    """The paging of a list. A subclass adds its filters."""
+
+    limit: int | None = Field(default=None, ge=1, le=_MAX_PAGE, description="The most items of a page.")
+    cursor: str | None = Field(default=None, description="`cursor` of the previous page.")
+
+    @property
+    def is_paged(self) -> bool:
+        return self.limit is not None or self.cursor is not None
+
+    def admits(self, **fields: object) -> bool:
+        return all(getattr(self, name) in {None, value} for name, value in fields.items())
+
+    def page(self, rest: list[T], cursor_of: Callable[[T], str]) -> tuple[list[T], str | None]:
+        """Return the first of the items after the cursor, and the next cursor."""
+        items = rest[: self.limit or _PAGE]
+        return items, cursor_of(items[-1]) if len(rest) > len(items) else None

@@ -10,23 +10,47 @@ from pydantic import ValidationError
 from starlette.exceptions import HTTPException
 from starlette.responses import JSONResponse, Response
 
+from edgora.adapters.net.access import NoToken
 from edgora.client import ProgramFailed, Untrusted
-from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
+from edgora.wire.errors import Conflict, EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.problems import problem_from_error
 from edgora.wire.rest import Problem
 
-__all__ = ["NoToken", "OverLimit", "RunFailed", "openai_error", "problem_of", "problem_response"]
+__all__ = [
+    "KEY_HEADER",
+    "OPENAI_PATHS",
+    "Gone",
+    "KeyReused",
+    "OverLimit",
+    "RunFailed",
+    "cancelled",
+    "ending",
+    "openai_error",
+    "problem_of",
+    "problem_response",
+]
 
 _log = logging.getLogger("edgora.gateway")
+KEY_HEADER = "Idempotency-Key"
 _OWN_PATHS = ("/v1/run", "/v1/programs", "/v1/jobs", "/v1/budget")
-_OPENAI_PATHS = ("/v1/embeddings", "/v1/models", "/v1/chat", "/v1/audio", "/v1/responses", "/v1/completions")
+OPENAI_PATHS = ("/v1/embeddings", "/v1/models", "/v1/chat", "/v1/audio", "/v1/responses", "/v1/completions")
 _FIELD_NAMES = dict.fromkeys(("FILE", "stdin", "photo"), "body") | {"budget": "limit"}
 """What the SDK's inputs are called in a request."""
 
 
-class NoToken(Refused):
-    code = "no_token"
-    status = 401
+class KeyReused(Refused):
+    code = "key_reused"
+    status = 422
+
+
+class Gone(Refused):
+    """A result cannot be had any more without paying again."""
+
+    code = "gone"
+    status = 410
+
+    def __init__(self, detail: str, *, field: str | None = None) -> None:
+        super().__init__(detail, field=field, fix=f"to pay for it again, send it with a new {KEY_HEADER} or none")
 
 
 class OverLimit(Refused):
@@ -74,6 +98,14 @@ def problem_of(error: BaseException) -> Problem:
     return replace(problem_from_error(known), field=_FIELD_NAMES.get(known.field or "", known.field))
 
 
+def cancelled() -> Problem:
+    return problem_of(Conflict("the job was cancelled"))
+
+
+def ending() -> Unavailable:
+    return Unavailable("the gateway is ending", fix="ask again when it is back")
+
+
 def _first_fault(faults: Sequence[Any]) -> Refused:
     field = ".".join(str(part) for part in faults[0]["loc"] if part != "query") or "body"
     return Refused(f"{field}: {faults[0]['msg']}", field=field, fix="/docs says what it may be")
@@ -98,7 +130,7 @@ def problem_response(problem: Problem, path: str) -> Response:
     message = _message(problem)
     if path.startswith("/v2"):
         return JSONResponse({"error": message}, problem.status, headers)
-    if path.startswith(_OPENAI_PATHS):
+    if path.startswith(OPENAI_PATHS):
         if problem.status >= 500:  # OpenAI's clients would send it again, and it may have been paid
             headers["X-Should-Retry"] = "false"
         return JSONResponse({"error": openai_error(problem)}, problem.status, headers)

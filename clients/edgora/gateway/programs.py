@@ -73,14 +73,15 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Job
 
     async def run(jobs: Jobs, output: Output) -> None:
         given = await asyncio.to_thread(read)
-        if jobs.channels.are_for(options):
+        if jobs.channels.are_for(output.in_channel, options):
             key = entry.name, *options.keywords().items()  # its own options are part of each input
             with _within_limit(jobs, asked):
                 result = await jobs.channels.call(output.in_channel, key, kernel, given)
         else:
             quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
             kernel.keep_to(quote)
-            if len(given) > 1:  # one task cannot stop half way, and if it is shared it would hold the money again
+            # One task cannot stop half way, and if it is shared it would hold the money again.
+            if len(given) > 1 and not jobs.current().is_resumed:
                 jobs.budget.promise(quote.maximum)
             result = await jobs.client.run(kernel, given, max_cost=asked, share=True)
         output.media_type = "image/png" if is_picture else "application/json"
@@ -113,7 +114,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Jo
     make: Any = partial(script_program, packages=()) if entry.kind == "script" and entry.upload is None else Program
 
     async def run(jobs: Jobs, output: Output) -> None:
-        in_channel = jobs.channels.are_for(options, has_files=len(parts) > len(stdins))
+        in_channel = jobs.channels.are_for(output.in_channel, options, has_files=len(parts) > len(stdins))
         with _within_limit(jobs, asked) as max_cost:
             program = await asyncio.to_thread(
                 make,

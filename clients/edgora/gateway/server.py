@@ -4,32 +4,31 @@ import asyncio
 import errno
 import importlib.metadata
 import socket
-from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
-from pathlib import Path
-from tempfile import TemporaryDirectory
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 
-import uvicorn
 from fastapi import Depends, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.security import HTTPBearer
 from pydantic import ValidationError
 from starlette.exceptions import HTTPException
 from starlette.middleware.cors import CORSMiddleware
+from starlette.routing import Match
 
-from edgora.adapters.net.http_connections import HttpConnection
+from edgora.adapters.net.web_server import WebServer
 from edgora.api_pages import api_pages
 from edgora.client import Wallet
-from edgora.gateway import embeddings, generation, inference, routes
+from edgora.gateway import embeddings, generation, inference, job_routes, routes
 from edgora.gateway.access import AccessMiddleware
 from edgora.gateway.answers import JOB_HEADERS
 from edgora.gateway.catalogue import Catalogue
+from edgora.gateway.document import completed
 from edgora.gateway.fields import IGNORED_HEADER, TRUNCATED_HEADER
 from edgora.gateway.jobs import Jobs
+from edgora.gateway.jobs.folder import open_folder
 from edgora.gateway.models import RUNTIME_HEADER, Models
 from edgora.gateway.problems import problem_response
 from edgora.gateway.settings import GatewaySettings
-from edgora.gateway.spool import Spool
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.rest import Problem
 
@@ -42,6 +41,7 @@ _LINKS = {
     "v1/jobs": "what it has run",
     "v1/budget": "what it may still spend",
 }
+_METHODS = ("DELETE", "GET", "POST", "PUT")
 _STOP_S = 10
 """How long a gateway that ends tries to cancel its tasks on the ledger."""
 
@@ -56,41 +56,19 @@ async def serve(
     inside: bool = False,
 ) -> AsyncIterator[str]:
     """Serve until the block ends, and yield the URL. Port 0 picks a free one. Raises Refused."""
-    catalogue = Catalogue(settings.offered)
-    with (
-        _listen(settings) as listener,
-        TemporaryDirectory(prefix="edgora-gateway-", ignore_cleanup_errors=True) as root,
-    ):
-        jobs = Jobs(settings, Spool(Path(root)), nodes, wallet, genesis_id, inside=inside)
-        config = uvicorn.Config(
-            _build_app(settings, jobs, catalogue),
-            http=HttpConnection,
-            ws="none",
-            lifespan="off",
-            log_config=None,  # uvicorn's own would close the host program's log handlers
-            log_level="warning",
-            proxy_headers=False,
-            server_header=False,
-            timeout_graceful_shutdown=1,
-        )
-        server = _Server(config)
-        serving = asyncio.create_task(server.serve([listener]))
-        settling = asyncio.create_task(jobs.keep_settling())
+    with _listen(settings) as listener, open_folder(settings, wallet) as folder:
+        jobs = Jobs(settings, folder, nodes, genesis_id, inside=inside)
+        app = _build_app(settings, jobs, folder.catalogue)
         host = "127.0.0.1" if settings.host in {"0.0.0.0", "::"} else settings.host
-        try:
-            yield f"http://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"
-        finally:
-            settling.cancel()
-            await jobs.close(_STOP_S)  # first, so that callers who wait get an answer
-            server.should_exit = True
-            await asyncio.gather(serving, settling, return_exceptions=True)
-
-
-class _Server(uvicorn.Server):
-    @contextmanager
-    def capture_signals(self) -> Iterator[None]:
-        """Signals belong to the owner of the event loop."""
-        yield
+        jobs.resume()
+        settling = asyncio.create_task(jobs.keep_settling())
+        async with AsyncExitStack() as last:
+            try:
+                last.push_async_callback((await WebServer.serve(app, listener, grace_s=1, has_websockets=False)).stop)
+                yield f"http://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"
+            finally:
+                settling.cancel()
+                await jobs.close(_STOP_S)  # first, so that callers who wait get an answer
 
 
 def _listen(settings: GatewaySettings) -> socket.socket:
@@ -125,14 +103,23 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
     models = Models(jobs.client, jobs.channels)
     for protocol in (routes, inference, embeddings):
         app.include_router(protocol.router(jobs, catalogue, models))
+    app.include_router(job_routes.router(jobs))
     app.include_router(generation.router(jobs, is_play=settings.is_play))
+    derived = app.openapi
+    app.openapi = lambda: completed(derived())  # type: ignore[method-assign]  # FastAPI's way to extend it
 
     @app.get("/healthz", include_in_schema=False)
     async def healthz() -> dict[str, bool]:
         return {"ok": True}
 
     async def answer_error(request: Request, error: Exception) -> Response:
-        return problem_response(jobs.problem_of(error), request.scope["path"])
+        response = problem_response(jobs.problem_of(error), request.scope["path"])
+        if response.status_code == 405:
+            response.headers["Allow"] = ", ".join(method for method in _METHODS if takes(request, method))
+        return response
+
+    def takes(request: Request, method: str) -> bool:
+        return any(route.matches({**request.scope, "method": method})[0] is Match.FULL for route in app.routes)
 
     for kind in (EdgoraError, RequestValidationError, ValidationError, HTTPException, Exception):
         app.add_exception_handler(kind, answer_error)

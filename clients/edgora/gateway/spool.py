@@ -29,6 +29,7 @@ MAX_JSON_BYTES = 2**25
 """Parsed, JSON and texts take many times their size."""
 _CAPACITY = 8 * 2**30
 """A few of the largest requests."""
+_PREFIX = "edgora_"
 _SILENCE_S = 60
 _PART_IN_MEMORY = 2**16
 _FORM_FIX = "send the file itself, as curl does with --data-binary @FILE or -F file=@FILE"
@@ -47,14 +48,35 @@ class Spool:
         self.root = root
         self.sizes: dict[Path, int] = {}
         """The bytes in each folder."""
+        self.is_closed = False
+        self._adopted: dict[str, Folder] = {}
 
     def folder(self) -> "Folder":
-        return Folder(self)
+        with _disk_errors():
+            self.root.mkdir(mode=0o700, exist_ok=True)  # systems clean their temporary folder
+            return Folder(self, Path(tempfile.mkdtemp(prefix=_PREFIX, dir=self.root)))
+
+    def adopt(self, name: str) -> "Folder":
+        """Return a folder that an earlier gateway has left."""
+        if name not in self._adopted:
+            folder = self._adopted[name] = Folder(self, self.root / name)
+            folder.size = self.sizes[folder.path] = sum(file.stat().st_size for file in folder.path.glob("*"))
+        return self._adopted[name]
+
+    def remove_unknown(self) -> None:
+        """Remove what an earlier gateway has left and nothing refers to, such as half a body."""
+        for path in set(self.root.glob(f"{_PREFIX}*")) - self.sizes.keys():
+            shutil.rmtree(path, ignore_errors=True)
+        self._adopted.clear()
+
+    def close(self) -> None:
+        """Leave all folders to the next gateway."""
+        self.is_closed = True
 
     @contextmanager
     def incoming(self) -> Iterator["Folder"]:
         """Yield a folder for a request's body. It is removed at once if the request is refused."""
-        folder = Folder(self)
+        folder = self.folder()
         try:
             yield folder
         except Exception:
@@ -65,13 +87,12 @@ class Spool:
 class Folder:
     """The files of one request, result or program. They go with `remove`, or when nothing refers to the folder."""
 
-    def __init__(self, spool: Spool) -> None:
-        with _disk_errors():
-            spool.root.mkdir(mode=0o700, exist_ok=True)  # systems clean their temporary folder
-            self.path = Path(tempfile.mkdtemp(dir=spool.root))
-        self.size = 0
+    def __init__(self, spool: Spool, path: Path) -> None:
+        self.path = path
+        self.size = spool.sizes[path] = 0
         self._sizes, self._numbers = spool.sizes, count()
-        self.remove = weakref.finalize(self, _remove, self.path, spool.sizes)
+        self.remove = weakref.finalize(self, _remove, path, spool)
+        self.remove.atexit = False
 
     def write(self, content: bytes) -> Path:
         """Store a result. It is paid for, so it is taken even beyond the capacity."""
@@ -80,6 +101,13 @@ class Folder:
             path.write_bytes(content)
         self._count(len(content))
         return path
+
+    def append(self, name: str, content: bytes) -> Path:
+        """Like `write`, for a result that comes in pieces."""
+        with _disk_errors(), (self.path / name).open("ab") as file:
+            file.write(content)
+        self._count(len(content))
+        return self.path / name
 
     def copy(self, path: Path) -> None:
         """Have another folder's file here too, under its name. A link would count as changed when the other one goes."""
@@ -165,9 +193,10 @@ class Folder:
         self._sizes[self.path] = self.size
 
 
-def _remove(path: Path, sizes: dict[Path, int]) -> None:
-    shutil.rmtree(path, ignore_errors=True)
-    sizes.pop(path, None)
+def _remove(path: Path, spool: Spool) -> None:
+    if not spool.is_closed:
+        shutil.rmtree(path, ignore_errors=True)
+        spool.sizes.pop(path, None)
 
 
 @contextmanager
@@ -175,5 +204,5 @@ def _disk_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        fix = "free some disk space, or start the gateway with TMPDIR on a larger disk"
+        fix = "free some disk space, or start the gateway with --folder and TMPDIR on a larger disk"
         raise NoSpace(f"the gateway cannot write to its disk: {error.strerror}", fix=fix) from None

@@ -5,6 +5,7 @@ import os
 import signal
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -35,7 +36,7 @@ def gateway(
     origin: Annotated[
         list[str] | None, typer.Option(help="A web page that may use it, as http://localhost:3000; may be repeated.")
     ] = None,
-    play: Annotated[bool, typer.Option("--play", help="Use a new key, and play money from the faucet.")] = False,
+    play: Annotated[bool, typer.Option("--play", help="Use a key of its own, and play money from the faucet.")] = False,
     published_on_loopback: Annotated[
         bool,
         typer.Option(
@@ -52,6 +53,10 @@ def gateway(
     channels: Annotated[
         bool, typer.Option("--channels", help="Answer in one round trip, and certify answers afterwards.")
     ] = False,
+    folder: Annotated[
+        Path | None,
+        typer.Option(help="Where jobs and uploads outlive it. Default: in ~/.edgora/gateways, by its key and address."),
+    ] = None,
 ) -> None:
     """Serve plain REST for curl and other clients, until Ctrl-C.
 
@@ -60,9 +65,12 @@ def gateway(
     """
     from edgora.cli.use.ue_client import open_client
     from edgora.client import Wallet
-    from edgora.client.tools import format_money
+    from edgora.client.tools import edgora_home, format_money
+    from edgora.gateway.jobs.folder import play_wallet
+    from edgora.gateway.jobs.store import NoFolder
     from edgora.gateway.server import serve
     from edgora.gateway.settings import DEFAULT_LIMIT, PLAY_LIMIT, TOKEN_VARIABLE, GatewaySettings, curl_line
+    from edgora.own_hosts import named_origins
     from edgora.wire.chain.coins import parse_wei
 
     host, _, port = listen.rpartition(":")
@@ -76,7 +84,7 @@ def gateway(
         limit=(PLAY_LIMIT if play else DEFAULT_LIMIT) if limit is None else parse_wei(limit, "limit"),
         token=os.environ.get(TOKEN_VARIABLE, "").strip(),
         names=tuple(given.lower() for given in name or ()),
-        origins=tuple(given.lower().rstrip("/") for given in origin or ()),
+        origins=(*(given.lower().rstrip("/") for given in origin or ()), *named_origins()),
         offered=_offered(offer or []),
         is_play=play,
         channels=channels,
@@ -88,15 +96,34 @@ def gateway(
         with open_client(node, key, genesis_id) as client:  # it checks and keeps the pin, as for any other command
             wallet, genesis_id = client.wallet, f"0x{client.trust.id.hex()}"
 
-    def announce(url: str) -> None:
-        document = {"gateway": url, "address": f"0x{wallet.address.hex()}", "limit_wei": str(settings.limit)}
+    def announce(url: str, kept: Path | None) -> None:
+        owner = play_wallet(kept, wallet) if play and kept else wallet
+        document = {
+            "gateway": url,
+            "address": f"0x{owner.address.hex()}",
+            "limit_wei": str(settings.limit),
+            "folder": kept and str(kept),
+        }
         money = format_money(settings.limit) + (" to play with" if play else "")
         announce_server(f"gateway: {url}; limit: {money}; Ctrl-C ends it", document, as_json=as_json)
         if not as_json and not published_on_loopback:  # which port the container's is published as, it cannot know
             header = f' -H "Authorization: Bearer ${TOKEN_VARIABLE}"' if settings.token else ""
             progress.print(f"try: {curl_line(url)}{header}", highlight=False, soft_wrap=True)
 
-    asyncio.run(_until_signal(serve(settings, nodes_or_local(node), wallet, genesis_id, inside=inside), announce))
+    def run(kept: Path | None) -> None:
+        server = serve(replace(settings, folder=kept), nodes_or_local(node), wallet, genesis_id, inside=inside)
+        asyncio.run(_until_signal(server, lambda url: announce(url, kept)))
+
+    whose = "play" if play else f"0x{wallet.address.hex()}"
+    default = edgora_home() / "gateways" / f"{whose}-{settings.host}-{settings.port}".replace(":", "_")
+    try:
+        run(default if folder is None else folder.expanduser())
+    except NoFolder as error:  # a container's home may be read-only, and many gateways may ask for port 0
+        if folder is not None or (settings.port and default.is_dir()):
+            raise
+        warning = f"{error.detail}; so jobs and idempotency keys end with this gateway. To keep them, give --folder"
+        progress.print(warning, highlight=False, markup=False, soft_wrap=True)
+        run(None)
 
 
 def _offered(given: list[str]) -> dict[str, Path]:

@@ -1,0 +1,123 @@
+"""The routes under /v1/jobs: list, follow, cancel and delete jobs, and fetch what they have left."""
+
+from pathlib import Path
+from typing import Annotated
+
+from fastapi import APIRouter, Header, Query, Response
+from fastapi.responses import StreamingResponse
+from pydantic import BaseModel, Field
+
+from edgora.gateway.answers import JobBody, describe, event_stream, file_response
+from edgora.gateway.document import EVENTS, RESULT
+from edgora.gateway.jobs import GatewayJob, Jobs, JobState
+from edgora.gateway.options import ListQuery
+from edgora.gateway.problems import ending
+from edgora.wire.errors import Conflict, NotFound
+
+__all__ = ["router"]
+
+_CANCEL_WAIT_S = 20
+
+
+class JobPage(BaseModel):
+    items: list[JobBody]
+    cursor: str | None
+
+
+class _JobQuery(ListQuery):
+    cursor: str | None = Field(default=None, pattern="^[0-9]{1,18}$", description="`cursor` of the previous page.")
+    state: JobState | None = None
+    name: str | None = None
+    idempotency_key: str | None = None
+
+
+def router(jobs: Jobs) -> APIRouter:
+    routes = APIRouter(prefix="/v1", tags=["jobs"])
+
+    @routes.get("/jobs")
+    async def list_jobs(query: Annotated[_JobQuery, Query()]) -> list[JobBody] | JobPage:
+        """The jobs, newest first. With `limit` or `cursor`, a page of them."""
+        found = [
+            job
+            for job in reversed(jobs.table.all.values())
+            if query.cursor is None or job.record.number < int(query.cursor)
+            if query.admits(state=job.record.state, name=job.record.name, idempotency_key=job.record.key)
+        ]
+        if not query.is_paged:
+            return list(map(describe, found))
+        items, cursor = query.page(found, lambda job: str(job.record.number))
+        return JobPage(items=list(map(describe, items)), cursor=cursor)
+
+    @routes.get("/jobs/{id}")
+    async def get_job(id: str) -> JobBody:
+        return describe(jobs.table.get(id))
+
+    @routes.post("/jobs/{id}/cancel")
+    async def cancel_job(id: str) -> JobBody:
+        """Cancel a job, for the price of what it has used. If its result is paid already, it succeeds and keeps it.
+
+        The answer waits up to 20 seconds for the job's end. A job that shares its task with others runs to that task's end.
+        """
+        jobs.cancel(job := jobs.table.get(id))
+        await job.wait(_CANCEL_WAIT_S)
+        return describe(job)
+
+    @routes.delete("/jobs/{id}")
+    async def delete_job(id: str) -> JobBody:
+        """Give up a job's result, even if it is paid. An unfinished job is cancelled, and an ended one is forgotten."""
+        job = jobs.table.get(id)
+        if not job.has_ended:
+            job.interrupt()
+            jobs.cancel(job)  # which a restart remembers
+            await job.wait()
+        elif not job.callers:
+            jobs.table.forget(job)
+        return describe(job)
+
+    @routes.get("/jobs/{id}/events", response_class=Response, responses={200: {"content": EVENTS}})
+    async def get_events(id: str, last_event_id: Annotated[int, Header(ge=0)] = 0) -> Response:
+        """Server-sent events with `stage` and `sentence`. The last stage is the job's state, and ends the stream."""
+        return StreamingResponse(event_stream(jobs.table.get(id), last_event_id), media_type="text/event-stream")
+
+    @routes.get("/jobs/{id}/result", response_class=Response, responses=RESULT)
+    async def get_result(id: str) -> Response:
+        """The result, once the job has ended. For a program that failed, what it has printed."""
+        job = await _ended(jobs, id)
+        response = file_response(_present(job, job.output.content, "result"), job.output.media_type)
+        response.headers.update(job.output.headers)
+        return response
+
+    @routes.get("/jobs/{id}/proof", response_class=Response, responses=RESULT)
+    async def get_proof(id: str) -> Response:
+        """What `edgora verify` checks, once the job has ended."""
+        job = await _ended(jobs, id)
+        if job.output.proof is None and (near := job.output.in_channel.channel) is not None:
+            job.output.proof = await near.proof(job.output.folder.new_path())
+            jobs.table.update(jobs.table.get(id))
+        return file_response(_present(job, job.output.proof, "proof"), "application/json")
+
+    @routes.get("/jobs/{id}/files/{name:path}", response_class=Response, responses=RESULT)
+    async def get_file(id: str, name: str) -> Response:
+        """A file that the program wrote."""
+        job = await _ended(jobs, id)
+        path = _present(job, job.output.files.get(name), f"file {name[:80]!r}")
+        return file_response(path, "application/octet-stream")
+
+    return routes
+
+
+async def _ended(jobs: Jobs, job_id: str) -> GatewayJob:
+    while (job := jobs.table.get(job_id)).is_active:  # it may be forgotten meanwhile, or run again
+        await job.wait()
+    if not job.has_ended:
+        raise ending()
+    return job
+
+
+def _present(job: GatewayJob, path: Path | None, what: str) -> Path:
+    if path is not None:
+        return path
+    if job.record.state == "succeeded":
+        raise NotFound(f"the job has no {what}", fix=f"/v1/jobs/{job.id} lists what it has")
+    problem = job.record.problem
+    raise Conflict(f"the job has no {what}: {'it was cancelled' if problem is None else problem.detail}")

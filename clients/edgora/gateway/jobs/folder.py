@@ -1,0 +1,68 @@
+"""The folder in which a gateway's work outlives it.
+
+jobs.sqlite   jobs, keys and the list of uploads (`store`). Its lock keeps a second gateway out
+spool/        bodies, results and uploads
+journal*      the client's journal of signed tasks
+play.key      the key of a gateway with play money
+"""
+
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from edgora.client import Journal, Wallet
+from edgora.client.tools import forget_results
+from edgora.gateway.catalogue import Catalogue
+from edgora.gateway.jobs.store import NoFolder, Store
+from edgora.gateway.jobs.table import JobTable
+from edgora.gateway.settings import GatewaySettings
+from edgora.gateway.spool import Spool
+
+__all__ = ["GatewayFolder", "open_folder", "play_wallet"]
+
+
+class GatewayFolder(NamedTuple):
+    spool: Spool
+    jobs: JobTable
+    catalogue: Catalogue
+    wallet: Wallet
+    journal: Journal | None
+
+
+@contextmanager
+def open_folder(settings: GatewaySettings, wallet: Wallet) -> Iterator[GatewayFolder]:
+    """Open the settings' folder, or a temporary one. With play money, its first `wallet` stays. Raises Refused."""
+    with ExitStack() as stack:
+        if (path := settings.folder) is None:
+            root = Path(stack.enter_context(TemporaryDirectory(prefix="edgora-gateway-", ignore_cleanup_errors=True)))
+        else:
+            root = _make_spool(path)
+            wallet = play_wallet(path, wallet) if settings.is_play else wallet
+        spool = Spool(root)
+        store = stack.enter_context(closing(Store(path and path / "jobs.sqlite", spool, wallet.address)))
+        stack.callback(spool.close)
+        jobs, catalogue = JobTable(store, spool), Catalogue(settings.offered, store.uploads(), store.save_uploads)
+        spool.remove_unknown()
+        journal = None if path is None else stack.enter_context(closing(Journal(path / "journal")))
+        if journal is not None and not jobs.active():
+            forget_results(journal.path)
+        yield GatewayFolder(spool, jobs, catalogue, wallet, journal)
+
+
+def _make_spool(folder: Path) -> Path:
+    try:
+        for one in (folder, folder / "spool"):
+            one.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise NoFolder(f"{folder} cannot be used: {error.strerror}") from None
+    return folder.resolve() / "spool"
+
+
+def play_wallet(folder: Path, new: Wallet) -> Wallet:
+    """Return the key that a gateway with play money has in its folder. If it has none yet, that is `new`."""
+    if (path := folder / "play.key").exists():
+        return Wallet.load(path)
+    new.save(path)
+    return new

@@ -1,0 +1,172 @@
+"""One job: what is stored of it, and what its callers wait for."""
+
+import asyncio
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from edgora.client.tools import NamedBill
+from edgora.gateway.channels import ChannelUse
+from edgora.gateway.jobs.request import JobRequest
+from edgora.gateway.spool import Folder
+from edgora.wire.rest import Problem
+
+__all__ = ["Event", "GatewayJob", "JobRecord", "JobState", "Output", "unix_ms"]
+
+JobState = Literal["queued", "running", "succeeded", "failed", "cancelled"]
+
+_KEPT_EVENTS = 200
+_UNSAVED_EVENTS = 1_000_000
+"""More than a killed gateway can have sent after it saved a job. Their ids must not be used again."""
+
+
+def unix_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+class Event(NamedTuple):
+    id: int
+    stage: str
+    sentence: str
+
+
+@dataclass
+class Output:
+    """What a job has left on the disk. A program that failed has one too. The fields are stored."""
+
+    folder: Folder
+    content: Path | None = None
+    media_type: str = "application/octet-stream"
+    headers: dict[str, str] = field(default_factory=dict)
+    proof: Path | None = None
+    files: dict[str, Path] = field(default_factory=dict)
+    exit_status: int | None = None
+    stderr: str = ""
+    stream: Path | None = None
+    """The server-sent events of an answer that comes in pieces."""
+
+    def __post_init__(self) -> None:
+        self.in_channel = ChannelUse()
+
+
+class JobRecord(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
+    """What outlives the gateway of a job. It has a `request` until it ends, and an `output` from then on."""
+
+    id: str
+    number: int
+    """Its place in the order of arrival."""
+    name: str
+    key: str | None
+    """Its caller's Idempotency-Key."""
+    is_detached: bool
+    """Whether it goes on when its caller is gone."""
+    submitted_ms: int
+    started_ms: int | None = None
+    ended_ms: int | None = None
+    state: JobState = "queued"
+    is_cancelling: bool = False
+    may_have_paid: bool = False
+    """Whether its runs so far may have signed a task, or sent a call."""
+    problem: Problem | None = None
+    costs: dict[str, str] = {}
+    events: list[Event] = msgspec.field(default_factory=lambda: [Event(1, "queued", "")])
+    request: JobRequest | None = None
+    output: Output | None = None
+
+
+class GatewayJob:
+    """A job in this process. Only one that has run here has a `task`."""
+
+    task: "asyncio.Task[Problem | None]"
+
+    def __init__(self, record: JobRecord, output: Output) -> None:
+        self.id, self.record, self.output = record.id, record, output
+        self.bill = NamedBill({bytes.fromhex(task): int(wei) for task, wei in record.costs.items()}, name=record.id)
+        self.is_resumed = record.may_have_paid
+        """Whether an earlier run of it may have paid."""
+        output.in_channel = ChannelUse(prefers_task=record.key is not None, may_send=not self.is_resumed)
+        self.cancelling: asyncio.Task[None] | None = None
+        self.callers = 0
+        """While one waits, a job is not forgotten."""
+        self.is_active = not self.has_ended
+        """False once it has ended, or was left to the next gateway."""
+        self._changed = asyncio.Event()
+
+    @property
+    def costs(self) -> dict[bytes, int]:
+        """By task."""
+        return {**self.bill.costs, **self.output.in_channel.costs}
+
+    @property
+    def has_ended(self) -> bool:
+        return self.record.ended_ms is not None
+
+    @property
+    def has_answer(self) -> bool:
+        """Whether its caller can get the end, or the first piece."""
+        return not self.is_active or self.output.stream is not None
+
+    @property
+    def may_have_paid(self) -> bool:
+        return self.is_resumed or bool(self.costs) or self.bill.is_sharing or self.output.in_channel.has_begun
+
+    @property
+    def may_run_again(self) -> bool:
+        """Whether it has failed for a reason that passes, such as a lost network, and would not pay twice.
+
+        The journal has the tasks of work that the platform has interrupted. After other failures, that work may be over.
+        """
+        status = 0 if self.record.problem is None else self.record.problem.status
+        return status in {429, 502, 503, 504} or (status in {402, 500, 507} and not any(self.costs.values()))
+
+    def tell(self, stage: str, sentence: str) -> None:
+        events = self.record.events
+        if (stage, sentence) != events[-1][1:] and self.is_active:
+            events.append(Event(events[-1].id + (_UNSAVED_EVENTS if stage == "restarted" else 1), stage, sentence))
+            del events[:-_KEPT_EVENTS]
+            self._wake()
+
+    def send(self, events: bytes) -> None:
+        """Add to the answer that is streamed."""
+        if events:
+            self.output.stream = self.output.folder.append("stream", events)
+            self._wake()
+
+    def end(self, state: JobState, problem: Problem | None = None) -> None:
+        record = self.record
+        self.tell(state, "" if problem is None else problem.detail)
+        record.state, record.problem, record.ended_ms = state, problem, unix_ms()
+        record.request, record.output, record.may_have_paid = None, self.output, self.may_have_paid
+        self.deactivate()
+
+    def deactivate(self) -> None:
+        self.is_active = False
+        self._wake()
+
+    async def changed(self) -> None:
+        await self._changed.wait()
+
+    async def wait(self, seconds: float | None = None) -> None:
+        """Wait until it is no longer active."""
+        if self.is_active:
+            await asyncio.wait([self.task], timeout=seconds)
+
+    async def events_after(self, last: int, wait_s: float) -> Sequence[Event]:
+        if self.record.events[-1].id <= last and self.is_active:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._changed.wait(), wait_s)
+        return [event for event in self.record.events if event.id > last]
+
+    def interrupt(self) -> None:
+        """Give up its result. It ends once its tasks are cancelled on the ledger."""
+        if self.is_active and not self.task.cancelling():  # a second cancellation would interrupt that
+            self.task.cancel()
+
+    def _wake(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()

@@ -1,0 +1,277 @@
+"""Runs the gateway's jobs with the owner's client: accepts, resumes, cancels and ends them."""
+
+import asyncio
+import logging
+import re
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import replace
+from typing import NamedTuple
+
+from edgora.client import AsyncClient, Budget, BudgetSpent, Tell
+from edgora.client.tools import format_money
+from edgora.gateway.channels import Channels
+from edgora.gateway.jobs.folder import GatewayFolder
+from edgora.gateway.jobs.job import GatewayJob, Output, unix_ms
+from edgora.gateway.jobs.memory import Memory
+from edgora.gateway.jobs.request import JobRequest
+from edgora.gateway.problems import Gone, OverLimit, cancelled, ending, problem_of
+from edgora.gateway.settings import GatewaySettings
+from edgora.wire.errors import EdgoraError, NoSpace, TooMany, Unavailable
+from edgora.wire.rest import Problem
+
+__all__ = ["JobPlan", "Jobs"]
+
+_log = logging.getLogger("edgora.gateway")
+
+_MOST_UNFINISHED = 256
+_RESULTS_KEPT_MS = 3_600_000
+"""Servers drop a result after this time. A job that is resumed later cannot tell what it has paid for."""
+_CANCEL_POLL_S = 0.25
+_LAST_ANSWERS_S = 3
+"""How long a gateway that ends waits for answers in channels, which the next one could not get."""
+_KEPT_TASKS = 512
+"""Of ended jobs. The SDK learns from them what a program needs, and reads them all for each request."""
+_POLL_S = 2
+_PLATFORM_START_S = 180
+_FIRST_DEPOSIT = 10**16
+"""Enough for thousands of photos. The SDK asks the faucet for more when it needs it."""
+
+
+class JobPlan(NamedTuple):
+    run: Callable[["Jobs", Output], Awaitable[None]]
+    memory: int
+    """An estimate of the bytes that it needs."""
+    error_event: Callable[[Problem], bytes] | None = None
+    """For an answer that is streamed: how it ends if the job fails."""
+
+
+_job = ContextVar[GatewayJob]("job")
+
+
+class Jobs:
+    """The jobs of one gateway. Give it its `planners`, and then `resume`."""
+
+    def __init__(
+        self,
+        settings: GatewaySettings,
+        folder: GatewayFolder,
+        nodes: Sequence[str],
+        genesis_id: str | None,
+        *,
+        inside: bool,
+    ) -> None:
+        self.spool, self.table, self.budget = folder.spool, folder.jobs, Budget(settings.limit)
+        self.client = AsyncClient(
+            nodes,
+            folder.wallet,
+            genesis_id=genesis_id,
+            journal=folder.journal,
+            budget=self.budget,
+            on_progress=self._tell,
+            inside=inside,
+        )
+        self.channels = Channels(self.client, by_default=settings.channels)
+        self.planners: dict[str, Callable[[JobRequest], Awaitable[JobPlan]]] = {}
+        """By `JobRequest.route`. They raise Refused for bad input."""
+        self._memory = Memory()
+        self._is_lasting = settings.folder is not None
+        self._is_closed = self._is_connected = False
+        self._handed_on: set[GatewayJob] = set()
+        """The jobs that the next gateway will resume."""
+        self._connecting, self._needs_play_money = asyncio.Lock(), settings.is_play
+        self._own_paths = re.compile(re.escape(str(self.spool.root)) + r"/\w+/")
+
+    def check_room(self, key: str | None = None) -> None:
+        """A request that is repeated with its key needs none."""
+        if self._is_closed:
+            raise ending()
+        if len(self.table.active()) >= _MOST_UNFINISHED and not self.table.has_key(key):
+            raise TooMany(f"{_MOST_UNFINISHED} jobs are unfinished", retry_after_s=5, fix="send it again later")
+
+    async def accept(self, request: JobRequest, key: str | None, *, is_awaited: bool) -> tuple[GatewayJob, bool]:
+        """Return the job of a request, and whether an earlier one with its key has started it. Raises EdgoraError."""
+        digest = None if key is None else await asyncio.to_thread(request.digest)
+        if (job := self.table.with_key(key, digest)) is None or job.may_run_again:
+            plan = await self.planners[request.route](request)
+            if (job := self.table.with_key(key, digest)) is None or job.may_run_again:  # it may have come meanwhile
+                self.check_room()
+                job = self.table.add(request, key, digest, is_detached=key is not None or not is_awaited)
+                self.start(job, plan)
+                return job, False
+        request.body.remove()
+        return job, True
+
+    def resume(self) -> None:
+        """Go on with the jobs that the last gateway has left. Those whose callers have gone with it are cancelled."""
+        for job in self.table.active():
+            job.record.is_cancelling |= not job.record.is_detached
+            job.tell("restarted", "the gateway has started again")
+            self.table.update(job)
+            self.start(job, None)
+            if job.record.is_cancelling:
+                self.cancel(job)
+
+    def start(self, job: GatewayJob, plan: JobPlan | None) -> None:
+        """A job that is resumed has no plan yet."""
+        job.task = asyncio.create_task(self._run(job, plan))
+        job.task.add_done_callback(lambda _: self._end(job, plan))  # also if it is cancelled before it begins
+
+    def cancel(self, job: GatewayJob) -> None:
+        """Stop a job from paying more. It still succeeds if it is too late for that."""
+        if job.is_active and job.cancelling is None:
+            job.record.is_cancelling = True
+            job.bill.may_sign = job.output.in_channel.may_send = False
+            job.tell("cancelling", "the job is being cancelled")
+            self.table.update(job)
+            if job.output.in_channel.is_generating or not job.may_have_paid:
+                job.interrupt()
+            elif not job.task.cancelling():
+                job.cancelling = asyncio.create_task(self._cancel_tasks(job))
+
+    def current(self) -> GatewayJob:
+        """Return the job whose plan is calling."""
+        return _job.get()
+
+    def problem_of(self, error: BaseException) -> Problem:
+        """Like `problems.problem_of`, without the paths of this machine."""
+        problem = problem_of(self.over_limit(error.needed) if isinstance(error, BudgetSpent) else error)
+        return replace(problem, detail=self._own_paths.sub("", problem.detail))
+
+    def over_limit(self, needed: int | None = None) -> OverLimit:
+        left, limit = format_money(self.max_cost(None)), format_money(self.budget.limit)
+        need = "needs more" if needed is None else f"can cost {format_money(needed)}"
+        detail = f"{left} are left of the gateway's limit of {limit}, and this request {need}"
+        return OverLimit(detail, field="limit", fix="start the gateway again, with a higher --limit")
+
+    async def keep_settling(self) -> None:
+        spent = 0
+        while True:
+            await asyncio.sleep(_POLL_S)
+            await self.client.update_budget()
+            if spent != self.budget.spent:
+                spent = self.budget.spent
+                self.table.update_costs()
+            self.table.forget_oldest()
+
+    def max_cost(self, asked: int | None) -> int:
+        """Return the most that a job may cost. With this, the SDK gives a program no more fuel than can be paid."""
+        left = self.budget.limit - self.budget.spent
+        return left if asked is None else min(asked, left)
+
+    async def close(self, patience_s: float) -> None:
+        """Leave to the next gateway the jobs that need no caller, and cancel the others, for at most `patience_s`."""
+        self._is_closed = True
+        active = self.table.active()
+        lasting = {job for job in active if self._is_lasting and job.record.is_detached and not job.task.cancelling()}
+        for job in set(active) - lasting:
+            job.interrupt()
+        await asyncio.gather(
+            *(job.wait(patience_s) for job in set(active) - lasting),
+            *(job.wait(_LAST_ANSWERS_S) for job in lasting if job.output.in_channel.has_begun),
+        )
+        self._handed_on = {job for job in lasting if job.is_active}
+        if self._handed_on:
+            self.client.detach()
+        for job in active:
+            job.task.cancel()
+        await asyncio.gather(*(job.wait() for job in active))
+        for close in (self.channels.close, self.client.aclose):  # the client has the channels of chat and speech
+            try:
+                await asyncio.wait_for(close(), patience_s)
+            except (EdgoraError, TimeoutError) as error:
+                _log.warning("the last answers of a channel were not checked", extra={"detail": repr(error)})
+
+    async def _run(self, job: GatewayJob, plan: JobPlan | None) -> Problem | None:
+        _job.set(job)
+        try:
+            if plan is None:
+                assert job.record.request is not None
+                await self._await_platform(job)
+                plan = await self.planners[job.record.request.route](job.record.request)
+            async with self._memory.taken(plan.memory):
+                self.table.begin(job)
+                await self._connect()
+                if job.is_resumed and unix_ms() - (job.record.started_ms or 0) >= _RESULTS_KEPT_MS:
+                    job.bill.may_sign = False
+                with self.budget.charged_to(job.bill):
+                    await plan.run(self, job.output)
+        except Exception as error:
+            if not job.bill.may_sign and isinstance(error, BudgetSpent | OverLimit):
+                return problem_of(
+                    Gone("the job was interrupted for too long, and may have paid for results that are gone")
+                )
+            return self.problem_of(error)
+        return None
+
+    def _end(self, job: GatewayJob, plan: JobPlan | None) -> None:
+        if job.cancelling is not None:
+            job.cancelling.cancel()
+        # An answer in a channel cannot be taken up, and its stream must end with an error.
+        if job.task.cancelled() and job in self._handed_on and not job.output.in_channel.has_begun:
+            job.deactivate()
+            return
+        request, problem = job.record.request, cancelled() if job.task.cancelled() else job.task.result()
+        is_cancelled = job.task.cancelled() or (job.record.is_cancelling and problem is not None)
+        if problem is not None and job.output.stream is not None and plan is not None and plan.error_event is not None:
+            with suppress(NoSpace):
+                job.send(plan.error_event(problem))
+        if is_cancelled:
+            job.end("cancelled")
+        else:
+            job.end("succeeded" if problem is None else "failed", problem)
+        self.table.update(job)
+        if request is not None:
+            request.body.remove()
+        unfinished = (one for one in self.table.all.values() if one.is_active or (one.record.key and one.may_run_again))
+        self.client.journal.trim(_KEPT_TASKS, {task for one in unfinished for task in one.bill.costs})
+        self.table.forget_oldest(job)
+
+    async def _cancel_tasks(self, job: GatewayJob) -> None:
+        """Cancel the job's own tasks by their ids, so that it goes on to learn how each has ended."""
+        over: set[bytes] = set()
+        while True:
+            await asyncio.gather(*(self._cancel_task(task, over) for task in job.bill.costs.keys() - over))
+            await asyncio.sleep(_CANCEL_POLL_S)
+
+    async def _cancel_task(self, task: bytes, over: set[bytes]) -> None:
+        with suppress(EdgoraError):  # it is not on the ledger yet, or has just ended
+            if (await self.client.task(task)).state in {"OPEN", "ASSIGNED"}:
+                await self.client.cancel(task)
+            over.add(task)
+
+    async def _await_platform(self, job: GatewayJob) -> None:
+        """The servers may be restarting with the gateway, and nobody would send a resumed job again."""
+        while True:
+            try:
+                await self._connect()
+                await self.client.most_fuel()
+            except Unavailable as error:
+                job.tell("waiting", error.detail)
+                await asyncio.sleep(_POLL_S)
+            else:
+                return
+
+    async def _connect(self) -> None:
+        """A gateway with play money starts together with its platform, so its first job waits for servers and faucet."""
+        until_s = time.monotonic() + _PLATFORM_START_S
+        async with self._connecting:
+            while self._needs_play_money:
+                try:
+                    await self.client.most_fuel()
+                    await self.client.fund(_FIRST_DEPOSIT)
+                    self._needs_play_money = False
+                except Unavailable as error:
+                    if time.monotonic() >= until_s:
+                        raise
+                    _job.get().tell("waiting", error.detail)
+                    await asyncio.sleep(0.5)
+            if not self._is_connected:
+                await self.client.connect()
+                self._is_connected = True
+
+    def _tell(self, update: Tell) -> None:
+        if update.sentence and (job := _job.get(None)) is not None:
+            job.tell(update.stage, self._own_paths.sub("", update.sentence))
