@@ -30,9 +30,10 @@ def test_lists_have_pages_and_filters(http):
     assert found == [[ids[3], ids[2]], [ids[0]]]
     found = [[one["name"] for one in page] for page in pages(http, "/v1/programs", limit=4, kind="kernel")]
     assert found == [["blur", "cachemiss", "hashpuzzle", "matmul"], ["nftcheck", "sobel", "spin"]]
-    for query in ("status=failed", "state=done", "limit=0", "cursor=x"):
+    for query in ("status=failed&limit=5", "state=done", "limit=0", "cursor=x"):
         refused = http.get(f"/v1/jobs?{query}")
         assert (refused.status_code, refused.json()["field"]) == (400, query.partition("=")[0])
+    assert http.get("/v1/jobs?_=1").json() == http.get("/v1/jobs").json()
     assert http.put(f"/v1/jobs/{ids[0]}").headers["allow"] == "DELETE, GET"
 
 

@@ -6,6 +6,7 @@ import random
 import shutil
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from unittest import mock
 
 import pytest
@@ -14,7 +15,7 @@ from edgora.client import AsyncClient, Program
 from edgora.gateway.jobs import runner, table
 from edgora.wire.errors import Refused
 from integration.test_gateway import SHOUT, charged, events, verify, wait_until_ordered
-from integration.test_programs import COPY, FOREVER, command
+from integration.test_programs import COPY, command
 from sizes import sized
 
 pytestmark = pytest.mark.virtual
@@ -46,6 +47,20 @@ def later(module, hours):
     return mock.patch.object(module, "unix_ms", lambda now=module.unix_ms: now() + hours * 3_600_000)
 
 
+@contextmanager
+def requests_held(platform, part_of_url):
+    """The gateway's requests to the nodes wait, until what this yields is called."""
+    send, is_released = AsyncClient._send, asyncio.Event()
+
+    async def send_late(client, step):
+        if part_of_url in step.url:
+            await is_released.wait()
+        return await send(client, step)
+
+    with mock.patch.object(AsyncClient, "_send", send_late):
+        yield lambda: platform.loop.call_soon_threadsafe(is_released.set)
+
+
 @pytest.fixture
 def gateway(platform, tmp_path):
     """Each call starts the same gateway again."""
@@ -64,7 +79,7 @@ def test_a_key_names_one_job_at_the_same_moment_and_after_a_restart(gateway, pla
         assert [answer.json()["c"] for answer in answers] == [[[6.0]]] * 5
         assert {answer.headers["edgora-job"] for answer in answers} == {job["id"]}
         assert sum("idempotent-replayed" in answer.headers for answer in answers) == 4
-        assert http.get("/v1/jobs?idempotency_key=a").json() == [job]
+        assert http.get("/v1/jobs?idempotency_key=%22a%22").json() == [job]
         assert job["submitted_ms"] <= job["started_ms"] < job["ended_ms"]
         assert verify(tmp_path, platform, http.get(job["proof"]).content) == 0
         for path, n in ((MATMUL, 5), (f"{MATMUL}?verify=true", 2), ("/v1/run/shout", 2)):
@@ -85,7 +100,7 @@ def test_a_keyed_job_goes_on_when_its_caller_hangs_up(gateway, platform):
                 wait_until_ordered(http, platform.until(lambda: http.get("/v1/jobs").json())[0])
             waited = http.post("/v1/run/shout", content=b"x", headers=keyed("a", Prefer="respond-async, wait=1"))
             assert (waited.status_code, waited.json()["state"]) == (202, "running")
-            assert waited.headers["preference-applied"] == "respond-async"
+            assert waited.headers["preference-applied"] == "respond-async, wait=1"
         assert (
             http.post("/v1/run/shout", content=b"x", headers=keyed("a", Prefer="wait=600, respond-async")).text == "X"
         )
@@ -137,33 +152,49 @@ def test_uploads_outlive_it_and_a_job_keeps_the_program_that_it_was_accepted_for
 @pytest.mark.slow
 @pytest.mark.parametrize(("path", "body"), [(MATMUL, product(2)), ("/v1/run/shout", "x")])
 def test_a_cancel_that_comes_between_payment_and_delivery_keeps_the_result(gateway, platform, path, body):
-    send, is_cancelled = AsyncClient._send, asyncio.Event()
-
-    async def send_late(client, step):
-        if "/delivery" in step.url:
-            await is_cancelled.wait()
-        return await send(client, step)
-
-    with gateway() as http, ThreadPoolExecutor(1) as pool, mock.patch.object(AsyncClient, "_send", send_late):
+    with gateway() as http, ThreadPoolExecutor(1) as pool, requests_held(platform, "/delivery") as release:
         task = wait_until_ordered(http, job := http.post(path, content=body, headers=ASYNC).json())
         platform.until(lambda: platform.get(f"/v1/tasks/{task}").json().get("result"))
         cancelled = pool.submit(http.post, f"/v1/jobs/{job['id']}/cancel")
         next(event for event in events(http, job) if event["stage"] == "cancelling")
-        platform.loop.call_soon_threadsafe(is_cancelled.set)
+        release()
         assert cancelled.result().is_success
         assert http.get(f"/v1/jobs/{job['id']}/result").content == http.post(path, content=body).content
         assert http.post(f"/v1/jobs/{job['id']}/cancel").json()["state"] == "succeeded"
 
 
 @pytest.mark.slow
-def test_a_resumed_job_can_be_cancelled(gateway, platform):
+@pytest.mark.parametrize(("method", "route"), [("POST", "/cancel"), ("DELETE", "")])
+def test_a_job_that_is_cancelled_before_it_has_resumed_ends_on_the_ledger(gateway, platform, method, route):
+    def is_cancelled():
+        seen = platform.get(f"/v1/tasks/{task}").json()
+        return seen.get("cancelling") or (seen.get("reason") or {}).get("code") == "CANCELLED"
+
+    with ExitStack() as held:
+        held.enter_context(platform.runs_held())
+        with gateway() as http:
+            task = wait_until_ordered(http, job := http.post("/v1/run/shout", content=b"x", headers=ASYNC).json())
+        with requests_held(platform, "/v1/") as release, gateway() as http, ThreadPoolExecutor(1) as pool:
+            pool.submit(http.request, method, f"/v1/jobs/{job['id']}{route}")
+            next(event for event in events(http, job) if event["stage"] == "cancelling")
+            release()
+            platform.until(is_cancelled, 60)
+            held.close()
+            list(events(http, job))
+            assert http.get(f"/v1/jobs/{job['id']}").json()["tasks"] == [task]
+
+
+@pytest.mark.slow
+def test_a_key_gets_its_paid_result_once_a_missing_program_is_back(gateway, platform, tmp_path):
     with platform.runs_held(), gateway() as http:
-        http.put("/v1/programs/endless.wasm", content=command(FOREVER))
-        wait_until_ordered(http, job := http.post("/v1/run/endless.wasm?seconds=100", headers=ASYNC).json())
+        wait_until_ordered(http, job := http.post("/v1/run/shout", content=b"x", headers=keyed("a", **ASYNC)).json())
+    with platform.gateway(is_play=True, folder=tmp_path / "kept") as http:
+        assert list(events(http, job))[-1]["stage"] == "failed"
     with gateway() as http:
-        http.post(f"/v1/jobs/{job['id']}/cancel")
-        assert list(events(http, job))[-1]["stage"] == "cancelled"
-        assert charged(platform, address(http)) == billed(http)
+        assert http.post("/v1/run/shout", content=b"x", headers=keyed("a")).text == "X"
+        for _ in range(2):  # a failure that was paid stays
+            assert "new Idempotency-Key" in http.post("/v1/run/shout", content=b"1", headers=keyed("b")).json()["fix"]
+        assert len(tasks(platform, http)) == 2
 
 
 @pytest.mark.slow

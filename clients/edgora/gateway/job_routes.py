@@ -5,12 +5,13 @@ from typing import Annotated
 
 from fastapi import APIRouter, Header, Query, Response
 from fastapi.responses import StreamingResponse
-from pydantic import BaseModel, Field
+from pydantic import AfterValidator, BaseModel, Field
 
 from edgora.gateway.answers import JobBody, describe, event_stream, file_response
 from edgora.gateway.document import EVENTS, RESULT
 from edgora.gateway.jobs import GatewayJob, Jobs, JobState
 from edgora.gateway.options import ListQuery
+from edgora.gateway.preferences import unquoted
 from edgora.gateway.problems import ending
 from edgora.wire.errors import Conflict, NotFound
 
@@ -28,7 +29,7 @@ class _JobQuery(ListQuery):
     cursor: str | None = Field(default=None, pattern="^[0-9]{1,18}$", description="`cursor` of the previous page.")
     state: JobState | None = None
     name: str | None = None
-    idempotency_key: str | None = None
+    idempotency_key: Annotated[str, AfterValidator(unquoted)] | None = None
 
 
 def router(jobs: Jobs) -> APIRouter:
@@ -67,9 +68,10 @@ def router(jobs: Jobs) -> APIRouter:
         """Give up a job's result, even if it is paid. An unfinished job is cancelled, and an ended one is forgotten."""
         job = jobs.table.get(id)
         if not job.has_ended:
-            job.interrupt()
-            jobs.cancel(job)  # which a restart remembers
-            await job.wait()
+            if not job.is_resumed:  # that has first to find its tasks
+                job.interrupt()
+            jobs.cancel(job)
+            await job.wait(_CANCEL_WAIT_S if job.is_resumed else None)
         elif not job.callers:
             jobs.table.forget(job)
         return describe(job)

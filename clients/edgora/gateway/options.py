@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Annotated, Any, TypeVar
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from edgora import kernels
 from edgora.client.tools import LIMITS
@@ -88,6 +88,12 @@ class ListQuery(BaseModel, extra="forbid"):
 
     limit: int | None = Field(default=None, ge=1, le=_MAX_PAGE, description="The most items of a page.")
     cursor: str | None = Field(default=None, description="`cursor` of the previous page.")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _as_released(cls, given: dict[str, Any]) -> dict[str, Any]:
+        """Version 0.4 ignored the whole query, such as one against caches, and its requests keep their answers."""
+        return given if any(given.get(name) is not None for name in cls.model_fields) else {}
 
     @property
     def is_paged(self) -> bool:

@@ -8,13 +8,12 @@ from fastapi import Depends, Header, Request
 from edgora.gateway.problems import KEY_HEADER
 from edgora.wire.errors import Refused
 
-__all__ = ["Preferences", "PreferencesFromHeaders"]
+__all__ = ["Preferences", "PreferencesFromHeaders", "unquoted"]
 
+_MAX_KEY = 255
 _KEY = Header(
     alias=KEY_HEADER,
-    max_length=255,
-    pattern="^[ -~]+$",
-    description="Any text of your own, such as a UUID. The same request with the same key gets the same job, and pays once.",
+    description="Up to 255 characters of your own, such as a UUID. The same request with the same key gets the same job, and pays once.",
 )
 _PREFER = Header(
     alias="Prefer",
@@ -30,21 +29,27 @@ class Preferences(NamedTuple):
     """For the header Preference-Applied."""
 
 
+def unquoted(key: str) -> str:
+    """The IETF's draft writes a key in quotes, and Stripe without."""
+    return re.sub('^"(.*)"$', r"\1", key)
+
+
 async def _read(
     request: Request, key: Annotated[str | None, _KEY] = None, _prefer: Annotated[str | None, _PREFER] = None
 ) -> Preferences:
     if len(set(request.headers.getlist(KEY_HEADER))) > 1:
         raise Refused(f"{KEY_HEADER} is given with two values", field=KEY_HEADER, fix="give it once")
-    if key is not None and (quoted := re.fullmatch('"(.+)"', key)):  # the IETF's draft has quotes, and Stripe none
-        key = quoted[1]
-    # RFC 7240 demands that other preferences are ignored, and that the first of a name counts.
+    if key is not None and not 0 < len(key := unquoted(key)) <= _MAX_KEY:
+        detail = f"{KEY_HEADER} has {len(key):,} characters; 1 to {_MAX_KEY} are allowed"
+        raise Refused(detail, field=KEY_HEADER, fix="send a UUID")
+    # RFC 7240 demands that what is not understood is ignored, and that the first of a name counts.
     words = [one.partition(";")[0].partition("=") for one in ",".join(request.headers.getlist("prefer")).split(",")]
     preferred = {name.strip().lower(): value.strip(' \t"') for name, _, value in reversed(words)}
     if "respond-async" not in preferred:
         return Preferences(key, None)
-    if not re.fullmatch("[0-9]{1,9}", wait := preferred.get("wait", "0")):
-        raise Refused(f"wait is {wait[:40]!r}", field="Prefer", fix="give whole seconds, as in respond-async, wait=5")
-    return Preferences(key, int(wait), "respond-async")
+    if not re.fullmatch("[0-9]{1,9}", wait := preferred.get("wait", "")):
+        return Preferences(key, 0, "respond-async")
+    return Preferences(key, int(wait), f"respond-async, wait={wait}")
 
 
 PreferencesFromHeaders = Annotated[Preferences, Depends(_read)]

@@ -46,7 +46,7 @@ def open_folder(settings: GatewaySettings, wallet: Wallet) -> Iterator[GatewayFo
         jobs, catalogue = JobTable(store, spool), Catalogue(settings.offered, store.uploads(), store.save_uploads)
         spool.remove_unknown()
         journal = None if path is None else stack.enter_context(closing(Journal(path / "journal")))
-        if journal is not None and not jobs.active():
+        if journal is not None and not jobs.resumable():
             forget_results(journal.path)
         yield GatewayFolder(spool, jobs, catalogue, wallet, journal)
 

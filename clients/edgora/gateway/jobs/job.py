@@ -4,22 +4,27 @@ import asyncio
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal, NamedTuple
 
 import msgspec
 
+from edgora.client import BudgetSpent, Untrusted
 from edgora.client.tools import NamedBill
 from edgora.gateway.channels import ChannelUse
 from edgora.gateway.jobs.request import JobRequest
+from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit
 from edgora.gateway.spool import Folder
+from edgora.wire.errors import DepositShort, NoSpace, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
 __all__ = ["Event", "GatewayJob", "JobRecord", "JobState", "Output", "unix_ms"]
 
 JobState = Literal["queued", "running", "succeeded", "failed", "cancelled"]
 
+_INTERRUPTIONS = (Unavailable, Untrusted, TooMany, BudgetSpent, OverLimit, DepositShort)
+"""After these, the journal gives a job the tasks that it has paid. After other errors, it would pay for them again."""
 _KEPT_EVENTS = 200
 _UNSAVED_EVENTS = 1_000_000
 """More than a killed gateway can have sent after it saved a job. Their ids must not be used again."""
@@ -72,6 +77,8 @@ class JobRecord(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     is_cancelling: bool = False
     may_have_paid: bool = False
     """Whether its runs so far may have signed a task, or sent a call."""
+    may_run_again: bool = False
+    """Whether it has failed, and a repeat of its request lets it go on."""
     problem: Problem | None = None
     costs: dict[str, str] = {}
     events: list[Event] = msgspec.field(default_factory=lambda: [Event(1, "queued", "")])
@@ -115,14 +122,16 @@ class GatewayJob:
     def may_have_paid(self) -> bool:
         return self.is_resumed or bool(self.costs) or self.bill.is_sharing or self.output.in_channel.has_begun
 
-    @property
-    def may_run_again(self) -> bool:
-        """Whether it has failed for a reason that passes, such as a lost network, and would not pay twice.
-
-        The journal has the tasks of work that the platform has interrupted. After other failures, that work may be over.
-        """
-        status = 0 if self.record.problem is None else self.record.problem.status
-        return status in {429, 502, 503, 504} or (status in {402, 500, 507} and not any(self.costs.values()))
+    def fail(self, error: Exception, problem: Problem) -> Problem:
+        """Decide whether its key may try again, and return the problem with that advice."""
+        if self.record.key is None or isinstance(error, Gone):
+            return problem
+        is_interrupted = isinstance(error, _INTERRUPTIONS) and not isinstance(error, NoSpace)
+        is_over = self.output.content is not None or self.output.in_channel.has_begun
+        self.record.may_run_again = not is_over and (is_interrupted or not any(self.costs.values()))
+        if self.record.may_run_again:
+            return problem
+        return replace(problem, fix="; ".join(filter(None, (problem.fix, f"another try needs a new {KEY_HEADER}"))))
 
     def tell(self, stage: str, sentence: str) -> None:
         events = self.record.events
@@ -142,6 +151,7 @@ class GatewayJob:
         self.tell(state, "" if problem is None else problem.detail)
         record.state, record.problem, record.ended_ms = state, problem, unix_ms()
         record.request, record.output, record.may_have_paid = None, self.output, self.may_have_paid
+        record.may_run_again &= state == "failed"
         self.deactivate()
 
     def deactivate(self) -> None:

@@ -94,9 +94,9 @@ class Jobs:
     async def accept(self, request: JobRequest, key: str | None, *, is_awaited: bool) -> tuple[GatewayJob, bool]:
         """Return the job of a request, and whether an earlier one with its key has started it. Raises EdgoraError."""
         digest = None if key is None else await asyncio.to_thread(request.digest)
-        if (job := self.table.with_key(key, digest)) is None or job.may_run_again:
-            plan = await self.planners[request.route](request)
-            if (job := self.table.with_key(key, digest)) is None or job.may_run_again:  # it may have come meanwhile
+        if (job := self.table.with_key(key, digest)) is None or job.record.may_run_again:
+            plan = await self.planners[request.route](request)  # meanwhile, a repeat may start the job
+            if (job := self.table.with_key(key, digest)) is None or job.record.may_run_again:
                 self.check_room()
                 job = self.table.add(request, key, digest, is_detached=key is not None or not is_awaited)
                 self.start(job, plan)
@@ -203,7 +203,7 @@ class Jobs:
                 return problem_of(
                     Gone("the job was interrupted for too long, and may have paid for results that are gone")
                 )
-            return self.problem_of(error)
+            return job.fail(error, self.problem_of(error))
         return None
 
     def _end(self, job: GatewayJob, plan: JobPlan | None) -> None:
@@ -225,8 +225,7 @@ class Jobs:
         self.table.update(job)
         if request is not None:
             request.body.remove()
-        unfinished = (one for one in self.table.all.values() if one.is_active or (one.record.key and one.may_run_again))
-        self.client.journal.trim(_KEPT_TASKS, {task for one in unfinished for task in one.bill.costs})
+        self.client.journal.trim(_KEPT_TASKS, {task for one in self.table.resumable() for task in one.bill.costs})
         self.table.forget_oldest(job)
 
     async def _cancel_tasks(self, job: GatewayJob) -> None:
@@ -261,7 +260,8 @@ class Jobs:
             while self._needs_play_money:
                 try:
                     await self.client.most_fuel()
-                    await self.client.fund(_FIRST_DEPOSIT)
+                    if not int((await self.client.account()).free):
+                        await self.client.fund(_FIRST_DEPOSIT)
                     self._needs_play_money = False
                 except Unavailable as error:
                     if time.monotonic() >= until_s:

@@ -29,7 +29,7 @@ class JobTable:
         """By id, oldest first."""
         self._last_number = 0
         for stored, is_whole in store.jobs():
-            record = stored if is_whole else structs.replace(stored, output=None, ended_ms=None)
+            record = stored if is_whole else structs.replace(stored, output=None, ended_ms=None, may_run_again=False)
             job = self.all[record.id] = GatewayJob(record, record.output or Output(spool.folder()))
             self._last_number = record.number
             if not is_whole:
@@ -45,6 +45,10 @@ class JobTable:
 
     def active(self) -> list[GatewayJob]:
         return [job for job in self.all.values() if job.is_active]
+
+    def resumable(self) -> list[GatewayJob]:
+        """Return the jobs that may still need their tasks in the journal."""
+        return [job for job in self.all.values() if job.is_active or job.record.may_run_again]
 
     def has_key(self, key: str | None) -> bool:
         return key is not None and self._store.key_use(key) is not None
@@ -77,7 +81,7 @@ class JobTable:
                 is_detached=is_detached,
                 submitted_ms=unix_ms(),
             )
-        record.request = request
+        record.request, record.may_run_again = request, False
         job = GatewayJob(record, Output(self._spool.folder()))
         self._store.save(record, digest)
         self.all[job.id] = job
