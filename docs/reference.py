@@ -99,6 +99,7 @@ OTHER_VARIABLES = {
     "EDGORA_ONLY_GIVEN_NODES": ("false", "`true`: no other server takes the place of the given nodes when they fail"),
     "ETH_RPC_URL": ("http://127.0.0.1:8545", "JSON-RPC URL of the chain, for `--rpc` of all commands but `doctor`"),
     "EDGORA_PASSWORD_FILE": ("", "file whose first line is the passphrase of your key file"),
+    "EDGORA_EXACT_JSON": ("", "`1`: `--json` writes integers from 2^53 on as strings, for JavaScript"),
     "EDGORA_ANVIL": ("", "path of the anvil to use"),
     "EDGORA_ALLOCATOR": ("", "address of the allocator that `edgora jobs` speaks with"),
     "EDGORA_ALLOCATOR_TOKEN": ("", "token that an [allocator](allocator_rest.md) demands, and its clients send"),
@@ -496,12 +497,13 @@ REST_CONVENTION = (
     "## What all three services share",
     (
         "**Errors** are problem documents (RFC 9457, `application/problem+json`) with a stable `code` and a `detail`, and "
-        "with the `field` at fault and a `fix` where there is one. A 405 has the header `Allow`."
+        "with the `field` at fault and a `fix` where there is one. A 405 has the header `Allow`. Only the gateway's "
+        "routes for the clients of OpenAI and Triton have those protocols' errors."
     ),
     (
         "**Lists** take `limit` and `cursor`, and filters that are named as the items' fields. A request with `limit` or "
         "`cursor` is answered with `{items, cursor}`. Send that `cursor` for the next page, until it is null. An unknown "
-        "query parameter is refused by name. But requests of version 0.4 keep their answers: a node still ignores an "
+        "query parameter is refused by name. But requests of version 0.4 keep their answers: a service still ignores an "
         "unknown parameter, unless the list or another of the request's parameters is newer than that."
     ),
     (
@@ -509,10 +511,11 @@ REST_CONVENTION = (
         "Answers have lower case."
     ),
     (
-        "**Numbers** survive `JSON.parse`. Wei are decimal strings. In a node's events, kernels' results, `genesis.json` "
-        "and the output of `--json`, so is any integer from 2^53 on. Other fields stay numbers, because released clients "
-        "demand that, and are so large only if someone chose such a value. Python clients up to version 0.4 do, for "
-        "`offer.nonce`. The task's first event has its exact value, and `edgora verify` accepts a proof in which it is rounded."
+        "**Numbers** survive `JSON.parse`: wei are decimal strings, and nonces have 53 bits. But a field that version 0.4 "
+        "wrote as a number stays one, and JavaScript rounds it from 2^53 on. So a kernel's result has such a number a second "
+        "time, as text: `spin`'s `value` in `value_text`. With `EDGORA_EXACT_JSON=1`, `--json` writes it as a string. "
+        "Python clients up to version 0.4 draw a larger `offer.nonce`, and `edgora verify` accepts a proof in which that is "
+        "rounded. Other numbers are so large only if you chose them, as a seed, or in a model's 64-bit output."
     ),
 )
 

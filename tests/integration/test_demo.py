@@ -69,14 +69,13 @@ def check_tasks(report: dict[str, Any], tasks: int, refunds: int) -> None:
 
 
 def check_money(report: dict[str, Any]) -> None:
-    checks = report["money"]["checks"]
-    money = {name: int(wei) for name, wei in report["money"].items() if name != "checks"}  # large ones are strings
-    assert len(checks) >= 4
-    assert all(ledger == chain for ledger, chain in checks.values())
+    money = report["money"]
+    assert len(money["checks"]) >= 4
+    assert all(ledger == chain for ledger, chain in money["checks"].values())
     rewards = sum(miner["reward_gwei"] for miner in report["miners"]) * 10**9  # of work rounds, from the pool's account
     assert money["charged"] - rewards == money["executors"] + money["sources"] > 0
     assert money["deposited"] == money["charged"] + money["returned_or_free"]
-    paid = sum(int(told["amount"]) for told in [*report["records"], *report["mined"]])
+    paid = sum(told["amount"] for told in [*report["records"], *report["mined"]])
     assert paid == money["charged"] - rewards
 
 
@@ -108,13 +107,13 @@ def check_privacy(report: dict[str, Any]) -> None:
 def check_rounds(report: dict[str, Any]) -> None:
     assert report["rounds"]
     for row in report["rounds"]:
-        assert int(row["greedy"]) <= int(row["value"]) <= int(row["optimum"])
+        assert row["greedy"] <= row["value"] <= row["optimum"]
         assert row["proven"], "HiGHS proves rounds of this size"
         assert row["why"], "the reason of the choice"
         asked = row["proposals"] or row["refused"] or row["late"] or row["skipped"]
         assert asked or row["bound"] is not None, "nobody proposed, and nobody said why"
         assert (row["winner"] == "greedy") == (row["winner_server"] is None)
-    assert sum(int(row["value"]) for row in report["rounds"]) == int(report["utility"]) <= int(report["optimum"])
+    assert sum(row["value"] for row in report["rounds"]) == report["utility"] <= report["optimum"]
     assert sum(report["policies"].values()) == len(report["rounds"])
 
 

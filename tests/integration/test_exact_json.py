@@ -8,12 +8,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from edgora.cli.output import print_json
 from edgora.client import Wallet
 from edgora.client.maps.proof import check_map_proof
 from edgora.client.proofs import check_document, document_of, read_document
 from edgora.client.tasks import offers
 from edgora.kernels.bundled import from_kernel_output, to_kernel_output
 from edgora.wire.encoding.exact_json import exact_json
+from edgora.wire.errors import Refused
 from embedded import hexed, spin
 from integration.test_maps import edgora
 from virtual import Virtual
@@ -44,6 +46,22 @@ def test_only_integers_that_javascript_cannot_keep_become_strings() -> None:
     text = exact_json([kept, wide, {"n": 2**64}])
     assert json.loads(text) == [kept, list(map(str, wide)), {"n": str(2**64)}]
     assert_unchanged(text)
+
+
+def test_a_kernels_large_number_stays_one_and_comes_as_text_too() -> None:
+    output = (value := 12345678901234567891).to_bytes(8, "little")
+    file = from_kernel_output("spin", output)[0]
+    assert json.loads(file) == {"value": value, "value_text": str(value)}
+    assert to_kernel_output("spin", *through_node(file)) == output
+    with pytest.raises(Refused):
+        to_kernel_output("spin", json.dumps({"value": value + 1, "value_text": str(value)}).encode())
+
+
+@pytest.mark.parametrize(("setting", "printed"), [("", 2**60), ("1", str(2**60))])
+def test_commands_write_large_integers_as_strings_if_asked(monkeypatch, capsys, setting, printed) -> None:
+    monkeypatch.setenv("EDGORA_EXACT_JSON", setting)
+    print_json({"wei": 2**60})
+    assert json.loads(capsys.readouterr().out) == {"wei": printed}
 
 
 @pytest.mark.parametrize("has_old_nonces", [False, True])
@@ -79,7 +97,9 @@ def test_proofs_hold_afterwards(
 
     stream = platform.get(f"/v1/tasks/{hexed(ticket)}/events").content.splitlines()
     events = [line[5:] for line in stream if line.startswith(b"data:")]
-    assert int(json.loads(events[0])["data"]["offer"]["nonce"]) == ticket.offer.nonce
+    if has_old_nonces:
+        monkeypatch.setenv("EDGORA_EXACT_JSON", "1")
+        del events[0]  # it has the offer
     shown = edgora("tasks", "evidence", hexed(ticket), "--node", platform.urls[0])
     assert_unchanged(*events, json.dumps(shown).encode())
 
@@ -92,18 +112,8 @@ def test_a_nodes_answers_and_a_clients_journal_are_unchanged(platform: Virtual) 
         journal = [msgspec.json.encode(fields) for fields in ue.journal.tasks().values()]
     height = platform.get(f"/v1/tx/{task.tx_hash}").json()["height"]
     paths = [
-        *[
-            "info",
-            "status",
-            "servers",
-            "kernels",
-            "contract",
-            "blocks",
-            "headers?limit=50",
-            "batches",
-            "allocations",
-            "work",
-        ],
+        *("info", "status", "servers", "kernels", "contract"),
+        *("blocks", "headers?limit=50", "batches", "allocations", "work"),
         *(f"tasks/{task.id}{part}" for part in ("", "/why", "/progress", "/proof", "/delivery", "/evidence")),
         *(f"accounts/{task.offer.ue}{part}" for part in ("", "/exit")),
         f"allocations/{task.round}",

@@ -58,7 +58,7 @@ def test_mta_is_decided_by_q_learning(tmp_path: Path) -> None:
     run = demo("mta", tmp_path, *short)
     text = check(run, "policy", ["qlearning", "greedy", "exact"], *short)
     assert "mta qlearning gave tasks to servers" in text
-    earned_gwei = int(run["report"]["utility"]) / 1e9
+    earned_gwei = run["report"]["utility"] / 1e9
     assert run["comparisons"][0]["rows"][0]["value"] == pytest.approx(earned_gwei)
     assert f"real time qlearning, the paper's {earned_gwei:.4g}" in text
 

@@ -96,7 +96,10 @@ def print_wrapped(to: Console, text: str, label: str = "", style: str | None = N
 
 def print_json(document: object) -> None:
     """Print the command's JSON document to stdout."""
-    text = msgspec.json.format(exact_json(document)).decode()
+    encode = (
+        exact_json if os.environ.get("EDGORA_EXACT_JSON", "").lower() not in {"", "0", "false"} else msgspec.json.encode
+    )
+    text = msgspec.json.format(encode(document)).decode()
     sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n")
 
 

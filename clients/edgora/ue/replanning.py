@@ -85,7 +85,7 @@ class PlanService:
             ) as http:
                 reply = await http.post(self._url, content=msgspec.json.encode(request), headers=token_headers())
             if reply.status_code == 200:
-                return msgspec.json.decode(reply.content, type=RadioPlan, strict=False)  # large integers are text
+                return msgspec.json.decode(reply.content, type=RadioPlan)
             problem = msgspec.json.decode(reply.content, type=dict[str, object])
         except (httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Unavailable(f"the allocator at {self._url} gave no plan: {describe(error, self._url)}") from None

@@ -194,7 +194,7 @@ def test_loads_need_no_file(compute, kernel):
     order = order_for_kernel(kernel, b"ignored", {"seed": 5, **({"rounds": 99} if kernel == "spin" else {"steps": 99})})
     output = compute(order)
     assert verify_output(kernel, order.plaintext, output)
-    assert int(json.loads(from_kernel_output(kernel, output)[0])["value"]) == int.from_bytes(output, "little")
+    assert json.loads(from_kernel_output(kernel, output)[0])["value"] == int.from_bytes(output, "little")
 
 
 @pytest.mark.parametrize("kernel", kernels.names())

@@ -48,7 +48,6 @@ from edgora.wire.consortium.genesis import (
 )
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import encode
-from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import Refused
 from edgora.wire.text import parse_json
 from edgora.wire.units import Address
@@ -274,7 +273,7 @@ def write_deployer_key(homes: Path, key: SigningKey) -> None:
 def write_genesis(folder: Path, scenario: Scenario, genesis: Genesis) -> None:
     """Write the public part of a setup."""
     write_scenario(folder, scenario)
-    write_public(folder / "genesis.json", msgspec.json.format(exact_json(_readable_genesis(genesis))))
+    write_public(folder / "genesis.json", msgspec.json.format(msgspec.json.encode(_readable_genesis(genesis))))
     write_public(folder / "genesis.bin", encode(genesis))  # written last: it marks the folder as complete
 
 

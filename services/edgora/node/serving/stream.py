@@ -7,6 +7,8 @@ close idle connections.
 import asyncio
 from collections.abc import AsyncIterator
 
+import msgspec
+
 from edgora.market.model.records import FINISHED
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.limits.fair_share import FairShare
@@ -14,7 +16,6 @@ from edgora.node.view import resources
 from edgora.node.view.archive import ArchivedEvent, decode_event
 from edgora.node.view.follower import Follower
 from edgora.ports.store import StoredEvent
-from edgora.wire.encoding.exact_json import exact_json
 
 __all__ = ["EventStreams"]
 
@@ -24,6 +25,7 @@ CACHED_FRAMES = 4_096
 """The number of encoded events in the cache."""
 _KEEP_ALIVE = b": nothing new\n\n"
 """A line that starts with a colon is a comment, which clients ignore."""
+_encoder = msgspec.json.Encoder()
 
 
 class EventStreams:
@@ -96,6 +98,6 @@ class EventStreams:
         frame = self._encoded.get(item.id)
         if frame is None:
             body = resources.event(ArchivedEvent(item.id, item.height, item.time_ms, decode_event(item.data)))
-            frame = b"id: %d\nevent: %s\ndata: %s\n\n" % (item.id, body.type.encode(), exact_json(body))
+            frame = b"id: %d\nevent: %s\ndata: %s\n\n" % (item.id, body.type.encode(), _encoder.encode(body))
             self._encoded[item.id] = frame
         return frame

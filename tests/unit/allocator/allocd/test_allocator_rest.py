@@ -110,12 +110,12 @@ def test_a_job_trains_what_a_request_solves_with_and_lists_have_pages(http):
     large = http.post("/problems/baas/draw", json={"seed": LARGE, "settings": {"slots": 60}})
     assert len(large.content) > 256 * 1024
     solve = {"kind": "solve", "problem": "baas", "solver": "ddqn", "instance": large.json()}
-    trained, solved = (through_javascript(http.post("/jobs", json=job))["id"] for job in (train, solve))
+    trained, solved = (http.post("/jobs", json=job).json()["id"] for job in (train, solve))
     for job, file in ((trained, "policy.card.json"), (solved, "instance.json")):
         http.get(f"/jobs/{job}/events")
-        assert through_javascript(http.get(f"/jobs/{job}"))["state"] == "finished"
+        assert http.get(f"/jobs/{job}").json()["state"] == "finished"
         fetched = http.get(f"/jobs/{job}/files/{file}")
-        assert through_javascript(fetched)["seed"] == str(LARGE)
+        assert fetched.json()["seed"] == LARGE  # a number, as version 0.4 wrote it
     assert registry.problem("baas").load_instance(fetched.content).seed == LARGE
     request = {"solver": "ddqn", "draw": small}
     assert "train it" in http.post("/problems/baas/solve", json=request).json()["fix"]

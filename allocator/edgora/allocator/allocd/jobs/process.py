@@ -39,7 +39,6 @@ from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.allocator.learn.card import train_with_card
 from edgora.allocator.learn.problem import Learning, Note, Progress, Stopped, ignore_progress
-from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 __all__ = [
@@ -198,7 +197,7 @@ def _execute_job(folder: Path) -> JobOutcome:
         figures = {name: value for name, value in progress.figures.items() if math.isfinite(value)}  # JSON has no NaN
         send_to_parent(Step(done=progress.done, total=progress.total, figures=figures))
 
-    with exclusive(folder / "lock", wait=True), _exact_files(folder / "files"):
+    with exclusive(folder / "lock", wait=True):
         job = msgspec.json.decode((folder / "job.json").read_bytes(), type=Job)
         match job.request:
             case TrainJob():
@@ -207,19 +206,6 @@ def _execute_job(folder: Path) -> JobOutcome:
                 return _evaluate(job.request, folder, note, stop.is_set)
             case SolveJob():
                 return _solve(job.request, folder, note, stop.is_set)
-
-
-@contextlib.contextmanager
-def _exact_files(files: Path) -> Iterator[None]:
-    """After the block, rewrite those JSON files that have an integer which JavaScript would round."""
-    try:
-        yield
-    finally:
-        for path in files.glob("*.json"):
-            with contextlib.suppress(msgspec.DecodeError):  # a user's paper may write anything
-                compact = msgspec.json.format(path.read_bytes(), indent=-1)
-                if (exact := exact_json(msgspec.Raw(compact))) != compact:
-                    write_atomically(path, exact + b"\n")
 
 
 def _watch_stdin(stop: threading.Event) -> None:

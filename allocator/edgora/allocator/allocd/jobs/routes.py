@@ -212,7 +212,7 @@ async def _sse_frames(events: AsyncIterator[JobEvent | None]) -> AsyncIterator[b
         if event is None:
             yield b": still here\n\n"  # an SSE comment, as a keepalive
         else:
-            yield b"id: %d\nevent: %s\ndata: %s\n\n" % (event.id, event.type.encode(), exact_json(event))
+            yield b"id: %d\nevent: %s\ndata: %s\n\n" % (event.id, event.type.encode(), msgspec.json.encode(event))
 
 
 def _refusal(error: Refused, body: bytes) -> Response:
@@ -223,7 +223,7 @@ def _refusal(error: Refused, body: bytes) -> Response:
     if value is not msgspec.UNSET:
         document["value"] = value
     headers = {"Retry-After": str(document["retry_after_s"])} if document.get("retry_after_s") else None
-    return Response(exact_json(document), error.status, headers, PROBLEM_JSON)
+    return Response(msgspec.json.encode(document), error.status, headers, PROBLEM_JSON)
 
 
 def _value_at(body: bytes, field: str | None) -> object:

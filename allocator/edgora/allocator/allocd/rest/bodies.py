@@ -3,11 +3,11 @@
 import asyncio
 from collections.abc import Mapping
 
+import msgspec
 from fastapi import Request, Response
 from starlette.requests import ClientDisconnect
 
 from edgora.node.api.middleware.traffic import SlowBody
-from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import Refused, TooLarge
 
 __all__ = ["json_response", "read_body"]
@@ -17,7 +17,7 @@ _BODY_S = 60.0
 
 
 def json_response(value: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
-    return Response(exact_json(value), status, headers, "application/json")
+    return Response(msgspec.json.encode(value), status, headers, "application/json")
 
 
 async def read_body(request: Request, max_octets: int, what: str) -> bytes:

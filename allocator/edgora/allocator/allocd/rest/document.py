@@ -55,9 +55,10 @@ def _plain(given: Json) -> Json:
     if "anyOf" in schema:
         schema["anyOf"] = [each for part in map(_plain, schema["anyOf"]) for each in part.get("anyOf", [part])]
     if schema.get("type") == "integer" and schema.get("maximum", 0) > MAX_EXACT:
-        number = {key: schema.pop(key) for key in ("type", "minimum", "maximum") if key in schema}
+        number = {key: schema.pop(key) for key in ("type", "minimum") if key in schema}
+        del schema["maximum"]  # JavaScript would round it
         text = {"type": "string", "pattern": "^[1-9][0-9]{15,18}$", "description": "An integer from 2^53 on."}
-        schema["anyOf"] = [{**number, "maximum": MAX_EXACT}, text]
+        schema["anyOf"] = [number, text]
     return schema
 
 
