@@ -498,7 +498,8 @@ REST_CONVENTION = (
     (
         "**Errors** are problem documents (RFC 9457, `application/problem+json`) with a stable `code` and a `detail`, and "
         "with the `field` at fault and a `fix` where there is one. A 405 has the header `Allow`. Only the gateway's "
-        "routes for the clients of OpenAI and Triton have those protocols' errors."
+        "routes for the clients of OpenAI and Triton have those protocols' errors and lists. The gateway names a parameter "
+        "`limit` where the others say `query.limit`, as in version 0.4. A refused CORS preflight, which no page can read, is plain text."
     ),
     (
         "**Lists** take `limit` and `cursor`, and filters that are named as the items' fields. A request with `limit` or "

@@ -93,7 +93,12 @@ class ListQuery(BaseModel, extra="forbid"):
     @classmethod
     def _as_released(cls, given: dict[str, Any]) -> dict[str, Any]:
         """Version 0.4 ignored the whole query, such as one against caches, and its requests keep their answers."""
-        return given if any(given.get(name) is not None for name in cls.model_fields) else {}
+        if all(given.get(name) is None for name in cls.model_fields):
+            return {}
+        for name in given.keys() - cls.model_fields.keys():
+            fix = f"use {', '.join(cls.model_fields)}"
+            raise Refused(f"this list takes no parameter {name[:60]!r}", field=name[:60], fix=fix)
+        return given
 
     @property
     def is_paged(self) -> bool:

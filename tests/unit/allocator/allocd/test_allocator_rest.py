@@ -106,7 +106,13 @@ def test_the_examples_of_jobs_and_plans_are_accepted(http, tmp_path):
 @slow
 def test_a_job_trains_what_a_request_solves_with_and_lists_have_pages(http):
     small = {"U": 3, "M": 2, "horizon": 5}
-    train = {"kind": "train", "problem": "baas", "algo": "ddqn", "seed": LARGE, "settings": {**small, "slots": 64}}
+    train = {
+        "kind": "train",
+        "problem": "baas",
+        "algo": "ddqn",
+        "seed": LARGE,
+        "settings": {**small, "slots": 64, "hidden": [8, 8]},
+    }
     large = http.post("/problems/baas/draw", json={"seed": LARGE, "settings": {"slots": 60}})
     assert len(large.content) > 256 * 1024
     solve = {"kind": "solve", "problem": "baas", "solver": "ddqn", "instance": large.json()}
@@ -185,6 +191,23 @@ def test_a_generated_client_draws_solves_and_scores(http, tmp_path):
 def test_drawn_requests_get_the_answers_of_the_document(http):
     costly = [f"/problems/{name}/solve" for name in ("tcr", "dpe", "privacy", "mta")]  # baas has the same route
     assert fuzz(Service(http), skip=costly) >= 26
+
+
+@slow
+def test_a_solve_ends_when_its_caller_hangs_up(http):
+    body = json.dumps({"solver": "ga", "settings": {"generations": 10**9}}).encode()
+    incoming, sent = [{"type": "http.disconnect"}, {"type": "http.request", "body": body}], []
+
+    async def receive():
+        return incoming.pop()
+
+    async def send(message):
+        sent.append(message)
+
+    scope = {"type": "http", "method": "POST", "path": "/problems/baas/solve", "query_string": b""}
+    http.portal.call(http.app, scope | {"headers": [(b"host", b"127.0.0.1")]}, receive, send)
+    assert json.loads(sent[-1]["body"])["detail"] == "the client has left"
+    assert http.post("/problems/baas/draw").is_success
 
 
 @slow

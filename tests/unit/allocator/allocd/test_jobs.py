@@ -217,7 +217,7 @@ def _processes_of(folder: Path) -> list[int]:
         ({"out": "/etc"}, "out"),
         ({"settings": {"trace": "/etc/passwd"}}, "settings.trace"),
         ({"settings": {"file": "/etc/passwd"}}, "settings.file"),
-        ({"settings": {"slots": [1]}}, "settings"),
+        ({"settings": {"slots": [[1]]}}, "settings"),
         ({"settings": {f"k{i}": 1 for i in range(65)}}, "settings"),
         ({"kind": "evaluate", "policy": "mine:Policy", "seeds": [1, 2]}, "policy"),
         ({"kind": "evaluate", "policy": "../policy.npz", "seeds": [1, 2]}, "policy"),

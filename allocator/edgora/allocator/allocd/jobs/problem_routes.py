@@ -21,6 +21,7 @@ from edgora.allocator.allocd.jobs.queue import Jobs
 from edgora.allocator.allocd.jobs.requests import MAX_REQUEST_OCTETS
 from edgora.allocator.allocd.rest.bodies import json_response, read_body
 from edgora.allocator.allocd.rest.document import Json, content, request_body, responses
+from edgora.node.api.middleware.disconnects import unless_disconnected
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lists import known_query, page_if_asked
 from edgora.node.api.routes.parameters import Cursor, OptionalLimit
@@ -68,7 +69,8 @@ def problems_router(jobs: Jobs) -> APIRouter:
         try:
             with jobs.short.admitted():
                 body = await read_body(request, MAX_REQUEST_OCTETS, "a request")
-                return Response(await jobs.short.call(work, problem, body, *more), media_type="application/json")
+                found = await unless_disconnected(jobs.short.call(work, problem, body, *more), request.receive)
+                return Response(found, media_type="application/json")
         except Refused as error:
             error.fix = error.fix or "/docs has the fields, and /problems and /solvers have the settings"
             raise

@@ -119,6 +119,7 @@ class Jobs:
         self.short = ShortRunner(self.limits.memory_mb, self.limits.request_cpu_s)
         """Runs what is too short to be a job."""
         self._catalogue: Catalogue | None = None
+        self._reading_catalogue = asyncio.Lock()
 
     async def open(self) -> None:
         """Lock the root folder and load its jobs. Raises Refused if the folder cannot be used.
@@ -158,10 +159,15 @@ class Jobs:
 
     async def catalogue(self) -> Catalogue:
         """Return what can be solved and trained. The first call takes seconds."""
-        if self._catalogue is None:
-            found = await self.short.call(read_catalogue)
-            self._catalogue = found
-        return self._catalogue
+        async with self._reading_catalogue:
+            if self._catalogue is None:  # in a process of its own, so that it waits for no solver
+                runner = ShortRunner(self.limits.memory_mb, self.limits.request_cpu_s)
+                try:
+                    found = await runner.call(read_catalogue)
+                finally:
+                    await runner.close()
+                self._catalogue = found
+            return self._catalogue
 
     async def submit(self, request: JobRequest) -> Job:
         """Validate a request and queue it. Raises Refused naming the field, TooMany, Conflict, Unavailable."""

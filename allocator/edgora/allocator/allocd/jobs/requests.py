@@ -52,7 +52,9 @@ _REFERENCE = re.compile(r"job:([0-9a-f]{16})")
 
 Name = Annotated[str, msgspec.Meta(min_length=1, max_length=100, pattern=r"^[A-Za-z0-9._-]+$")]
 Key = Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
-Value = bool | int | float | Annotated[str, msgspec.Meta(max_length=200)] | None
+_Sizes = Annotated[list[int], msgspec.Meta(max_length=16)]
+"""Such as those of a network's layers."""
+Value = bool | int | float | Annotated[str, msgspec.Meta(max_length=200)] | _Sizes | None
 Settings = Annotated[dict[Key, Value], msgspec.Meta(max_length=64)]
 """Settings by name, as given to `--set` on the command line."""
 PolicyName = Annotated[str, msgspec.Meta(pattern=r"^(job:[0-9a-f]{16}|[A-Za-z0-9_-]{1,100})$")]
@@ -191,7 +193,7 @@ def read_job(data: bytes) -> JobRequest:
         request: JobRequest = read_json(unquote_integers(data), cast("type[JobRequest]", JobRequest), "job")
     except Refused as error:
         about_seeds = error.__context__ is not None and isinstance(error.__context__.__cause__, _WrongSeeds)
-        field = "seeds" if about_seeds else (error.field or "$").removesuffix("[...]")
+        field = "seeds" if about_seeds else (error.field or "$").partition("[...]")[0]
         raise Refused(error.detail, field=field) from None
     if request.problem not in papers.names():
         raise Refused(f"problem is {request.problem!r}: use one of {', '.join(papers.names())}", field="problem")

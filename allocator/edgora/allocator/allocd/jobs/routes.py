@@ -18,6 +18,7 @@ preflight. Errors are problem documents (RFC 9457).
 import asyncio
 import importlib.metadata
 from collections.abc import AsyncIterator
+from contextlib import nullcontext
 from typing import Annotated
 
 import msgspec
@@ -81,7 +82,8 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     )
     async def submit(request: Request) -> Response:
         """Submit a training, evaluation or solver job."""
-        with jobs.short.admitted():
+        may_be_large = int(request.headers.get("content-length", MAX_REQUEST_OCTETS)) > _MAX_INLINE_BYTES
+        with jobs.short.admitted() if may_be_large else nullcontext():
             body = await _read_json_body(request)
             is_small = len(body) <= _MAX_INLINE_BYTES
             try:

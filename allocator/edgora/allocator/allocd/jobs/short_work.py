@@ -107,7 +107,7 @@ def _read(body: bytes, kind: type[T]) -> T:
     try:
         return read_json(unquote_integers(body) or b"{}", kind, "the body")
     except Refused as error:
-        error.field = "body" if error.field == "$" else (error.field or "body").removesuffix("[...]")
+        error.field = "body" if error.field == "$" else (error.field or "body").partition("[...]")[0]
         error.fix = JOB_FIX if error.field == "time_limit_s" else None
         raise
 

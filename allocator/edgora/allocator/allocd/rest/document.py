@@ -57,7 +57,11 @@ def _plain(given: Json) -> Json:
     if schema.get("type") == "integer" and schema.get("maximum", 0) > MAX_EXACT:
         number = {key: schema.pop(key) for key in ("type", "minimum") if key in schema}
         del schema["maximum"]  # JavaScript would round it
-        text = {"type": "string", "pattern": "^[1-9][0-9]{15,18}$", "description": "An integer from 2^53 on."}
+        text = {
+            "type": "string",
+            "pattern": "^(9[0-9]{15}|[1-9][0-9]{16,18})$",
+            "description": "An integer from 2^53 on.",
+        }
         schema["anyOf"] = [number, text]
     return schema
 
