@@ -252,6 +252,7 @@ def test_a_call_in_a_channel_is_not_sent_again_after_a_kill(gateway, platform, t
         assert http.post(path, content=b"x", headers=keyed("a")).json()["code"] == "gone"
 
 
+@pytest.mark.slow
 def test_a_folder_serves_one_gateway_and_one_key(gateway, platform, tmp_path):
     with gateway(), pytest.raises(Refused, match="another gateway"), gateway():
         pass

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
+from edgora.adapters.disk.sqlite_files import open_database
 from edgora.gateway.catalogue import Upload
 from edgora.gateway.jobs.job import JobRecord
 from edgora.gateway.spool import Folder, Spool
@@ -51,7 +52,7 @@ class Store:
         with self._reading():
             if path is not None and not path.exists():  # closing an open one would drop this process's lock
                 path.touch(0o600)
-            self._database = sqlite3.connect(path or ":memory:", timeout=0)
+            self._database = open_database(path, "FULL")
             try:
                 self._prepare(owner)
             except BaseException:
@@ -96,7 +97,8 @@ class Store:
 
     def _prepare(self, owner: bytes) -> None:
         database = self._database
-        database.executescript("PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA fullfsync = ON")
+        database.isolation_level = "DEFERRED"  # a `with` block is one transaction
+        database.execute("PRAGMA locking_mode = EXCLUSIVE")  # from the first write on
         if (found := database.execute("PRAGMA user_version").fetchone()[0]) > _FORMAT:
             detail = f"{self._path} has format {found}, and this release reads {_FORMAT}"
             raise Refused(detail, field="folder", fix="upgrade Edgora")

@@ -1,4 +1,4 @@
-"""Opens the SQLite files that a node writes."""
+"""Opens the SQLite files that a node or a gateway writes."""
 
 import sqlite3
 from pathlib import Path
