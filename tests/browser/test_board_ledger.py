@@ -128,7 +128,7 @@ def test_checkpoints_and_evidence_are_those_of_the_nodes(platform: BoardPlatform
         row = page.locator(".checkpoints tbody tr").filter(has=here)
         expect(row).to_contain_text(f"nodes {', '.join(map(str, newest['signers']))}")
         expect(row.locator("code").first).to_have_attribute("data-full", newest["state_root"])
-    assert platform.json("/v1/evidence") == {"items": [], "held": []}
+    assert platform.json("/v1/evidence") == {"items": [], "held": [], "cursor": None}
     expect(page.locator("section[aria-labelledby=evidence-title]")).to_contain_text("None: no node holds")
 
 
