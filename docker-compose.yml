@@ -260,7 +260,7 @@ services:
       genesis: { condition: service_completed_successfully } # so that the image is there; a request waits for the nodes
       chat-models: { condition: service_completed_successfully, required: false } # so that the first question is answered
     restart: unless-stopped
-    stop_grace_period: 15s # it cancels its tasks
+    stop_grace_period: 15s # it cancels the jobs whose callers cannot come back
     mem_limit: 3g
     healthcheck:
       test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; c = s.create_connection(('127.0.0.1', 8070), 3); c.sendall(b'GET /healthz HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n'); assert b' 200 ' in c.recv(64)"]

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from typer.testing import CliRunner
 
+from edgora.cli import app
 from edgora.cli.output import print_json
 from edgora.client import Wallet
 from edgora.client.maps.proof import check_map_proof
@@ -62,6 +64,11 @@ def test_commands_write_large_integers_as_strings_if_asked(monkeypatch, capsys, 
     monkeypatch.setenv("EDGORA_EXACT_JSON", setting)
     print_json({"wei": 2**60})
     assert json.loads(capsys.readouterr().out) == {"wei": printed}
+
+
+def test_an_unclear_setting_is_refused_before_the_command_runs() -> None:
+    done = CliRunner().invoke(app, ["verify", "missing.json"], env={"EDGORA_EXACT_JSON": "off"})
+    assert (done.exit_code, "EDGORA_EXACT_JSON is 'off'" in done.output) == (2, True)
 
 
 @pytest.mark.parametrize("has_old_nonces", [False, True])

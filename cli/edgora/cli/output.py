@@ -54,6 +54,7 @@ P = ParamSpec("P")
 
 _NEVER_STREAMS = ("out_dir", "keep", "folder", "home", "homes", "key", "trace")
 """Options of any command that name a folder, or a file that is opened again."""
+_EXACT_JSON = "EDGORA_EXACT_JSON"
 _UNSAFE_IN_JSON = re.compile("[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """Characters that JSON does not escape but terminals interpret: DEL, C1 controls, line separators and bidi marks."""
 
@@ -94,11 +95,15 @@ def print_wrapped(to: Console, text: str, label: str = "", style: str | None = N
         to.print(shown.strip() if len(shown) > width else shown, style=style, highlight=False, soft_wrap=True)
 
 
+def _check_exact_json() -> None:
+    """Refuse an unclear value before a command has paid for anything."""
+    if (value := os.environ.get(_EXACT_JSON, "")) not in {"", "0", "1"}:
+        raise Refused(f"{_EXACT_JSON} is {value[:60]!r}", field=_EXACT_JSON, fix="give 1 or 0")
+
+
 def print_json(document: object) -> None:
     """Print the command's JSON document to stdout."""
-    encode = (
-        exact_json if os.environ.get("EDGORA_EXACT_JSON", "").lower() not in {"", "0", "false"} else msgspec.json.encode
-    )
+    encode = exact_json if os.environ.get(_EXACT_JSON) == "1" else msgspec.json.encode
     text = msgspec.json.format(encode(document)).decode()
     sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n")
 
@@ -182,6 +187,7 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
                 kwargs.pop("as_json", None)
             try:
                 _refuse_dashes(kwargs, never_streams)
+                _check_exact_json()
                 result = command(*args, **kwargs)
             except EdgoraError as error:
                 fail(error, as_json=as_json)
