@@ -54,6 +54,7 @@ from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.locks import unless_open
 from edgora.outbound.clients import async_http_client
 from edgora.outbound.websocket import Socket
+from edgora.timeouts import within
 from edgora.wire import rest
 
 if TYPE_CHECKING:
@@ -334,7 +335,7 @@ class _EventStream:
     async def next(self, wait_ms: int) -> rest.Event | Unreachable | None:
         """Return the next event, or None after `wait_ms` without one. Unreachable is the last item of the stream."""
         try:
-            return await asyncio.wait_for(self._queue.get(), wait_ms / 1000)
+            return await within(self._queue.get(), wait_ms / 1000)
         except TimeoutError:
             return None
 

@@ -18,6 +18,7 @@ from starlette.formparsers import MultiPartException, MultiPartParser
 from starlette.requests import ClientDisconnect, Request
 
 from edgora.client.tools import format_bytes
+from edgora.timeouts import within
 from edgora.wire.errors import NoSpace, Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES
 
@@ -172,7 +173,7 @@ class Folder:
         stream = request.stream()
         while True:
             try:
-                chunk = await asyncio.wait_for(anext(stream, b""), _SILENCE_S)
+                chunk = await within(anext(stream, b""), _SILENCE_S)
             except (TimeoutError, ClientDisconnect):
                 raise Refused("the body ends early", field="body", fix="send it again") from None
             if not chunk:

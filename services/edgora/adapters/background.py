@@ -8,6 +8,7 @@ from typing import Generic, TypeVar
 __all__ = ["BackgroundTasks", "PendingRequests"]
 
 T = TypeVar("T")
+_CLEAN_UP_S = 10.0
 
 
 class BackgroundTasks:
@@ -23,11 +24,16 @@ class BackgroundTasks:
         return task
 
     async def stop(self) -> None:
-        """Cancel all tasks and wait until they have ended."""
+        """Cancel all tasks and wait until they have ended.
+
+        One that goes on is cancelled again. An error in its clean-up may have replaced the first cancellation.
+        """
         tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        ended = asyncio.gather(*tasks, return_exceptions=True)
+        while not ended.done():
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait([ended], timeout=_CLEAN_UP_S)
 
 
 class PendingRequests(Generic[T]):

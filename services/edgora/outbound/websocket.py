@@ -13,6 +13,7 @@ from websockets.protocol import Protocol, Side, State
 from websockets.utils import generate_key
 
 from edgora.outbound.clients import ENDLESS, failure_name
+from edgora.timeouts import within
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.channels import MAX_MESSAGE_BYTES
 
@@ -50,7 +51,7 @@ class Socket:
         }
         request = http.build_request("GET", url, headers=headers, timeout=None, extensions=dict(ENDLESS))
         try:
-            response = await asyncio.wait_for(http.send(request, stream=True, **login(url)), _HANDSHAKE_S)
+            response = await within(http.send(request, stream=True, **login(url)), _HANDSHAKE_S)
         except (httpx2.HTTPError, TimeoutError) as error:
             raise Unavailable(f"{request.url.host} is not reached: {failure_name(error)}") from None
         if response.status_code != 101:

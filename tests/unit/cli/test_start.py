@@ -21,7 +21,7 @@ START = {"edgora", "edgora.cli", "edgora.compat"}
 MESSAGES = START | {"edgora.wire", "edgora.gc_at_start"}
 CLIENT = MESSAGES | {
     f"edgora.{name}"
-    for name in ("client", "kernels", "crypto", "outbound", "fsync", "user_files", "ports", "telemetry")
+    for name in ("client", "kernels", "crypto", "outbound", "fsync", "user_files", "ports", "telemetry", "timeouts")
 }
 
 LIST = """

@@ -48,6 +48,7 @@ from edgora.ports.bus import (
     rounds_topic,
 )
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing
+from edgora.timeouts import within
 from edgora.wire.encoding.codec import decode_with, decoder, encode
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.market.instances import SOLE_NODE
@@ -181,9 +182,7 @@ class AllocatorWorker:
         if self._engine.busy_ms() is not None:
             return
         try:
-            result = await asyncio.wait_for(
-                self._engine.solve(request.instance, request.budget_ms), request.budget_ms / 1000.0
-            )
+            result = await within(self._engine.solve(request.instance, request.budget_ms), request.budget_ms / 1000.0)
         except (TimeoutError, EdgoraError) as error:
             result = Reason("FAILED", f"{self._engine.policy}: {error!r}"[:300], (request.instance.round,))
         if isinstance(result, GrantsPayload):
@@ -224,9 +223,7 @@ class AllocatorWorker:
             return Reason("BUSY", name, (number, busy_ms))
         left_ms = budget_ms - waited_ms
         try:
-            result = await asyncio.wait_for(
-                self._engine.solve(request.instance, min(thinking_ms, left_ms)), left_ms / 1000.0
-            )
+            result = await within(self._engine.solve(request.instance, min(thinking_ms, left_ms)), left_ms / 1000.0)
         except TimeoutError:
             return Reason("LATE", name, (number, budget_ms))
         except PolicyError:

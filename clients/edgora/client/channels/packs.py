@@ -30,6 +30,7 @@ from edgora.client.tasks.sources import bring_files
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_cancel
 from edgora.outbound.websocket import Socket
+from edgora.timeouts import within
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
@@ -134,7 +135,7 @@ class Packs:
             async with AsyncExitStack() as unused:
                 unused.push_async_callback(socket.close)
                 try:
-                    greeting = decode(await asyncio.wait_for(socket.receive(), _FILING_S), Greeting)
+                    greeting = decode(await within(socket.receive(), _FILING_S), Greeting)
                 except TimeoutError:
                     break
                 if greeting.state == "ready" and self._is_common(greeting.engine, pack.ticket.offer.runtime, sellers):

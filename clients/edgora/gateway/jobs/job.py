@@ -16,6 +16,7 @@ from edgora.gateway.channels import ChannelUse
 from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit
 from edgora.gateway.spool import Folder
+from edgora.timeouts import within
 from edgora.wire.errors import DepositShort, NoSpace, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
@@ -169,7 +170,7 @@ class GatewayJob:
     async def events_after(self, last: int, wait_s: float) -> Sequence[Event]:
         if self.record.events[-1].id <= last and self.is_active:
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._changed.wait(), wait_s)
+                await within(self._changed.wait(), wait_s)
         return [event for event in self.record.events if event.id > last]
 
     def interrupt(self) -> None:

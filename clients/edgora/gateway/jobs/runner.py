@@ -19,6 +19,7 @@ from edgora.gateway.jobs.memory import Memory
 from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.problems import Gone, OverLimit, cancelled, ending, problem_of
 from edgora.gateway.settings import GatewaySettings
+from edgora.timeouts import within
 from edgora.wire.errors import EdgoraError, NoSpace, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
@@ -180,7 +181,7 @@ class Jobs:
         await asyncio.gather(*(job.wait() for job in active))
         for close in (self.channels.close, self.client.aclose):  # the client has the channels of chat and speech
             try:
-                await asyncio.wait_for(close(), patience_s)
+                await within(close(), patience_s)
             except (EdgoraError, TimeoutError) as error:
                 _log.warning("the last answers of a channel were not checked", extra={"detail": repr(error)})
 

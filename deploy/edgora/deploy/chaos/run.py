@@ -22,6 +22,7 @@ from edgora.deploy.chaos.schedule import describe_fault, replay_toml, with_expli
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.deploy.scenario.effects import unused_keys
+from edgora.timeouts import within
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals, with_duration
 from edgora.ue.records import TaskRecord
@@ -206,7 +207,7 @@ async def _inject_faults(
 async def _choose_victim(programs: ProgramLoad, fault: PlannedFault, report: Callable[[str], None]) -> tuple[int, ...]:
     """Wait until one of the fault's nodes runs a program, and return it. Return no node if none does."""
     try:
-        victim = await asyncio.wait_for(programs.until_running(fault.nodes), _RUN_PATIENCE_S)
+        victim = await within(programs.until_running(fault.nodes), _RUN_PATIENCE_S)
     except TimeoutError:
         report(f"no program ran there for {_RUN_PATIENCE_S:.0f} s, so no node is killed in mid-run")
         return ()

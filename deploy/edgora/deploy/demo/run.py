@@ -34,6 +34,7 @@ from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.runtimes import install_offered, runtimes_offered
 from edgora.node.host.gc_tuning import short_gc_pauses
+from edgora.timeouts import within
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES
 from edgora.ue.records import FleetRun, TaskRecord
@@ -220,7 +221,7 @@ async def run_scenario(
     async with Cluster(scenario, keep) as cluster:
         await _announce_when_live(cluster, progress, with_urls=verbose)
         if scenario.workloads:  # else the tasks of the first second would wait for it
-            await asyncio.wait_for(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
+            await within(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
         display = _Progress(progress, len(tasks.arrivals), verbose=verbose)
 
         async def call_when_idle() -> CallLine | None:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from edgora.ports.bus import Delivery
+from edgora.timeouts import within
 from edgora.wire.errors import Unavailable
 
 __all__ = ["MemoryBus"]
@@ -89,7 +90,7 @@ class MemoryBus:
                 return [stream.delivery(number) for number in numbers]
             stream.arrival.clear()
             try:
-                await asyncio.wait_for(stream.arrival.wait(), remaining_s)
+                await within(stream.arrival.wait(), remaining_s)
             except TimeoutError:
                 return []
             self._check_open()

@@ -7,6 +7,7 @@ from edgora.market.duties import abandoned_packs
 from edgora.node.data.peers import Peers
 from edgora.node.duties.workers import TaskWorkers
 from edgora.node.view.member import Member
+from edgora.timeouts import within
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import CancelAsked
@@ -43,7 +44,7 @@ class Silences:
     async def _watch(self, report: Silent, executor: int) -> None:
         while not self._member.predict(Kind.SILENT, report).code:
             try:
-                await asyncio.wait_for(self._peers.describe(executor), _ANSWER_S)
+                await within(self._peers.describe(executor), _ANSWER_S)
             except (TimeoutError, Unavailable):
                 self.says = f"server {executor} was reported silent"
                 await self._member.submit_tx(Kind.SILENT, report)

@@ -219,6 +219,24 @@ async def test_a_cancelled_take_loses_nothing(make: Make) -> None:
     assert await data(bus) == [b"x"]
 
 
+async def test_a_consumer_that_is_cancelled_just_as_a_message_comes_ends(make: Make) -> None:
+    bus = make()
+
+    async def consume() -> None:
+        await data(bus, wait_ms=30_000)
+        assert not consumer.cancelling(), "a worker would now wait for the next message, and its platform never stop"
+
+    for moment in range(10):
+        consumer, sender = asyncio.create_task(consume()), asyncio.create_task(bus.publish("t", b"x"))
+        for _ in range(moment):
+            await asyncio.sleep(0)
+        if consumer.cancel():
+            with pytest.raises(asyncio.CancelledError):
+                await consumer
+        await sender
+        await data(bus)
+
+
 async def test_a_closed_bus_is_unavailable(make: Make) -> None:
     bus = make()
     await bus.close()

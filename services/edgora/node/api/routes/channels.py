@@ -8,6 +8,7 @@ from fastapi import APIRouter, WebSocket, WebSocketDisconnect
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.runs.runs import Runs
 from edgora.node.view.member import Member
+from edgora.timeouts import within
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.channels import Greeting
@@ -46,7 +47,7 @@ def router(member: Member, runs: Runs) -> APIRouter:
         try:
             named = socket.path_params["id"], socket.query_params["token"]
             offer_id, token = (bytes.fromhex(text.removeprefix("0x")) for text in named)
-            found = await asyncio.wait_for(find(offer_id), _ASSIGNMENT_S)
+            found = await within(find(offer_id), _ASSIGNMENT_S)
         except TimeoutError:
             found = Greeting("waiting")
         except (KeyError, ValueError):

@@ -15,6 +15,7 @@ from edgora.adapters.background import BackgroundTasks
 from edgora.node.consensus.link.connection import Connection, socket_address
 from edgora.node.consensus.link.frames import AskStatus, Call, Question, Serve, Stored, Submit
 from edgora.ports.consensus import Admission, ConsensusStatus, PeerHandler
+from edgora.timeouts import within
 from edgora.wire.errors import Unavailable, WireError
 from edgora.wire.ledger.blocks import SignedTx
 
@@ -125,7 +126,7 @@ class SocketConsensus:
     async def _request(self, request: Question, answer_type: type[T]) -> T:
         if not self._connected.is_set():
             try:
-                await asyncio.wait_for(self._connected.wait(), _CONNECT_S)
+                await within(self._connected.wait(), _CONNECT_S)
             except TimeoutError:
                 raise Unavailable(f"the consensus process does not answer at {self._path}") from None
         if self._connection is None:

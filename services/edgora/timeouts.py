@@ -1,0 +1,26 @@
+"""`asyncio.wait_for`, without the fault that it has in Python 3.11.
+
+There, a cancellation is lost if it comes just as the work ends. A loop that serves until it is cancelled then never
+ends. `asyncio.timeout` is no cure: up to 3.11.2, which Debian has, it fails in a task that was cancelled before.
+"""
+
+import asyncio
+from collections.abc import Awaitable
+from typing import TypeVar
+
+__all__ = ["within"]
+
+T = TypeVar("T")
+
+
+async def within(work: Awaitable[T], seconds: float) -> T:
+    """Return the result of `work`. After `seconds`, cancel it and raise TimeoutError."""
+    task = asyncio.ensure_future(work)
+    try:
+        await asyncio.wait([task], timeout=seconds)
+    finally:
+        if is_late := task.cancel():
+            await asyncio.gather(task, return_exceptions=True)
+    if is_late and task.cancelled():
+        raise TimeoutError
+    return task.result()

@@ -1,0 +1,43 @@
+"""Waits and background tasks end when they are told to."""
+
+import asyncio
+from contextlib import suppress
+from types import SimpleNamespace
+
+import pytest
+
+from edgora.adapters.background import BackgroundTasks
+from edgora.deploy.simulated.idle_time import run_in_virtual_time
+from edgora.node.duties.duty import supervise
+from edgora.timeouts import within
+
+
+async def test_late_work_is_cancelled_also_in_the_clean_up_of_a_cancelled_task():
+    asyncio.current_task().cancel()
+    with suppress(asyncio.CancelledError):
+        await asyncio.sleep(0)
+    late = asyncio.create_task(asyncio.Event().wait())
+    with pytest.raises(TimeoutError):
+        await within(late, 0.001)
+    assert late.cancelled()
+    assert await within(asyncio.sleep(0, "in time"), 60) == "in time"
+
+
+def test_a_duty_whose_clean_up_fails_is_still_stopped():
+    errors = [OSError("the connection could not be closed")]
+
+    async def run():
+        try:
+            await asyncio.Event().wait()
+        finally:
+            if errors:
+                raise errors.pop()
+
+    async def start_and_stop():
+        background = BackgroundTasks()
+        task = background.start(supervise(SimpleNamespace(name="careless", run=run)))
+        await asyncio.sleep(1)
+        await within(background.stop(), 60)
+        return task
+
+    assert run_in_virtual_time(start_and_stop()).cancelled()
