@@ -119,7 +119,7 @@ async def wait_live(urls: Sequence[str]) -> None:
                     return
             except Unavailable:
                 pass
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(0.2)  # each answer has proofs, and takes time from nodes that are starting
     raise Unavailable(f"not every server went live within {_LIVE_S:.0f} s", fix="look at GET /v1/status of each node")
 
 

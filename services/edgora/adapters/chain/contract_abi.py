@@ -1,6 +1,7 @@
 """The contract by its ABI, through web3.py, with addresses as bytes; and the conversion of its logs to ledger facts."""
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import cache
 from typing import Any, NamedTuple, get_args
 
@@ -43,14 +44,27 @@ class Interface:
         self._contract = contract
         self._outputs = {function.fn_name: function.abi.get("outputs", ()) for function in contract.all_functions()}
         self._events = {bytes.fromhex(event.topic[2:]): event for event in contract.all_events()}
-        errors = (entry for entry in abi if entry["type"] == "error")
-        self._errors = {
-            bytes(w3.keccak(text=f"{entry['name']}({','.join(_types(entry['inputs']))})")[:_SELECTOR_BYTES]): entry
-            for entry in errors
+
+        def selector(entry: Any) -> bytes:
+            return bytes(w3.keccak(text=f"{entry['name']}({','.join(_types(entry['inputs']))})")[:_SELECTOR_BYTES])
+
+        self._errors = {selector(entry): entry for entry in abi if entry["type"] == "error"}
+        functions = [entry for entry in abi if entry["type"] == "function"]
+        names = [entry["name"] for entry in functions]
+        self._functions = {
+            entry["name"]: (selector(entry), _types(entry["inputs"]))
+            for entry in functions
+            if "inputs" in entry and names.count(entry["name"]) == 1
         }
 
     def call(self, name: str, *arguments: object) -> bytes:
         """Return the calldata for a call of the function `name`."""
+        from edgora.adapters.chain.libraries import EncodingError
+
+        with suppress(KeyError, EncodingError):
+            selector, types = self._functions[name]
+            return selector + self._codec.encode(types, arguments)
+        # This also takes hex text and overloads, and explains a mismatch. But it checks the whole ABI each time.
         return bytes.fromhex(self._contract.encode_abi(name, arguments)[2:])
 
     def result(self, name: str, data: bytes) -> tuple[Any, ...]:

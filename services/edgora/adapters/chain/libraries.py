@@ -43,7 +43,7 @@ use_libsecp256k1()
 _recursion_limit = sys.getrecursionlimit()
 try:
     _load_keyfile_library()
-    from eth_abi.exceptions import DecodingError
+    from eth_abi.exceptions import DecodingError, EncodingError
     from eth_account import Account
     from web3 import AsyncWeb3, Web3
     from web3.exceptions import Web3Exception
@@ -54,4 +54,13 @@ finally:
     # JSON request would crash a node instead of being refused.
     sys.setrecursionlimit(_recursion_limit)
 
-__all__ = ["Account", "AsyncJSONBaseProvider", "AsyncWeb3", "BaseProvider", "DecodingError", "Web3", "Web3Exception"]
+__all__ = [
+    "Account",
+    "AsyncJSONBaseProvider",
+    "AsyncWeb3",
+    "BaseProvider",
+    "DecodingError",
+    "EncodingError",
+    "Web3",
+    "Web3Exception",
+]

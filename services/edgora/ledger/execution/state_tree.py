@@ -46,10 +46,16 @@ class FrozenState:
 
     __slots__ = ("_buckets", "_rows", "hashes", "root")
 
-    def __init__(self, buckets: tuple[Mapping[bytes, bytes], ...], hashes: tuple[bytes, ...], root: Digest) -> None:
+    def __init__(
+        self,
+        buckets: tuple[Mapping[bytes, bytes], ...],
+        hashes: tuple[bytes, ...],
+        root: Digest,
+        rows: Sequence[Sequence[bytes]] = (),
+    ) -> None:
         self._buckets = buckets
-        self._rows: list[Sequence[bytes]] = []
-        """The levels of the tree, from the bucket hashes up. They are computed when the first proof needs them."""
+        self._rows = list(rows)
+        """The levels of the tree, from the bucket hashes up. If none are given, the first proof computes them."""
         self.hashes = hashes
         self.root = root
 
@@ -122,4 +128,5 @@ class StateTree:
     def freeze(self) -> FrozenState:
         """Return an immutable copy of the current state."""
         root = self.root  # from here on each bucket is copied before it is written
-        return FrozenState(tuple(self._buckets), tuple(self._levels[0]), root)
+        rows = [tuple(row) for row in self._levels[:DEPTH]]
+        return FrozenState(tuple(self._buckets), rows[0], root, rows)
