@@ -44,7 +44,7 @@ ifeq ($(wildcard $(BIN)/uv),)
 endif
 
 .PHONY: help test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart left-out check layers house \
-	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
+	compile-kernels compile-tests compile-runtime quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 14
@@ -61,14 +61,19 @@ $(VENV)/.dev: pyproject.toml constraints.txt | $(BIN)/uv
 	$(INSTALL) -e '.[dev,learn]'
 	@touch $@ $(VENV)/.lab
 
+# Processes of pytest that begin at the same time would each compile all of this, or wait for the one that does.
 $(VENV)/.collected: $(VENV)/.dev | node_modules/.ready
-	@# The allocators' kernels are compiled once here; every later process takes them from numba's cache.
-	$(BIN)/python -c 'from edgora.allocator import registry; [registry.policy("mta", n) for n in ("priced", "exact", "qlearning")]'
-	@# Python compiles what is imported. Processes of pytest that begin at the same time would each compile all of it.
-	@$(BIN)/pytest -q --collect-only --ignore tests/browser >/dev/null
-	@# Or several of them would wait for the first that needs the runtime.
-	$(BIN)/edgora runtime install python
+	@MAKEFLAGS= $(MAKE) --no-print-directory -j3 VENV=$(VENV) compile-kernels compile-tests compile-runtime
 	@touch $@
+
+compile-kernels:
+	$(BIN)/python -c 'from edgora.allocator import registry; [registry.policy("mta", n) for n in ("priced", "exact", "qlearning")]'
+
+compile-tests:
+	@$(BIN)/pytest -q --collect-only --ignore tests/browser >/dev/null
+
+compile-runtime:
+	$(BIN)/edgora runtime install python
 
 $(VENV)/.references: $(VENV)/.dev
 	@# torch first, and by pip: a resolver that may choose takes the newest build with gigabytes of CUDA.
@@ -97,7 +102,8 @@ test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virt
 	@$(PYTEST) $(WORKERS) 3 -m 'not realtime and not slow $(IN_CI)'
 
 test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions, signatures and host calls
-	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py --ignore tests/unit/client/functions/test_science.py
+	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py \
+	  --ignore tests/unit/client/functions/test_science.py -k 'not estimator and not any_table and not any_array'
 
 $(VENV)/.generator: $(VENV)/.dev
 	@# Apart, because it needs an older typer and httpx than we use. tests/openapi_checks.py runs it.

@@ -13,7 +13,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-LOOK_S = 2.0
+LOOK_S = 4.0
 _WATCH = pytest.StashKey[tuple[threading.Thread, threading.Event]]()
 
 

@@ -53,16 +53,34 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 @pytest.fixture(scope="session")
-def platform() -> Iterator[BoardPlatform]:
-    with BoardPlatform(phones="127.0.0.2") as running:
+def _running() -> Iterator[dict[str, BoardPlatform]]:
+    running: dict[str, BoardPlatform] = {}
+    yield running
+    for one in running.values():
+        one.__exit__()
+
+
+def _shared(request: pytest.FixtureRequest, make: Callable[[], BoardPlatform]) -> BoardPlatform:
+    """The fixture's platform, which runs until another one has its turn: all would compute in this one interpreter."""
+    running = request.getfixturevalue("_running")
+    if request.fixturename not in running:
+        for name in running.keys() - set(request.fixturenames):
+            running.pop(name).__exit__()
+        running[request.fixturename] = make().__enter__()
+    return running[request.fixturename]
+
+
+@pytest.fixture
+def platform(request: pytest.FixtureRequest) -> BoardPlatform:
+    running = _shared(request, partial(BoardPlatform, phones="127.0.0.2"))
+    if running.fleet is None:
         running.play()
-        yield running
+    return running
 
 
-@pytest.fixture(scope="session")
-def own_platform() -> Iterator[BoardPlatform]:
-    with BoardPlatform("faults.allowed=true") as running:
-        yield running
+@pytest.fixture
+def own_platform(request: pytest.FixtureRequest) -> BoardPlatform:
+    return _shared(request, partial(BoardPlatform, "faults.allowed=true"))
 
 
 @pytest.fixture(scope="session")
@@ -74,15 +92,21 @@ def own_site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Pa
         server.shutdown()
 
 
-@pytest.fixture(scope="session")
-def selling_platform(tmp_path_factory: pytest.TempPathFactory, own_site: tuple[str, Path]) -> Iterator[BoardPlatform]:
-    models = [str(small_models.ready(task, tmp_path_factory.mktemp(task))) for task in ("classify", "detect", "embed")]
+@pytest.fixture
+def selling_platform(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, own_site: tuple[str, Path]
+) -> BoardPlatform:
+    tasks = "classify", "detect", "embed"
+
+    def make() -> BoardPlatform:
+        models = [str(small_models.ready(task, tmp_path_factory.mktemp(task))) for task in tasks]
+        return BoardPlatform(f"models={json.dumps(models)}", paced=False)
+
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("EDGORA_CORS_ORIGINS", own_site[0])
-        with BoardPlatform(f"models={json.dumps(models)}", paced=False) as running:
-            patch.undo()
-            wait_for_classes(running.urls, len(models))
-            yield running
+        running = _shared(request, make)
+    wait_for_classes(running.urls, len(tasks))
+    return running
 
 
 @pytest.fixture(scope="session")

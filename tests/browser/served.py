@@ -24,8 +24,9 @@ class Served(NamedTuple):
 
 
 @contextmanager
-def served(scenario: str, *settings: str) -> Iterator[Served]:
+def served(scenario: str, *settings: str, is_quiet: bool = False) -> Iterator[Served]:
     options = [word for setting in (*_FREE_PORTS, *settings) for word in ("--set", setting)]
+    options += ["--rate", "1"] if is_quiet else []
     command = [str(EDGORA), "demo", "--serve", "--scenario", scenario, *options]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None

@@ -35,7 +35,7 @@ def platform():
     """It runs the last line of the manual's `make`. The others would install packages beside running tests."""
     lines = subprocess.check_output([*blocks("sh")[0].split(), "--dry-run"], cwd=Path(__file__).parents[2], text=True)
     (scenario,) = re.findall(r"edgora demo --serve --scenario (\w+) *$", lines, re.MULTILINE)
-    with mock.patch.dict(os.environ, SMALL_MODELS), served(scenario) as running:
+    with mock.patch.dict(os.environ, SMALL_MODELS), served(scenario, is_quiet=True) as running:
         yield running
 
 

@@ -38,7 +38,7 @@ ONE_SHOTS = ("genesis", "deployer")
 PLATFORM = ("chain", "chain-door", "redis", "node0", "node1", "node2", "node3", "allocator", "board", "gateway")
 SERVICES = (*PLATFORM, "faults", "prometheus")
 VOLUMES = ("genesis", "deployer", "chain", "node0", "node1", "node2", "node3")
-_POLL_ENGINE_S = 1.0
+_POLL_ENGINE_S = 2.0
 _ENDLESS_S = 600.0
 CONTAINER_TIMEOUT = pytest.mark.timeout(_ENDLESS_S, func_only=True)
 """Containers are no children of pytest, so the time that they wait for a processor counts (tests/patience.py).

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from e2e.bytecode import lend_bytecode
 from e2e.local_platform import EDGORA
 from e2e.node_by_node import NODES, THIS, Installation, Load, founded
 from e2e.stack import ROOT, run
@@ -59,6 +60,7 @@ def install(release: str, folder: Path) -> Installation:
     uv, pins = (sys.executable, "-m", "uv"), ("--constraints", str(tree / "constraints.txt"))
     run(*uv, "venv", "--quiet", "--python", sys.executable, str(env))
     run(*uv, "pip", "install", "--python", str(env), *pins, f"edgora[node,chain] @ {tree.as_uri()}")
+    lend_bytecode(env)
     # Without the variables that would show it the code of this release.
     variables = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
     return Installation([str(env / "bin" / "edgora")], variables)

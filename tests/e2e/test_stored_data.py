@@ -21,6 +21,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import binary
 from released.consortia import FIFTH, FOURTH, SECOND, STORED, THIRD, Stored
+from sizes import sized
 
 pytestmark = [
     pytest.mark.slow,
@@ -30,6 +31,8 @@ pytestmark = [
 
 LIGHT = "--no-allocators"
 """Allocators store nothing."""
+UPGRADED = sized([SECOND, FIFTH], STORED)
+"""The others only go on. test_rolling_upgrade.py takes the first release's rules to the newest."""
 
 
 def get(url: str, path: str) -> dict[str, Any]:
@@ -68,14 +71,15 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
 
     with platform(folder, tmp_path / "up.log", LIGHT) as (_, urls):
         check_opened(stored, urls)
-        if stored is FIFTH:
-            upgrade_while_a_task_runs(stored, urls, tmp_path)
+        if stored is THIRD:
+            check_programs_run_on_the_released_engines(urls, tmp_path)
+        if stored not in UPGRADED:
+            assert submit(urls, tmp_path, tmp_path / "edges.png")["state"] == "SETTLED"
             return
-        if stored is FOURTH:
+        if stored in (FOURTH, FIFTH):
             upgrade_while_a_channel_is_open(stored, urls, tmp_path)
             return
         if stored is THIRD:
-            check_programs_run_on_the_released_engines(urls, tmp_path)
             upgrade_while_a_task_runs(stored, urls, tmp_path)
             check_programs_run_on_the_released_engines(urls, tmp_path)
             return

@@ -12,6 +12,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from e2e.bytecode import lend_bytecode
+
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # it downloads and installs
 
 ROOT = Path(__file__).parents[2]
@@ -52,6 +54,7 @@ def test_a_wheel_installs_what_it_needs_and_settles_tasks(tmp_path: Path) -> Non
     refused = msgspec.json.decode(run(edgora, "demo", "--json", status=2))
     assert "needs more than the client" in refused["error"]["detail"]
     run(*shlex.split(refused["error"]["fix"]))
+    lend_bytecode(tmp_path / "env")
     settings = [part for key in DEMO for part in ("--set", key)]
     report = msgspec.json.decode(run(edgora, "demo", "--scenario", "faults", "--json", *settings))
     assert (report["problems"], report["settled"], report["chain"]) == ([], 2, "evm")

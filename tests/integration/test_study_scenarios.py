@@ -15,6 +15,7 @@ from scipy import stats
 from edgora.deploy.scenario import load
 from edgora.deploy.virtual import run_virtual
 from integration.test_manual import assert_shown
+from sizes import sized
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 DOCS = Path(__file__).parents[2] / "docs"
@@ -92,7 +93,8 @@ def test_in_commute_handover_shortens_the_wait() -> None:
 )
 @pytest.mark.timeout(300)
 def test_in_papers_each_policy_beats_its_baseline_in_its_own_measure(figure: str, paper: str, baseline: str) -> None:
-    assert is_above(figure, "papers", paper, baseline, seeds=10)
+    seeds = 10 if figure == "mining_reward" else sized(3, 10)  # only that varies much from seed to seed
+    assert is_above(figure, "papers", paper, baseline, seeds=seeds)
 
 
 @pytest.mark.parametrize("learner", ["qlearning", "baas:qlearning", "baas:dqn", "baas:ddqn"])

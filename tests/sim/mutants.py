@@ -90,7 +90,8 @@ def main() -> int:
     from edgora.simulation import campaign
 
     control = {(f.generator, f.number) for f in found.values() if f}
-    control |= {(SCENARIO, i) for i in range(200)} | {(SEED, i) for i in range(20)}
+    if len(found) == len(names):
+        control |= {(SCENARIO, i) for i in range(200)} | {(SEED, i) for i in range(20)}
     jobs = [campaign.Job(generator, number) for generator, number in sorted(control)]
     unclean = [o.job.command() for o in campaign.campaign(jobs, options.jobs) if o.rule]
     print(

@@ -16,7 +16,7 @@ from edgora.deploy.cheats.outcomes import Outcome
 from edgora.deploy.cheats.properties import violations
 from edgora.deploy.cheats.scenes import FAULTY, SCENES
 from edgora.deploy.cheats.script import ServedPack
-from edgora.deploy.cheats.search import Plan, parse_case, replay, search
+from edgora.deploy.cheats.search import Plan, parse_case, quick_plans, replay, search
 from edgora.deploy.cheats.trial import trials_of
 from edgora.wire.versions import NEWEST_VERSION
 from planted import check_places, hunt_all
@@ -31,12 +31,23 @@ def case_of(text: str):
     return parse_case(f"honest/{text}")[1]
 
 
+def telling_part(plan: Plan) -> Plan:
+    """A scene's last case, the plain lie, and each case that shows one of the planted regressions."""
+    telling = {parse_case(mutant.case) for mutant in MUTANTS.values()}
+    telling |= {(plan.scene, plan.cases[-1]), (plan.scene, case_of("run:made-up"))}
+    return plan._replace(cases=[case for case in plan.cases if (plan.scene, case) in telling], longer=0)
+
+
 @pytest.mark.timeout(1500)
-def test_the_quick_search_finds_nothing() -> None:
+def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    whole = quick_plans(0, NEWEST_VERSION)
+    assert sum(len(plan.cases) for plan in whole) > 30
+    plans = sized(list(map(telling_part, whole)), whole)
+    monkeypatch.setattr("edgora.deploy.cheats.search.quick_plans", lambda *_: plans)
     done = CliRunner().invoke(app, ["sim", "--cheats", "--jobs", "1", "--json"])
     told = json.loads(done.stdout)
     assert (told["findings"], done.exit_code) == ([], 0)
-    assert told["trials"] > told["cases"] > 30
+    assert told["trials"] > told["cases"] >= sum(len(plan.cases) for plan in plans)
 
 
 @pytest.mark.timeout(300)

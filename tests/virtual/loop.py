@@ -4,13 +4,13 @@ So what a client computes takes no time, however busy the machine is. A run of t
 it reports while it runs: a short one none, and a long one can be watched and stopped.
 """
 
+import os
 import re
 import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from edgora.compute.limits import RunResult
@@ -19,6 +19,15 @@ from edgora.ports.runner import Job
 
 _LOOK_S = 0.002
 _ACTIVITY = re.compile(rb"\n(?:State|voluntary_ctxt_switches):\s+(\w+)")
+
+
+def _status_of(thread: int | None) -> bytes:
+    """It is read at every step of the clock, and a file object would more than double the system calls."""
+    descriptor = os.open(f"/proc/self/task/{thread}/status", os.O_RDONLY)
+    try:
+        return os.read(descriptor, 2**16)
+    finally:
+        os.close(descriptor)
 
 
 class SharedLoop(IdleTimeLoop):
@@ -85,6 +94,6 @@ class SharedLoop(IdleTimeLoop):
                 # One that is starting has no id yet. One that a library has started is listed beyond its end.
                 activity = [b"R" if thread.native_id is None else b"S", b""]
                 with suppress(OSError):
-                    activity = _ACTIVITY.findall(Path(f"/proc/self/task/{thread.native_id}/status").read_bytes())
+                    activity = _ACTIVITY.findall(_status_of(thread.native_id))
                 found.append(activity)
         return found

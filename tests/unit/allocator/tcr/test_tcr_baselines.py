@@ -8,6 +8,7 @@ import pytest
 
 from edgora.allocator.registry import problem, solve
 from edgora.allocator.tcr.instance import draw
+from sizes import sized
 
 TCR = problem("tcr")
 
@@ -53,7 +54,7 @@ def test_means_of_the_specification(size, solver):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("size", MEANS)
+@pytest.mark.parametrize("size", sized([(10, 2)], MEANS))
 def test_means_of_gucro_are_those_of_the_specification_or_better(size):
     """Better at 30 x 4: 2.9222, where the specification has 2.921."""
     assert mean(size, "gucro") > MEANS[size]["gucro"] - 5.1e-4
