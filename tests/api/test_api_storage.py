@@ -51,6 +51,7 @@ async def test_strangers_fill_their_own_room_only() -> None:
         await platform.until(lambda: platform.state("0x" + unsigned.id.hex()) == "SETTLED")
 
 
+@pytest.mark.slow
 async def test_the_least_limits_have_room_for_a_strangers_largest_task() -> None:
     known = LimitSettings.model_json_schema()["properties"]
     least = LimitSettings(**{name: known[name]["minimum"] for name in ("disk_octets", "traffic_octets")})

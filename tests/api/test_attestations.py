@@ -67,6 +67,7 @@ async def test_a_result_needs_no_later_block_and_its_proof_cannot_be_bent(monkey
         }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("liars", "phase"), [({3}, EXECUTED_PHASE), ({2, 3}, Phase.COMMIT)])
 async def test_a_false_signature_is_left_out_and_a_later_block_serves_without_a_quorum(monkeypatch, liars, phase):
     take = Attestations.take

@@ -52,6 +52,7 @@ def restart(platform: Virtual, node: int, **advert: object) -> None:
     platform.sleep(5)
 
 
+@pytest.mark.slow
 def test_healthy_nodes_pass_when_busy_when_idle_and_when_set_to_sell_nothing(platform: Virtual) -> None:
     restart(platform, 1, capacity=0)
     with platform.client() as edge:
@@ -71,6 +72,7 @@ def test_a_withheld_advert_is_withdrawn_until_the_reason_ends(platform: Virtual)
         assert failure(platform, "sales", SELLER) == (f"it has withdrawn its advert: {reason}" if reason else "")
 
 
+@pytest.mark.slow
 def test_a_refused_advert_and_a_cause_that_nobody_foresaw(platform: Virtual) -> None:
     restart(platform, SELLER, valid_ms=10_000)
     with mock.patch("edgora.node.host.supply.default_capacity", return_value=2**50):
@@ -115,6 +117,7 @@ def test_a_ledger_that_orders_nothing(platform: Virtual) -> None:
     assert "has not ordered its advert" in failure(platform, "sales", SELLER)
 
 
+@pytest.mark.slow
 def test_an_unpaid_batch_fails_everybody_and_then_stops_the_sales(platform: Virtual) -> None:
     chain = platform.chain
     chain.gas, chain.balances[platform.genesis.addresses[0]] = 10**9, 0
@@ -150,6 +153,7 @@ def test_finality_that_takes_longer_than_the_margin(platform: Virtual) -> None:
     assert "780 s to make a block final, too long for market.margin_ms = 160000" in failure(platform, "pay")
 
 
+@pytest.mark.slow
 def test_a_live_server_whose_runs_never_end(platform: Virtual) -> None:
     restart(platform, SELLER, ask="0.001", cores=2)
     platform.runners[SELLER].run = lambda *_, **__: asyncio.Event().wait()

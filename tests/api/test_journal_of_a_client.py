@@ -45,6 +45,7 @@ def restarted(platform: SimulatedPlatform, edge: AsyncClient) -> AsyncClient:
     return platform.user(wallet=edge.wallet, journal=Journal(Path(copied, "journal")))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("work", [program, kernel, mapped])
 async def test_results_are_taken_up_only_if_their_client_was_never_closed(platform, tmp_path: Path, work) -> None:
     edge = platform.user(journal=Journal(tmp_path / "home/journal"))
@@ -91,6 +92,7 @@ async def test_a_paid_task_stays_paid_when_it_is_taken_up(platform, tmp_path: Pa
     assert (await program(edge), await edge.resume()) == (task, [])
 
 
+@pytest.mark.slow
 async def test_a_client_that_lives_long_keeps_only_its_latest_results_on_disk(platform, tmp_path: Path) -> None:
     edge = platform.user(journal=Journal(tmp_path / "home/journal"))
     got = [await kernel(edge) for _ in range(66)]
@@ -98,6 +100,7 @@ async def test_a_client_that_lives_long_keeps_only_its_latest_results_on_disk(pl
     assert await kernel(restarted(platform, edge)) == got[0]  # from the servers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("work", [program, kernel, mapped])
 async def test_ended_tasks_add_nothing_to_a_start_and_a_call(platform, tmp_path: Path, monkeypatch, work) -> None:
     """It counts SQLite's instructions, which do not depend on the machine."""

@@ -149,6 +149,7 @@ def with_one_node(user: AsyncClient) -> AsyncClient:
 # ---- lost tasks
 
 
+@pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize(
     ("reason", "deadline", "tasks"),
@@ -167,6 +168,7 @@ async def test_one_nodes_word_buys_no_second_task(platform, way: Way) -> None:
     assert opened(platform) == 1
 
 
+@pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize("nodes", [1, 4])
 async def test_work_leaves_a_dead_source_though_the_budget_has_no_room_for_a_copy(platform, way: Way, nodes) -> None:
@@ -192,6 +194,7 @@ async def test_a_failed_server_gets_the_repeat_if_no_other_takes_the_price(platf
     assert (result.ok, [event.reason.code for event in platform.events(TaskEnded)]) == (True, ["WALL"])
 
 
+@pytest.mark.slow
 @both_ways
 async def test_a_task_that_no_server_may_take_does_not_wait_to_expire(platform, way: Way) -> None:
     """The price is server 0's ask, and leaves nothing for forwarding the input from server 1."""
@@ -279,6 +282,7 @@ async def test_a_result_says_whether_the_budget_has_stopped_it(platform) -> None
     assert not (await user.run(needing(LONG, fuel_limit=1_000, max_cost=allowed))).over_budget
 
 
+@pytest.mark.slow
 @both_ways
 async def test_a_clients_budget_holds_across_operations(platform, way: Way) -> None:
     program = needing(LONG, fuel_limit=LONG)
@@ -329,6 +333,7 @@ async def test_a_paid_attempt_is_returned_if_a_larger_one_is_refused(platform) -
 # ---- later attempts fit too
 
 
+@pytest.mark.slow
 @both_ways
 async def test_a_second_attempt_fits_into_any_deadline(platform, way: Way) -> None:
     for deadline, seconds in ((5, 3), (30, 20), (61, 50), (300, 200), (3_000, 400)):
@@ -389,6 +394,7 @@ def as_released(journal: MemoryJournal, program: Program) -> MemoryJournal:
     return released
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("way", "notes", "is_released"), [(by_run, 10, False), (by_run, 10, True), (by_map, 8, False)])
 async def test_work_that_is_killed_after_any_note_pays_each_limit_once(platform, way: Way, notes, is_released) -> None:
     for count in range(1, notes + 1):
@@ -428,6 +434,7 @@ async def test_a_run_whose_wait_has_ended_goes_on(platform) -> None:
     assert ((await user.run(needing(fuel_limit=60 * SPIN_SPEED))).ok, opened(platform)) == (True, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("detach", [False, True])
 async def test_after_a_cancellation_a_run_starts_anew_with_its_whole_total(platform, detach: bool) -> None:
     told = []
@@ -447,6 +454,7 @@ async def test_after_a_cancellation_a_run_starts_anew_with_its_whole_total(platf
     assert (result.ok, result.attempts, opened(platform)) == (True, 1, 2)
 
 
+@pytest.mark.slow
 async def test_equal_runs_at_once_have_a_task_each(platform) -> None:
     user = platform.user()
     results = await asyncio.gather(*(user.run(needing()) for _ in range(3)))

@@ -38,6 +38,7 @@ def host_of_node_0(platform: Virtual) -> str:
     return next(name for name, (node, _) in platform.simulated.network.hosts.items() if node == 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fail", [hang, kill])
 def test_it_goes_on_within_seconds(platform: Virtual, fail) -> None:
     with platform.client(platform.funded(), nodes=platform.urls[:1]) as edge:

@@ -15,6 +15,7 @@ def asking(price: str, **more: object):
     return ADVERT.model_validate({"cores": 2, "memory": "4GiB", "ask": price, **more})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ask", ["0.001", "50"])
 async def test_a_majority_of_strangers_moves_neither_price_nor_ceiling(ask: str) -> None:
     async with SimulatedPlatform(strangers=5, adverts=[asking("1")] * 4 + [asking(ask)] * 5) as platform:

@@ -31,6 +31,7 @@ async def last_block(seed: int) -> str:
         return platform.ledger.head.hash.hex()
 
 
+@pytest.mark.slow
 def test_a_seed_gives_the_same_ledger_in_every_process() -> None:
     code = "from api.test_simulated_platform import *; print(run_in_virtual_time(last_block(1)))"
     environment = {**os.environ, "PYTHONHASHSEED": "5", "EDGORA_ADVERT__ASK": "7"}
@@ -38,6 +39,7 @@ def test_a_seed_gives_the_same_ledger_in_every_process() -> None:
     assert other.decode().strip() == run_in_virtual_time(last_block(1)) != run_in_virtual_time(last_block(2))
 
 
+@pytest.mark.slow
 @pytest.mark.asyncio
 async def test_the_real_sandbox_runs_and_audits() -> None:
     async with SimulatedPlatform(runner=sandbox_runner) as platform:
@@ -46,6 +48,7 @@ async def test_the_real_sandbox_runs_and_audits() -> None:
         assert [verdict.upheld for verdict in platform.events(Verdict)] == [True]
 
 
+@pytest.mark.slow
 @pytest.mark.asyncio
 @pytest.mark.parametrize("version", [1, 2, 3])
 async def test_earlier_rules_serve_a_task(version: int) -> None:
@@ -68,6 +71,7 @@ async def test_the_task_of_a_killed_node_goes_to_another() -> None:
         assert (answer.output, answer.executor != assigned.executor) == (b"olleh", True)
 
 
+@pytest.mark.slow
 @pytest.mark.asyncio
 async def test_the_ledger_stands_still_without_a_quorum() -> None:
     async with SimulatedPlatform() as platform:

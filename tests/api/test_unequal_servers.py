@@ -21,6 +21,7 @@ def with_cheapest(**terms) -> Virtual:
     return Virtual(adverts=[ADVERT, ADVERT.model_copy(update={"ask": Decimal("0.015"), **terms}), ADVERT, ADVERT])
 
 
+@pytest.mark.slow
 def test_a_slow_server_gets_the_work_of_those_who_ask_for_the_lowest_price() -> None:
     with with_cheapest(cores=0.1) as platform, platform.client() as edge:
         program, thrifty = Program(binary(NOTHING)), edge.limited(max_price="lowest")
@@ -34,6 +35,7 @@ def test_a_slow_server_gets_the_work_of_those_who_ask_for_the_lowest_price() -> 
             thrifty.limited(max_price=1)
 
 
+@pytest.mark.slow
 def test_a_server_behind_a_closed_port_gets_no_work_until_that_is_open() -> None:
     with with_cheapest() as platform, platform.client() as edge:
         hosts, name = platform.simulated.network.hosts, urlsplit(platform.urls[1]).hostname

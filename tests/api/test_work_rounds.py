@@ -66,6 +66,7 @@ async def test_servers_mine_publish_and_are_rewarded() -> None:
         assert sum(int(server["earned"]) for server in servers) == platform.chain.dev.earned
 
 
+@pytest.mark.slow
 async def test_a_consortium_without_work_rounds_says_so_and_is_paid_no_sooner() -> None:
     took = {}
     for params in (None, PARAMS):

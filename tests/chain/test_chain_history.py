@@ -74,6 +74,7 @@ async def node() -> AsyncIterator[Node]:
         await node.chain.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "failure",
     [

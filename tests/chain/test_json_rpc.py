@@ -154,6 +154,7 @@ LIMITS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", LIMITS)
 async def test_logs_are_read_whole_whatever_range_a_provider_allows(case: str) -> None:
     most, refusal = LIMITS[case]

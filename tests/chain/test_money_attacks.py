@@ -91,6 +91,7 @@ def test_a_receiver_that_calls_back_is_paid_once(world: World, way: str) -> None
 # ---- griefing ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_no_gas_limit_makes_a_valid_section_skip(world: World) -> None:
     """A relayer picks the gas: either the batch pays in full or nothing has happened."""
     ue = world.ue("ue")

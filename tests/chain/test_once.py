@@ -244,6 +244,7 @@ async def check(anvil: Direct, name: str, faults_of: Callable[[str], list[str]])
                 raise
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FLOWS)
 async def test_a_flow_pays_once_whatever_befalls_its_send(anvil: Direct, name: str) -> None:
     await check(anvil, name, lambda method: list(FAULTS) if method == SEND else [])

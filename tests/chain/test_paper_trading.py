@@ -7,6 +7,7 @@ from edgora.contracts import paper_trading
 from edgora.gas.paper_trading import measure_paper_trading
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(find_anvil() is None, reason="no anvil")
 def test_gas_of_a_plain_trade_repeats_to_the_unit() -> None:
     creation, trading = measure_paper_trading()

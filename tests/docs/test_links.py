@@ -36,6 +36,7 @@ def links(page: Path) -> list[str]:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_every_link_of_a_page_leads_somewhere(page: Path) -> None:
     lost = []
@@ -58,6 +59,7 @@ def cited(name: str, source: Path) -> list[Path]:
     return [page for page in PAGES if str(page).endswith(f"/{name.removeprefix('../')}")]
 
 
+@pytest.mark.slow
 def test_every_page_and_section_that_the_source_cites_is_there() -> None:
     files = [
         file for folder in SOURCES for file in (ROOT / folder).rglob("*.*") if file.suffix in KINDS and file.is_file()

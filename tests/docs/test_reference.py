@@ -24,6 +24,7 @@ def reference() -> ModuleType:
     return module
 
 
+@pytest.mark.slow
 def test_pages_made_from_the_code_are_current(reference: ModuleType) -> None:
     """If this fails: `python docs/reference.py`, and commit what it wrote."""
     assert [path.name for path, text in reference.pages().items() if path.read_text() != text] == []

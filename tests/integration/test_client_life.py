@@ -35,6 +35,7 @@ def delivered(answer: Delivery, order: Order) -> None:
     assert 0 < answer.fuel_used <= order.fuel_limit
 
 
+@pytest.mark.slow
 def test_every_kernel_side_by_side_with_one_key(platform: Virtual) -> None:
     async def use() -> None:
         orders = [order_for_input(kernel, demo_input(kernel, seed)) for seed, kernel in enumerate(names())]
@@ -124,6 +125,7 @@ class Changing(httpx2.HTTPTransport):
         return super().handle_request(request)
 
 
+@pytest.mark.slow
 def test_what_a_client_remembers_may_be_wrong(platform: Virtual, rich: Wallet) -> None:
     """Prices have risen; a source has lost its modules, another one is dead; somebody else has used the same wallet.
 

@@ -60,6 +60,7 @@ def failed_checks(*arguments: Any) -> list[str]:
     return [check["name"] for check in edgora("verify", *arguments, status=1)["checks"] if not check["ok"]]
 
 
+@pytest.mark.slow
 def test_a_module_is_packed_and_one_proof_covers_it(platform: Virtual, rich: Wallet, tmp_path: Path) -> None:
     items, proof = [*words(10), b"", {"no": "input"}, *words(10)], tmp_path / "proof.jsonl"
     with platform.client(rich) as ue:
@@ -158,6 +159,7 @@ async def test_the_asynchronous_client_packs_a_kernel_over_an_asynchronous_itera
     assert results.progress.tasks < 5
 
 
+@pytest.mark.slow
 def test_a_folder_of_pictures_large_small_and_broken(
     platform: Virtual, rich: Wallet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

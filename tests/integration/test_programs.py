@@ -81,6 +81,7 @@ def charged(ue: Client) -> int:
     return sum(int(ue.finish(task).amount) for task in ue.journal.tasks())
 
 
+@pytest.mark.slow
 def test_limits_grow_within_the_total_and_are_remembered(platform: Virtual, rich: Wallet, tmp_path: Path) -> None:
     with platform.client(rich, journal=Journal(tmp_path / "journal")) as ue:
         program = longer_than_a_first_attempt(ue)
@@ -95,6 +96,7 @@ def test_limits_grow_within_the_total_and_are_remembered(platform: Virtual, rich
         assert charged(ue) == first.cost + second.cost <= plan.maximum
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [0, 1])
 def test_a_program_whose_malloc_failed_gets_more_memory(platform: Virtual, rich: Wallet, status: int) -> None:
     with platform.client(rich) as ue:
@@ -161,6 +163,7 @@ def test_each_attempt_is_paid_by_a_lock_of_its_own(platform: Virtual) -> None:
         assert ue.account().balance == "0"
 
 
+@pytest.mark.slow
 def test_a_lost_run_by_lock_is_repeated_and_all_callbacks_stay_in_the_callers_thread() -> None:
     threads, lost = set[int](), list[object]()
 
@@ -222,6 +225,7 @@ async def test_a_cancelled_call_cancels_its_task(platform: Virtual, rich: Wallet
     assert ended.state == "REFUNDED" if ended.result is None else ended.result.code == "CANCELLED"
 
 
+@pytest.mark.slow
 def test_a_run_whose_client_died_goes_on_and_pays_once(platform: Virtual, rich: Wallet, tmp_path: Path) -> None:
     with platform.client(rich, journal=Journal(tmp_path / "journal"), on_progress=interrupt_at("task", 2)) as ue:
         program = longer_than_a_first_attempt(ue)
@@ -253,6 +257,7 @@ def document(result: Result, status: int = 0) -> Any:
     return msgspec.json.decode(result.stdout)
 
 
+@pytest.mark.slow
 def test_the_command_stands_in_for_the_program(edgora: Edgora) -> None:
     given = ("submit", "--module", "copy.wasm", "--file", "data/", "--env", "QUALITY=high", "--yes")
     done = edgora(*given, "--out-dir", "new/results", "--", "two words", "--json", "")

@@ -75,6 +75,7 @@ def test_a_star_import_gives_the_old_names():
     assert names["Book"] is names["RoundCache"]
 
 
+@pytest.mark.slow
 def test_a_moved_module_is_an_attribute_of_its_package():
     program = """
 import edgora.client

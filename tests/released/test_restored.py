@@ -39,6 +39,7 @@ def test_trainable_refuses_where_torch_is_missing(monkeypatch):
     assert (refused.value.field, "[torch]" in refused.value.fix) == ("algo", True)
 
 
+@pytest.mark.slow
 def test_a_goal_is_measured_with_a_learner_and_its_options(monkeypatch):
     from edgora.allocator.privacy.rlo import Rlo
     from edgora.lab.goals import privacy

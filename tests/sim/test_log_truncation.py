@@ -116,6 +116,7 @@ def test_p3_a_cut_at_any_octet_keeps_exactly_the_whole_records(world):
             assert found == pair[:1] or not any(write.data[cut:])
 
 
+@pytest.mark.slow
 def test_p3_a_bit_flipped_in_any_octet_is_refused_or_costs_the_last_record(world):
     _, records = world.machines[0][0].disk.boot()
     last = records[-LAST:]

@@ -22,6 +22,7 @@ def check(world: World) -> None:
     assert not report.rule, f"{report.rule}: {report.detail}\n{report.states}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_a_validator_restored_from_its_keys_alone_contradicts_nothing_that_it_signed(seed: int) -> None:
     world = schedule(seed, n=7, upgrade_ms=100)

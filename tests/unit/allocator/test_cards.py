@@ -38,6 +38,7 @@ def test_a_shipped_policy_is_the_one_that_its_card_speaks_of(name: str) -> None:
     assert card.license == "Apache-2.0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["baas:pair-q", "privacy:ddqn-vec-1x1", "privacy:RLO-1x1"])
 def test_a_cards_command_measures_its_score(name: str) -> None:
     own = json.loads(edgora("policies", name, "--json").stdout)["results"][0]

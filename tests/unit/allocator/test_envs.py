@@ -27,6 +27,7 @@ FLAT = [
 flat = pytest.mark.parametrize(("name", "problem", "settings"), FLAT, ids=[problem for _, problem, _ in FLAT])
 
 
+@pytest.mark.slow
 def test_a_fresh_process_needs_no_import_but_the_names() -> None:
     program = f"import gymnasium\nfor name in {list(ENV_CLASSES)}: gymnasium.make('edgora.allocator.envs:' + name).reset(seed=1)"
     done = subprocess.run([sys.executable, "-W", "error", "-c", program], check=False, capture_output=True, text=True)

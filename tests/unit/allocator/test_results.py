@@ -85,6 +85,7 @@ def test_names_stay_text_in_tables() -> None:
     assert r"my\_own:\textbackslash{}input\{x\} & $-$1 $\pm$ 2 \\" in latex(table)
 
 
+@pytest.mark.slow
 def test_sweep_writes_what_the_command_writes(tmp_path: Path) -> None:
     ours, theirs = tmp_path / "python", tmp_path / "command"
     policies = {"policy": ["random", "greedy"]}

@@ -49,6 +49,7 @@ def test_the_version_needs_typer_alone(argument: str) -> None:
     assert others <= {"edgora", "typer", "click", "annotated_doc", "shellingham", "typing_extensions"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("verb", "rooms"), [("status", MESSAGES), ("submit", CLIENT), ("tasks", CLIENT)])
 def test_a_clients_verb_imports_no_server(verb: str, rooms: set[str]) -> None:
     _, modules = imported(verb, "--help")

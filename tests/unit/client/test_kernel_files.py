@@ -207,6 +207,7 @@ def test_demos_run_within_their_limits_and_are_right(compute, kernel):
     assert to_kernel_output(kernel, from_kernel_output(kernel, output)[0]) == output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kernel", kernels.names())
 def test_a_forged_result_is_noticed(compute, kernel):
     plaintext = demo_input(kernel, 8)

@@ -40,6 +40,7 @@ def test_a_tone_keeps_its_length_and_pitch(how, tmp_path):
     assert np.abs(np.fft.rfft(np.frombuffer(window.samples, "<i2"), 16_000)).argmax() == 440
 
 
+@pytest.mark.slow
 def test_a_long_recording_is_cut_in_its_pauses_and_loses_no_sample():
     pause = np.zeros(RATE // 2)
     file = encoded(np.concatenate([tone(23), pause, tone(26), pause, tone(20)]))
@@ -68,6 +69,7 @@ def test_damage_in_the_middle_is_skipped_with_a_warning(caplog):
     assert "damaged" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "gains", [(1, 1), (1, -1), (-0.8, 1), (0, 1), (1, -0.5, -0.5), (0, 0, 0, 1, 0, 0), (0,) * 11 + (1,)], ids=str
 )

@@ -262,6 +262,7 @@ def branches(count):
     return module_of(b"\x01\x01\x7f" + b"\x20\x00\x04\x40\x20\x00\x41\x01\x6a\x21\x00\x0b" * count + b"\x0b")
 
 
+@pytest.mark.slow
 def test_a_compilation_bomb_is_killed_and_remembered():
     bomb = locals_bomb(5_000)
     assert len(bomb) < 50_000
@@ -279,6 +280,7 @@ def test_a_compilation_bomb_is_killed_and_remembered():
     assert len(calls) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="no address space limit there")
 def test_a_compilation_that_needs_too_much_memory_is_refused():
     limit = 512 * 2**20  # far above what the child takes before it compiles

@@ -28,6 +28,7 @@ def listed(**variables):
     return [(row["engine"], row["newest_engine"]) for row in rows if row["state"] == "built in"]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems do not load a library with a byte appended")
 def test_another_build_of_the_same_wasmtime_has_the_released_ids_and_other_new_ones(tmp_path):
     package = Path(wasmtime.__file__).parent

@@ -53,6 +53,7 @@ def test_tasks_that_cannot_wait_for_the_next_round_fare_alike_after_a_restart(ve
     assert sum(isinstance(event, TaskAssigned) for event in world.events) == placed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 def test_random_tasks_with_near_deadlines_fare_alike_after_a_restart(version):
     for seed in range(sized(6, 400)):

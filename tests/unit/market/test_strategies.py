@@ -7,9 +7,8 @@ from edgora.simulation.market.time_strategies import TIME_STRATEGIES, compare_ti
 from edgora.wire.versions import NEWEST_VERSION
 
 
-@pytest.mark.parametrize(
-    ("version", "strategies"), [pytest.param(3, STRATEGIES, marks=pytest.mark.slow), (4, UNSEARCHED)]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize(("version", "strategies"), [(3, STRATEGIES), (4, UNSEARCHED)])
 def test_lying_earns_less_than_honest_work(version, strategies):
     # Fines fall as audits rise, so a lie is worth the same on average. But a short run then depends less on luck.
     honest, *lies = compare_strategies(tasks=70, audit_bps=2_000, version=version, strategies=strategies)
@@ -17,6 +16,7 @@ def test_lying_earns_less_than_honest_work(version, strategies):
     assert {o.strategy for o in lies if o.gain >= o.honest} == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("version", "strategies"), [(5, TIME_STRATEGIES), (NEWEST_VERSION, [s for s in TIME_STRATEGIES if not s.has_user])]
 )

@@ -193,6 +193,7 @@ def test_the_guard_sees(source: str) -> None:
     assert list(bypasses(source))
 
 
+@pytest.mark.slow
 def test_only_outbound_builds_an_http_client() -> None:
     words = [library.partition(".")[0] for library in LIBRARIES if library != "http.client"]
     found = {}

@@ -1,6 +1,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from edgora.adapters.chain.contract_abi import Interface
 
 LOADING = """
@@ -19,12 +21,14 @@ def test_a_call_is_encoded_like_that_of_every_erc_20_token():
     assert token.call("transfer", bytes(20), 7).hex() == "a9059cbb" + f"{0:064x}{7:064x}"
 
 
+@pytest.mark.slow
 def test_only_a_chain_loads_web3_which_brings_no_evm_and_no_deeper_recursion():
     """With the limit that py_ecc sets, deeply nested JSON overflows the C stack."""
     done = subprocess.run([sys.executable, "-c", LOADING], capture_output=True, text=True, check=False)
     assert done.stdout.splitlines() == ["[]", "True False 0"], done.stderr
 
 
+@pytest.mark.slow
 def test_the_curve_of_ethereums_validators_is_loaded_only_for_their_key_files():
     program = """
 import sys, edgora.adapters.chain.libraries

@@ -316,6 +316,7 @@ async def test_each_peer_is_dialled_at_all_of_its_addresses(monkeypatch: pytest.
     assert len(set(tried)) == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["genesis", "epoch", "statement", "stranger"])
 async def test_who_does_not_belong_never_gets_a_frame_through(world: World, fault: str) -> None:
     consortium = world.wires.consortium

@@ -143,6 +143,7 @@ async def test_a_cancelled_run_stops_and_frees_its_slot(runner, time):
     assert (await finished(runner, time, spin(10))).code is ResultCode.OK
 
 
+@pytest.mark.slow
 async def test_a_run_that_is_cancelled_twice_ends_in_silence(runner):
     complaints, loop = [], asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, context: complaints.append(context["message"]))

@@ -162,6 +162,7 @@ def by_hand(slots: Slots, assign: list[int], request: list[float]) -> tuple[floa
     return total, power
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_any_choice_is_settled_by_the_rules(data: st.DataObject) -> None:
     U, M = data.draw(st.integers(1, 6)), data.draw(st.integers(1, 5))

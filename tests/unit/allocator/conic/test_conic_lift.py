@@ -22,6 +22,7 @@ def case(n, m, seed):
     return rng.normal(size=(n, m)), rng.random((n, m)), -(-n // m) * np.ones(m)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tight", [0, 1, 2])
 @pytest.mark.parametrize(("n", "m"), [(4, 2), (6, 2), (5, 3)])
 def test_blocks_are_the_full_lift(n, m, tight):

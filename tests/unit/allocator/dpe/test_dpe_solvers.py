@@ -61,6 +61,7 @@ def test_priced_is_exact(n, m, seeds):
         assert solve("dpe", "priced", instance).objective == pytest.approx(exact.objective, rel=1e-9)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "changes",
     [
@@ -95,6 +96,7 @@ def test_other_settings_are_proven_too(changes):
     assert solution.bound - solution.objective <= PROOF * solution.objective
 
 
+@pytest.mark.slow
 @given(st.integers(0, 10**6))
 @settings(max_examples=8)
 def test_any_instance_has_an_answer_that_holds(seed):
@@ -144,6 +146,7 @@ def test_degenerate_instances(instance):
         assert solution.bound >= solution.objective > 0.0
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("seed", [0, 85, 124])
 def test_the_corners_of_what_a_file_may_hold(seed):

@@ -44,6 +44,7 @@ def test_the_chain_names_code_that_exists():
             assert callable(found)
 
 
+@pytest.mark.slow
 def test_the_methods_of_fig5_are_the_solvers_own_values():
     made = fig5(QUICK, silent)
     assert made.columns == COLUMNS
@@ -61,6 +62,7 @@ def test_the_methods_of_fig5_are_the_solvers_own_values():
         assert abs(trace[-1] - trace[-2]) < 1e-4 * abs(trace[-1])
 
 
+@pytest.mark.slow
 def test_the_curves_of_fig6_rise_with_every_resource_solve():
     made = fig6(QUICK, silent)
     for method in ("daur", "gucro"):

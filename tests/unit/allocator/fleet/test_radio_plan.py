@@ -126,6 +126,7 @@ def check_shares(asked: PlanRequest, plan: RadioPlan) -> None:
         assert asked.phi_min - 1e-6 <= share.phi <= max(asked.phi_max, 0.0 if who.splittable else 1.0) + 1e-6
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from(["tcr:gucaa", "dpe:gucaa", "tcr:rucaa", "dpe:rucaa"]),
     st.integers(1, 12),

@@ -139,6 +139,7 @@ def test_a_seed_chooses_neighbours_in_metres(tmp_path: Path) -> None:
     assert sum(near) > 10, "the far one takes part only where the seed begins with it"
 
 
+@pytest.mark.slow
 def test_an_experiment_on_real_places_says_which(tmp_path: Path) -> None:
     sites, users = written(tmp_path, SITES, "sites.csv"), written(tmp_path, USERS, "users.csv")
     run = ("experiment", "tcr", "--set", "solver=gucaa", "--set", "N=5", "--set", "M=2", "--seeds", "0..1")

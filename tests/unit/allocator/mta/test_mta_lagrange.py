@@ -87,6 +87,7 @@ def test_a_dive_that_has_no_time_left_still_gives_servers_their_sets(seed: int) 
     assert table.worth(plan) > 0.5 * lagrangian.bound
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not COMPILED, reason="numba is not installed: nothing is compiled")
 def test_no_kernel_is_compiled_while_a_clock_runs() -> None:
     """In a process of its own: other tests have compiled some for other arguments."""

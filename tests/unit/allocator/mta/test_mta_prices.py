@@ -67,6 +67,7 @@ def test_a_price_bound_sees_room_that_no_tasks_can_fill() -> None:
     assert compute_prices(table).bound == pytest.approx(180.0, rel=1e-3)
 
 
+@pytest.mark.slow
 def test_a_server_that_few_tasks_suit_is_priced_well_in_a_large_table() -> None:
     """Seeds whose slow servers hardly any of 20,000 tasks meets in time: a sample of the tasks says nothing of them."""
     for seed in (2, 4):
@@ -77,6 +78,7 @@ def test_a_server_that_few_tasks_suit_is_priced_well_in_a_large_table() -> None:
         assert anytime.worth >= 0.998 * anytime.bound
 
 
+@pytest.mark.slow
 def test_the_first_plan_of_a_large_table_is_good_where_a_poor_guess_of_the_prices_misleads() -> None:
     """Started from half the mean value per weight, these two end 3.9 % and 25 % below their bounds."""
     for seed, kind in ((8, "integer"), (23, "real")):

@@ -109,6 +109,7 @@ def small_tables(choose: st.DrawFn) -> Table:
     return Table(value, weight, room, feasible)
 
 
+@pytest.mark.slow
 @given(small_instances())
 def test_no_plan_is_better_than_the_best_of_all_and_exact_finds_it(instance: Instance) -> None:
     best = optimum(instance.table)

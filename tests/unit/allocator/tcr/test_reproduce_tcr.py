@@ -29,6 +29,7 @@ def test_a_run_is_valued_by_the_model():
     assert comparison.repriced_tcr(made) == pytest.approx(made.tcr)  # its weights are (0.5, 0.5) already
 
 
+@pytest.mark.slow
 def test_runs_of_shared_points_are_made_once():
     methods.warm_up()
     first = methods.compare(0, (("N", 3), ("M", 2)))

@@ -47,6 +47,7 @@ def mean(size, solver):
     return np.mean(values)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", MEANS)
 @pytest.mark.parametrize("solver", ["rucaa", "gucaa", "aauco"])
 def test_means_of_the_specification(size, solver):
@@ -60,6 +61,7 @@ def test_means_of_gucro_are_those_of_the_specification_or_better(size):
     assert mean(size, "gucro") > MEANS[size]["gucro"] - 5.1e-4
 
 
+@pytest.mark.slow
 def test_one_gucro_value_of_the_default_run():
     """DASHF is beaten by GUCRO once in fifteen: 10x2 seed 4 (tcr.md 3)."""
     e = draw(4, {"N": 10, "M": 2})
@@ -74,6 +76,7 @@ def test_rucaa_is_seeded_by_instance_and_solver():
     assert other == np.random.default_rng([3, 1]).integers(0, 3, 8).tolist()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("profile", ["delegate", "chain", "paper"])
 def test_aauco_and_gucro_never_end_below_gucaa(profile):
     """Both start at GUCAA's decision or its association and keep the best."""

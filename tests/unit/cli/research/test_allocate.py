@@ -143,6 +143,7 @@ def test_an_existing_file_stays_whole_until_the_new_one_is(instance: Path, tmp_p
     assert {path.name for path in tmp_path.iterdir()} == {"instance.json"}
 
 
+@pytest.mark.slow
 def test_ctrl_c_writes_the_best_so_far(tmp_path: Path) -> None:
     """A real process, a real SIGINT in the middle of HiGHS's work: exit 0 and a solution that holds."""
     instance, out = tmp_path / "big.json", tmp_path / "solution.json"

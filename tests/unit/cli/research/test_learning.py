@@ -39,6 +39,7 @@ def edgora(*arguments: object) -> click.testing.Result:
     return result
 
 
+@pytest.mark.slow
 def test_train_and_evaluate(tmp_path: Path) -> None:
     out, trace = tmp_path / "run", tmp_path / "trace.npz"
     trained = edgora(*TRAIN, "--out", out, "--seed", 3, "--json")
@@ -143,6 +144,7 @@ def test_bad_input_exits_2_and_names_it(tmp_path: Path, arguments: tuple[str, ..
         assert named in ended.output
 
 
+@pytest.mark.slow
 def test_ctrl_c_leaves_a_checkpoint_and_the_command_goes_on(tmp_path: Path) -> None:
     out = tmp_path / "run"
     command = [

@@ -145,6 +145,7 @@ def test_the_callers_environment_and_random_state_stay_at_home(monkeypatch) -> N
     assert call(function)[0] is None
 
 
+@pytest.mark.slow
 def test_another_process_makes_the_same_task() -> None:
     script = (
         "from edgora.client.functions.calls import Function\nimport attrs, specimens as s\n"

@@ -42,10 +42,12 @@ def python(*args, **options) -> str:
     return (done.stdout or b"").decode()
 
 
+@pytest.mark.slow
 def test_after_dash_c() -> None:
     assert EXPECTED in python("-c", SESSION, "an argument", stdout=subprocess.PIPE)
 
 
+@pytest.mark.slow
 def test_from_a_redirected_file(tmp_path) -> None:
     (tmp_path / "session").write_text(SESSION)
     with (tmp_path / "session").open() as file:
@@ -57,6 +59,7 @@ def test_from_a_pipe() -> None:
     assert EXPECTED in python("-", input=SESSION.encode(), stdout=subprocess.PIPE)
 
 
+@pytest.mark.slow
 def test_at_the_prompt(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))  # for the history
     keyboard, terminal = pty.openpty()

@@ -47,6 +47,7 @@ def compare(function, cases):
     return unknown / len(cases)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", BINARY.split())
 def test_operators(name):
     pairs = itertools.product([*values(), *PLAIN], repeat=2)
@@ -72,6 +73,7 @@ def test_the_elements_of_an_array_are_numpys_there_and_back():
         call(summary, *arguments)
 
 
+@pytest.mark.slow
 def test_complex_numbers_and_times():
     rare = [
         *np.array([0, 2, 0.1 - 0.7j, -3j, 1e300 + 1j, complex("nan")]),

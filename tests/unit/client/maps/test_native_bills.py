@@ -83,6 +83,7 @@ def test_a_first_map_of_small_calls_is_one_task():
     assert Function(15).map([0.01] * 100) == [(2000, 16)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start_ms", [15, 200, 600, 3000])
 @pytest.mark.parametrize("call_ms", [0.01, 3, 80, 900, 20_000])
 def test_from_its_second_use_the_bill_follows_the_work(start_ms, call_ms):
@@ -92,6 +93,7 @@ def test_from_its_second_use_the_bill_follows_the_work(start_ms, call_ms):
             assert times_the_work(function.map([call_ms] * count)) <= 2.5, (before, count)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", UNEVEN)
 @pytest.mark.parametrize("mean_ms", [20, 200, 2000])
 def test_uneven_items_that_have_run_before_get_their_own_times(kind, mean_ms):

@@ -125,6 +125,7 @@ class World:
         return [index for index, _ in self.results]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(60))
 def test_each_item_comes_once_within_the_budget_whatever_servers_do(seed: int) -> None:
     rng = random.Random(seed)

@@ -56,6 +56,7 @@ WAYS = {
 STEPS = {"all": "", "input": "PUT", "order": "POST", "result": "GET"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("step", STEPS)
 @pytest.mark.parametrize("known", [False, True], ids=["first task", "later task"])

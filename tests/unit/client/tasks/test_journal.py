@@ -68,6 +68,7 @@ def test_a_database_of_the_first_format_keeps_its_open_maps(path: Path) -> None:
     assert (Journal(path).tasks(), Journal(path).entries().open_maps("key")) == (before, ["open"])
 
 
+@pytest.mark.slow
 def test_notes_outlast_a_kill_and_only_their_owner_reads_them(path: Path) -> None:
     code = f"""
 journal = Journal(path)
@@ -101,6 +102,7 @@ def test_searches_agree_with_those_in_memory(path: Path) -> None:
     assert answers[0] == answers[1]
 
 
+@pytest.mark.slow
 def test_processes_and_threads_write_at_once_also_after_a_fork(path: Path) -> None:
     code = """
 from concurrent.futures import ThreadPoolExecutor
@@ -199,6 +201,7 @@ def test_a_damaged_line_is_refused_by_its_number_until_it_is_mended(path: Path, 
     assert Journal(path).tasks() == {TASK: {"label": "blur", "stage": "accepted"}}
 
 
+@pytest.mark.slow
 def test_a_migration_that_is_killed_goes_on(path: Path) -> None:
     tasks = list(map(task, range(3_000)))
     released_client_notes(path, *(line(one, "signed", salt="0x01") for one in tasks))

@@ -95,6 +95,7 @@ def command(*words):
     return ended.exit_code, json.loads(ended.stdout)
 
 
+@pytest.mark.slow
 def test_four_that_install_at_once_build_once(index):
     assert "not installed" in run().reason
     with ThreadPoolExecutor(4) as pool:
@@ -111,6 +112,7 @@ def test_a_wheel_other_than_the_pinned_one_is_not_built(index):
     assert (built, RuntimeFolder().installed(PYTHON)) == ([], None)
 
 
+@pytest.mark.slow
 def test_a_package_comes_by_npms_own_settings(registry, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setenv("LOGIN", "another")
@@ -122,6 +124,7 @@ def test_a_package_comes_by_npms_own_settings(registry, monkeypatch):
     assert (install(ONNX), RuntimeFolder().is_ready(ONNX)) == (Build.of(1, TINY), True)
 
 
+@pytest.mark.slow
 def test_a_package_other_than_the_pinned_one_is_not_built(registry):
     content = registry.read_bytes()
     registry.write_bytes(content[:4] + bytes(4) + content[8:])  # another date

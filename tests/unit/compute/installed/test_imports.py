@@ -70,6 +70,7 @@ def test_warm_and_cold_servers_agree_and_tasks_share_no_state(call_of):
     assert fuel == pytest.approx(run(Sandbox(generation=FIRST), batch)[1], rel=0.25)  # no work is free
 
 
+@pytest.mark.slow
 def test_warm_and_cold_servers_agree_wherever_a_limit_is_met(call_of):
     batch = call_of("def f(): return sum(n * n for n in range(300_000))")()
     warm = Sandbox(generation=NEWEST)
@@ -95,6 +96,7 @@ def test_imports_that_outlast_the_tasks_time_are_paid_and_can_be_audited(call_of
     assert (audit.code, audit.fuel_used, audit.trace) == (stopped.code, stopped.fuel_used, stopped.trace)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "effect",
     [

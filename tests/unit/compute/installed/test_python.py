@@ -245,6 +245,7 @@ pickle.dump([(run.output, run.fuel_used, run.trace) for run in runs], sys.stdout
 """
 
 
+@pytest.mark.slow
 def test_two_servers_agree_on_two_hundred_functions_in_any_order_and_with_cpython(launch):
     assert len(set(SCRIPTS)) == 200
     here = [launch("-c", script) for script in SCRIPTS]

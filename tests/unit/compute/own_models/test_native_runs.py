@@ -192,6 +192,7 @@ def test_the_process_is_filtered_and_has_nothing_of_its_node(server, installed):
     assert not [name for name in process.environ() if name.startswith("EDGORA")]
 
 
+@pytest.mark.slow
 def test_a_run_beyond_its_memory_or_time_is_ended_and_a_cold_process_gives_the_same_bits(server):
     before = server.run(inputs(4, 5))
     greedy = server.run(inputs(1, side=8_000))  # two matrices of 256 MB
@@ -223,6 +224,7 @@ def audited(server, stopped, fuel, result):
     return filed.code, filed.fuel_used, filed.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stopped", [ResultCode.CANCELLED, ResultCode.SLOW])
 def test_no_ending_of_the_model_refutes_a_stop_and_each_refutes_more_fuel_than_a_whole_run(server, stopped):
     whole = server.run(inputs(1))
@@ -269,6 +271,7 @@ def test_a_server_sells_what_its_models_leave(server, tmp_path):
     assert beside.limits.memory_pages < bare.limits.memory_pages
 
 
+@pytest.mark.slow
 def test_further_workers_have_only_the_memory_that_no_task_holds(installed):
     home, card, mark = installed
     pool, classes = Pool(home, mark, cores=2), ClassesInUse()

@@ -23,6 +23,7 @@ from edgora.wire.market.events import TaskOpened, TaskRefunded, TaskSettled
 GENESIS = bytes(32)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_the_printed_schedule_repeats_a_run(tmp_path: Path, seed: int) -> None:
     drawn = with_explicit_faults(

@@ -160,6 +160,7 @@ def test_a_changed_key_changes_the_result_or_is_named(
     assert [key for key in wrongly_named if platform == "ideal" or not key.startswith(IN_GENESIS)] == []
 
 
+@pytest.mark.slow
 def test_a_sweep_names_what_changed_nothing(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -502,6 +502,7 @@ def test_a_clock_that_is_set_back_delays_no_timer():
     assert sent(solo.gives_up("progress"), ViewChange)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("censored", ["everything", "one client", "one kind"])
 def test_a_primary_that_censors_loses_its_view_though_it_goes_on_proposing(censored):
     cluster = Cluster(4, timeout_ms=400, block_gap_ms=25)

@@ -241,6 +241,7 @@ def test_a_log_truncated_at_every_octet_of_its_last_64_records_boots_safely_or_r
     assert last == found.records
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("interval", [4, 100])
 def test_restarts_at_every_step_of_a_replicas_life_never_sign_twice(interval):
     """Replica 2 is killed after each of its steps in turn; its promises of all its lives must agree."""

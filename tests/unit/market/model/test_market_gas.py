@@ -166,6 +166,7 @@ def test_ten_users_cost_each_less_than_one(world):
     assert task_gas(1, 4) > 5 * task_gas(10, 4) / 2 > task_gas(100, 4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "liars"), [(1, frozenset()), (2, frozenset()), (3, frozenset({2}))])
 def test_no_validator_loses_money_on_a_costly_chain(seed, liars):
     """Under load, whoever settles gets more than the gas costs. Only fines may cost more. All invariants are checked, too."""

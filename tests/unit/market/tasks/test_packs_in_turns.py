@@ -161,6 +161,7 @@ def test_a_pack_that_waits_through_the_upgrade_is_placed_alike_on_all_replicas()
     assert w.running(*packs) == [True, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_restarts_change_nothing_while_packs_and_tasks_come_and_go(seed):
     draw, w, made = random.Random(seed), Crowded(), []

@@ -106,6 +106,7 @@ def test_who_comes_too_early_is_told_when_there_will_be_room(clock: Clock) -> No
     assert told[-1] == load_shedding.MAX_RETRY_S
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("times", [1.3, 3, 10])
 def test_under_too_many_tasks_servers_are_never_idle_and_the_queue_stays_short(clock: Clock, times: float) -> None:
     """Servers take seven tasks in each tenth of a second, the oldest first. More than that want to come."""
