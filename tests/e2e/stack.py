@@ -126,9 +126,9 @@ class Stack:
         command = ("docker", "compose", "--project-name", self.project, "--file", str(ROOT / "docker-compose.yml"))
         return run(*command, *arguments, data=data, check=check, env=self.env)
 
-    def build(self) -> None:
+    def build(self, services=("genesis", "allocator", "fleet", "science")) -> None:
         """One image after the other: an engine without BuildKit would make the shared layers twice at a time."""
-        for service in ("genesis", "allocator", "fleet", "science"):
+        for service in () if os.environ.get("TEST_IMAGES") == "built" else services:  # by CI's `make images`
             self.compose("build", service)
 
     def down(self) -> None:
