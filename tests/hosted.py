@@ -134,5 +134,7 @@ async def _end_other_tasks() -> None:
     """Threads may still wait for them."""
     if others := asyncio.all_tasks() - {asyncio.current_task()}:
         for task in others:
+            if task.cancelling():  # if the platform's stop has met the test's time limit, this shows the cause
+                task.print_stack()
             task.cancel()
         await asyncio.wait(others, timeout=5)

@@ -31,7 +31,7 @@ pytestmark = [
 
 LIGHT = "--no-allocators"
 """Allocators store nothing."""
-UPGRADED = sized([SECOND, FIFTH], STORED)
+UPGRADED = sized([SECOND, THIRD, FIFTH], STORED)
 """The others only go on. test_rolling_upgrade.py takes the first release's rules to the newest."""
 
 

@@ -24,6 +24,7 @@ from sim.cheat_mutants import MUTANTS, broken_by
 from sizes import sized
 
 pytestmark = pytest.mark.slow
+FORMER_HOLES = "honest/audit:made-up", "validator/run:made-up,audit-input:rubbish-result-key"
 ONE_FOR_EACH_PROPERTY = list({mutant.broken: name for name, mutant in reversed(MUTANTS.items())}.values())
 
 
@@ -32,10 +33,11 @@ def case_of(text: str):
 
 
 def telling_part(plan: Plan) -> Plan:
-    """A scene's last case, the plain lie, and each case that shows one of the planted regressions."""
-    telling = {parse_case(mutant.case) for mutant in MUTANTS.values()}
-    telling |= {(plan.scene, plan.cases[-1]), (plan.scene, case_of("run:made-up"))}
-    return plan._replace(cases=[case for case in plan.cases if (plan.scene, case) in telling], longer=0)
+    """One way to deviate at each set of steps, and each case that shows a planted regression or a former hole."""
+    telling = set(map(parse_case, (*(mutant.case for mutant in MUTANTS.values()), *FORMER_HOLES)))
+    kept = [case for case in plan.cases if (plan.scene, case) in telling]
+    for_steps = {frozenset(dict(case)): case for case in (*plan.cases, *kept)}
+    return plan._replace(cases=[case for case in plan.cases if case in (*kept, *for_steps.values())])
 
 
 @pytest.mark.timeout(1500)

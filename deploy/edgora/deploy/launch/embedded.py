@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from rich.console import Console
 
+from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.links.delayed import DelayedLinks
 from edgora.adapters.links.memory_links import MemoryNetwork
@@ -350,11 +351,9 @@ class Cluster:
 
         worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, observe=observe, tracing=spans, role=role)
         self._first_allocator = self._first_allocator or worker
-        task = asyncio.create_task(worker.run())
-        # Callbacks run in reverse order: cancel the task, then wait for it.
-        self._cleanup.push_async_callback(asyncio.wait, [task])
-        self._cleanup.callback(task.cancel)
-        return task
+        background = BackgroundTasks()
+        self._cleanup.push_async_callback(background.stop)
+        return background.start(worker.run())
 
     async def serve_allocator(self, port: int, report: Callable[[str], None]) -> str:
         """Serve the first allocator's REST API until the platform stops, on a free port if need be. Return its URL."""
