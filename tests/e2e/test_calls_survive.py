@@ -9,8 +9,11 @@ from asyncio.subprocess import PIPE
 
 import httpx2
 import pytest
+from rich.console import Console
 
-from embedded import Embedded, wallet
+from edgora.deploy.benchmarks.nodes import node_processes
+from edgora.deploy.scenario import load
+from embedded import wallet
 from python_runtime import INSTALL_S, python_offered
 from sizes import sized
 
@@ -55,9 +58,10 @@ async def test_a_killed_client_pays_for_each_call_once(tmp_path):
             pages = [await http.get(f"{url}/v1/tasks?ue=0x{keys.address.hex()}&limit=200") for url in urls]
         return max(sum((task["result"] or {}).get("fuel_used", 0) for task in page.json()["items"]) for page in pages)
 
-    with python_offered(), Embedded("market.audit_bps=0") as platform:
-        urls = platform.urls
-        undisturbed = await fuel_of(0)
-        assert undisturbed > 0
-        for kills in sized([(1, 60, 0)], [(1, 0), (60, 150, 0)]):
-            assert await fuel_of(*kills) == pytest.approx(undisturbed, abs=undisturbed / 400)
+    with python_offered():
+        async with node_processes(load(None, ["market.audit_bps=0"]), Console(quiet=True), allocators=False) as nodes:
+            urls = list(nodes.urls.values())
+            undisturbed = await fuel_of(0)
+            assert undisturbed > 0
+            for kills in sized([(1, 60, 0)], [(1, 0), (60, 150, 0)]):
+                assert await fuel_of(*kills) == pytest.approx(undisturbed, abs=undisturbed / 400)

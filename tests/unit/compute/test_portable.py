@@ -74,7 +74,6 @@ def our_programs():
         f"{name} {runtime}".strip(): (runtime, wasm, TaskInput(args, data).pack(), fuel)
         for name, wasm, args, data, fuel in tasks()
         for runtime in sized([WASI], [CLASSIC, WASI])  # random modules run in both
-        if sized(fuel < 10**10, True)  # a kernel has ended within the limit before
     }
     jumps = (Path(__file__).with_name("programs") / "jump.c.wasm").read_bytes()
     more = {"floats": assemble(every_float_operation()), "jumps": jumps}
