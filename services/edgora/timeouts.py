@@ -21,6 +21,7 @@ async def within(work: Awaitable[T], seconds: float) -> T:
     finally:
         if is_late := task.cancel():
             await asyncio.gather(task, return_exceptions=True)
-    if is_late and task.cancelled():
+    # A cancelled `gather` does not count as cancelled: it has the cancellation as its exception.
+    if is_late and (task.cancelled() or isinstance(task.exception(), asyncio.CancelledError)):
         raise TimeoutError
     return task.result()

@@ -23,6 +23,11 @@ async def test_late_work_is_cancelled_also_in_the_clean_up_of_a_cancelled_task()
     assert await within(asyncio.sleep(0, "in time"), 60) == "in time"
 
 
+async def test_gathered_work_that_is_late_times_out():
+    with pytest.raises(TimeoutError):
+        await within(asyncio.gather(asyncio.Event().wait()), 0.001)
+
+
 def test_a_duty_whose_clean_up_fails_is_still_stopped():
     errors = [OSError("the connection could not be closed")]
 
