@@ -104,6 +104,10 @@ class Reproduction:
     figure: Any
     """A matplotlib Figure whose axis labels include units."""
     printed: Sequence[Comparison] = ()  # the numbers printed in the paper, each next to ours
+    claim: str = ""
+    """What the paper says that this item shows, in one short sentence."""
+    verdict: str = ""
+    """Whether we reproduce the claim: "yes", "no" or "in part", and then the reason in a few words."""
 
 
 Reproducer = Callable[[Setting, Note], Reproduction]
@@ -125,6 +129,8 @@ class Document(msgspec.Struct, frozen=True, kw_only=True):
     wall_s: float
     machine: str
     files: Sequence[str] = ()
+    claim: str = ""
+    verdict: str = ""
 
 
 def all_items() -> list[str]:
@@ -162,6 +168,8 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
         quick=setting.quick,
         paragraph=result.paragraph,
         printed=result.printed,
+        claim=result.claim,
+        verdict=result.verdict,
         rows=len(result.rows),
         cpu_s=round(cpu_s, 2),
         wall_s=round(wall_s, 2),
