@@ -10,6 +10,8 @@ from edgora.allocator import registry
 from edgora.allocator.learn.network import read
 from edgora.allocator.learn.problem import Trained, ignore_progress
 
+FORMER_DRLO: dict[str, object] = {"view": "miner", "epsilon_last": 0.02}
+"""DRLO's defaults in 600788a8."""
 SHORT: dict[str, dict[str, object]] = {
     "baas": {
         "U": 4,
@@ -21,7 +23,7 @@ SHORT: dict[str, dict[str, object]] = {
         "hidden": [8],
         "updates_per_slot": 0.5,
     },
-    "privacy": {"slots": 48, "N": 2, "M": 2, "batch": 16, "hidden": [16, 8], "replay": 60},
+    "privacy": {"slots": 48, "N": 2, "M": 2, "batch": 16, "hidden": [16, 8], "replay": 60} | FORMER_DRLO,
 }
 PAPERS = ["ddqn", "DRLO"]
 

@@ -57,6 +57,7 @@ def log(out: Path) -> list[dict[str, float]]:
         ("ddqn", {"U": 1, "M": 3, "copies": 1, "updates_per_slot": None, "horizon": 10}),
         ("DRLO", {}),
         ("DRLO", {"M": 6, "double": True}),
+        ("DRLO", {"view": "stream"}),
         ("DRLO", {"N": 1, "M": 1, "slots": 500, "batch": 450, "replay": 500}),  # logs the exact reward at slot 500
     ],
 )
@@ -69,6 +70,16 @@ def test_torch_learns_what_numpy_learns(algo: str, settings: dict[str, Any], tmp
     assert trained.updates == reference.updates >= 40
     assert_same_network(tmp_path / "numpy", tmp_path / "torch")
     assert log(tmp_path / "torch") == [pytest.approx(line, rel=1e-4) for line in log(tmp_path / "numpy")]
+
+
+def test_ddqn_vec_learns_in_torch_what_it_learns_in_numpy(tmp_path: Path) -> None:
+    settings = {"slots": 200, "N": 2, "M": 2, "hidden": [16, 8], "batch": 16, "copies": 10, "ratio": 0.2, "lr": 0.02}
+    for library in ("numpy", "torch"):
+        trained = registry.learning("privacy").train(
+            "ddqn-vec", tmp_path / library, 5, settings | {"library": library}, lambda _: None, lambda: False
+        )
+        assert (trained.library, trained.updates) == (library, 40)
+    assert_same_network(tmp_path / "numpy", tmp_path / "torch")
 
 
 @pytest.mark.parametrize("algo", PAPERS)

@@ -25,6 +25,8 @@ from edgora.wire.errors import Refused
 REFERENCE = Path(__file__).with_name("reference_dqn.npz")
 """Weights of the reference's DQN after 40 updates with DRLO's first weights and batches."""
 HIDDEN = [24, 16]
+AS_THE_REFERENCE = {"view": "miner", "epsilon_last": 0.02}
+"""The reference observes what the Gymnasium environment shows."""
 
 
 @pytest.fixture
@@ -39,7 +41,7 @@ def first_weights() -> dict[str, np.ndarray]:
 
 def trained(out: Path) -> dict[str, np.ndarray]:
     """DRLO's networks after 40 updates."""
-    settings = {"hidden": HIDDEN, "slots": 167, "library": "numpy"}
+    settings = {"hidden": HIDDEN, "slots": 167, "library": "numpy", **AS_THE_REFERENCE}
     run = registry.learning("privacy").train("DRLO", out, 5, settings, lambda _: None, lambda: False)
     assert run.updates == 40
     return read(out / "checkpoint.npz", "checkpoint")[0]
@@ -83,7 +85,7 @@ def test_drlo_reaches_what_the_reference_reaches(reference: Any, tmp_path: Path)
     for seed in range(3):
         out = tmp_path / str(seed)
         registry.learning("privacy").train(
-            "DRLO", out, seed, {"hidden": hidden, "slots": slots}, lambda _: None, lambda: False
+            "DRLO", out, seed, {"hidden": hidden, "slots": slots, **AS_THE_REFERENCE}, lambda _: None, lambda: False
         )
         found = registry.evaluate("privacy", str(out / "policy.npz"), range(1))
         scores["ours"].append(found.score.mean)

@@ -1,14 +1,13 @@
 """Two deep Q-learning algorithms: the paper's DRLO, and our ddqn-vec.
 
-All miners share one network, and each miner acts on its own observation. A system has one edge server, and N miners
+All miners share one network, and each acts on its own observation. A system has one edge server, and N miners
 with M streams of data each. In each time slot, x says which streams are offloaded to the server. D1 is a stream's new
 data and D0 its buffered data, in kb.
 
 DRLO (algorithm 2, eq. 17) has hidden layers of 300 and 200 units and makes one update per slot, on a batch of 128. It
 has a target network: theta' in eq. 17, which the paper's listing omits. The target uses the plain maximum, as printed;
-`double=true` selects double DQN. With up to four streams, the network outputs a value for each of a miner's 2^M
-actions. With more, each stream has a head with two values, trained on the miner's reward / M. There is no terminal
-state, so every target is bootstrapped.
+`double=true` selects double DQN. By default it observes, explores and is rewarded as RLO, the paper's Q-learning, is
+(see `view`). There is no terminal state, so every target is bootstrapped.
 
 ddqn-vec is double DQN on many parallel environments. An update costs far more than a slot, so `copies` systems collect
 experience at once and there are only `ratio` updates per slot (privacy.md 4). It also differs from DRLO as follows:
@@ -45,9 +44,10 @@ from edgora.allocator.privacy.policies import MAX_JOINT
 from edgora.allocator.privacy.slot import Bits, State, actions_to_bits, sum_of_others
 from edgora.allocator.privacy.trained import feature_count, features, header, known_rewards
 from edgora.allocator.privacy.training import Agent, EpsilonGreedyLearner, Rate
+from edgora.allocator.privacy.view import ViewName, view_of
 from edgora.wire.errors import Refused
 
-__all__ = ["DdqnVec", "DeepAgent", "DeepLearner", "Drlo"]
+__all__ = ["DdqnVec", "DdqnVecAgent", "DeepAgent", "DeepLearner", "Drlo"]
 
 
 class DeepAgent(Agent):
@@ -58,11 +58,18 @@ class DeepAgent(Agent):
 
         The field `seen` is the observation, and `after` the next one.
         """
-        weights = initial_weights(self.rng, feature_count(self.instance), *self.options.hidden, outputs)
-        self.network = TrainableNetwork(weights, self.options.polyak)
-        max_transitions = (self.slots + self.copies) * self.instance.N
-        self.memory = Replay(min(self.options.replay, max_transitions), fields)
-        self.parts |= {"network": self.network, "memory": self.memory}  # checkpoints store the parts
+        (inputs,), _ = fields["seen"]
+        self.create_network(inputs, outputs)
+        max_transitions = (self.slots + self.copies) * self.transitions_per_slot()
+        self.memory = self.parts["memory"] = Replay(min(self.options.replay, max_transitions), fields)
+
+    def create_network(self, inputs: int, outputs: int) -> None:
+        """Create the network and add it to `parts`, which checkpoints store."""
+        weights = initial_weights(self.rng, inputs, *self.options.hidden, outputs)
+        self.network = self.parts["network"] = TrainableNetwork(weights, self.options.polyak)
+
+    def transitions_per_slot(self) -> int:
+        return self.instance.N
 
     def epsilon_greedy(self, values: Floats, slot: int) -> Ints:
         """Choose actions epsilon-greedily from their Q-values."""
@@ -86,23 +93,23 @@ class DeepAgent(Agent):
 
 class _Drlo(DeepAgent):
     def start(self) -> None:
-        M = self.instance.M
-        self._heads, self._choices = (1, 1 << M) if M <= MAX_JOINT else (M, 2)
+        self._view = view = view_of(self.options.view, self.instance)
         # The shape and the type of each field of a transition.
-        observation = ((feature_count(self.instance),), np.float32)
-        action = ((self._heads, 1), np.int64)
+        observation = ((view.inputs,), np.float32)
+        action = ((view.heads, 1), np.int64)
         reward = ((), np.float32)
-        self.build_network(
-            self._heads * self._choices, seen=observation, action=action, reward=reward, after=observation
-        )
+        self.build_network(view.heads * view.choices, seen=observation, action=action, reward=reward, after=observation)
+
+    def transitions_per_slot(self) -> int:
+        return self._view.rows
 
     def step(self, slot: int) -> None:
-        # Each miner acts epsilon-greedily on its own observation. There is one system, so [0] drops the batch axis.
-        observation = features(self.simulation.state, self.instance)[0]
+        # Each row of the view acts epsilon-greedily. There is one system, so [0] drops the batch axis.
+        view = self._view
+        observation = view.observe(self.simulation.state)[0]
         action = self.epsilon_greedy(self._q_values(self.network, observation), slot)
-        x = actions_to_bits(action[:, 0], self.instance.M) if self._heads == 1 else action == 1
-        reward = np.float32(self.options.reward_scale / self._heads) * self.play(x[None]).reward[0]
-        next_observation = features(self.simulation.state, self.instance)[0]
+        reward = self.options.reward_scale * view.rewards(self.play(view.offloaded(action[None])).reward[0])
+        next_observation = view.observe(self.simulation.state)[0]
         self.memory.add(seen=observation, action=action[:, :, None], reward=reward, after=next_observation)
         if len(self.memory) >= self.options.batch:
             self.update(self.options.lr)
@@ -122,7 +129,7 @@ class _Drlo(DeepAgent):
 
     def _q_values(self, network: Perceptron, observations: Floats) -> Floats:
         """Return the Q-values for `observations`, with shape (rows, heads, choices)."""
-        return network(observations).reshape(-1, self._heads, self._choices)
+        return network(observations).reshape(-1, self._view.heads, self._view.choices)
 
     def policy_arrays(self) -> Arrays:
         return with_prefix("q", self.network.weights)
@@ -133,7 +140,7 @@ class DeepLearner(EpsilonGreedyLearner, frozen=True):
 
     hidden: tuple[Count, Count] = (300, 200)
     replay: Count = 100_000
-    """Capacity of the replay buffer, in transitions. Each miner adds one transition per slot."""
+    """Capacity of the replay buffer, in transitions. Each miner or stream adds one transition per slot."""
     batch: Count = 128
     lr: Rate = 1e-3
     polyak: Rate = 0.005
@@ -145,15 +152,21 @@ class Drlo(DeepLearner, frozen=True):
     """Options of DRLO."""
 
     agent = _Drlo
-    kind = "network"  # the kind of policy file; see `trained`
+    kind = "network"  # the kind of policy file with `view=miner`; see `trained`
     algo = "DRLO"
 
-    epsilon_last: Share = 0.02
     double: bool = False
     """Whether to use double DQN: the online network picks the next action, and the target network evaluates it."""
+    view: ViewName = "stream"
+    """What the network observes: the paper's state of one stream, as RLO does, or all that a miner knows."""
+
+    def policy_header(self, instance: Instance) -> dict[str, object]:
+        return header(view_of(self.view, instance).kind, instance)
 
 
-class _DdqnVec(DeepAgent):
+class DdqnVecAgent(DeepAgent):
+    """The agent of ddqn-vec. It trains in numpy; `ddqn_vec_torch` replaces its network."""
+
     def start(self) -> None:
         M = self.instance.M
         inputs = feature_count(self.instance)
@@ -168,23 +181,27 @@ class _DdqnVec(DeepAgent):
             after=((actions, inputs), np.float32),
             known=((actions, actions), np.float32),
         )
-        self._centre = self.tables["centre"] = np.zeros((), np.float32)
+        self.centre = self.tables["centre"] = np.zeros((), np.float32)
         """Moving average of the scaled reward. It is subtracted from the targets. Checkpoints store `tables`."""
 
     def step(self, slot: int) -> None:
         # Act epsilon-greedily in all copies, and store the transitions.
         before = self.simulation.state
         scale = self.options.reward_scale
-        values = self.network(features(before, self.instance)) + scale * known_rewards(before, self.instance)
+        values = self.predict(features(before, self.instance)) + scale * known_rewards(before, self.instance)
         x = actions_to_bits(self.epsilon_greedy(values, slot), self.instance.M)
         reward = self.play(x).reward.mean()
         self._store_transitions(before, x, self.simulation.state)
-        self._centre += 0.02 * (scale * reward - self._centre)  # averages over about 50 steps
+        self.centre += 0.02 * (scale * reward - self.centre)  # averages over about 50 steps
         # Make `ratio` updates per slot played. The learning rate decays to 2 %.
         slot += self.copies
         rate = self.options.lr * max(0.02, 1.0 - slot / self.slots)
         while self.updates < int(self.options.ratio * slot) and len(self.memory) >= self.options.batch:
             self.update(rate)
+
+    def predict(self, observations: Floats) -> Floats:
+        """Return the online network's outputs: the part of each action's value that is not known before acting."""
+        return self.network(observations)
 
     def _store_transitions(self, before: State, x: Bits, after: State) -> None:
         """Store one transition per miner, with the result of each action that the miner could have taken.
@@ -238,7 +255,7 @@ class _DdqnVec(DeepAgent):
         next_values = self.network(batch["after"]) + batch["known"]
         best = next_values.argmax(axis=2)[:, :, None]
         next_value = np.take_along_axis(self.network.target(batch["after"]) + batch["known"], best, axis=2)[..., 0]
-        error = self.network(batch["seen"]) - (batch["rest"] - self._centre + self.options.discount * next_value)
+        error = self.network(batch["seen"]) - (batch["rest"] - self.centre + self.options.discount * next_value)
         return np.square(error), 2.0 / error.size * error
 
     def policy_arrays(self) -> Arrays:
@@ -248,7 +265,7 @@ class _DdqnVec(DeepAgent):
 class DdqnVec(DeepLearner, frozen=True):
     """Options of ddqn-vec."""
 
-    agent = _DdqnVec
+    agent = DdqnVecAgent
     kind = "residual"  # the policy adds the known reward to the network's outputs
     algo = "ddqn-vec"
     default_slots = (50_000, 40_000)  # the length of training for one miner, and for several

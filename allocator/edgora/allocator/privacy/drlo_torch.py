@@ -4,9 +4,8 @@
     edgora evaluate privacy --policy drlo_torch:Policy --seeds 0
 
 N miners have M streams of data each, and in every slot a miner chooses which streams to offload to the edge server.
-All miners share one network, and each acts on its own observation. With up to four streams, the network has one head
-with a value for each of the 2^M actions. With more, each stream has a head with two values, which learns from the
-miner's reward / M.
+All miners share one network. By default it decides for one stream at a time, from the paper's state: the stream's new
+data, its buffered data and the channel. `privacy.view` has that view and a wider one.
 
 DRLO is DQN with one update per slot. No state is terminal, so with the target network Q' of eq. 17:
 
@@ -40,13 +39,12 @@ from edgora.allocator.learn.training import LinearSchedule, Loop, TrainingState
 from edgora.allocator.privacy.deep_q import Drlo
 from edgora.allocator.privacy.evaluation import Simulation
 from edgora.allocator.privacy.model import Instance
-from edgora.allocator.privacy.policies import MAX_JOINT
-from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
-from edgora.allocator.privacy.trained import feature_count, features, header
-from edgora.allocator.privacy.training import EVALUATION_INTERVAL, evaluate_greedy, read_training
+from edgora.allocator.privacy.slot import Bits, State
+from edgora.allocator.privacy.training import EVALUATION_INTERVAL, evaluate_greedy, read_training, with_former_defaults
+from edgora.allocator.privacy.view import MinerView, offloaded, view_of
 from edgora.wire.errors import Refused
 
-__all__ = ["Options", "Policy", "QNetwork", "train"]
+__all__ = ["Options", "Policy", "QNetwork", "offloaded", "train"]
 
 OUT = Path("runs", Path(__file__).stem)
 """Where the script trains by default, and where `Policy` looks."""
@@ -61,9 +59,9 @@ class QNetwork(nn.Module):  # type: ignore[misc]  # torch is optional, so its ty
 
     def __init__(self, instance: Instance, options: Options, rng: np.random.Generator) -> None:
         super().__init__()
-        self.heads: int = 1 if instance.M <= MAX_JOINT else instance.M
-        self.choices: int = 2**instance.M if instance.M <= MAX_JOINT else 2
-        widths = (feature_count(instance), *options.hidden)
+        self.view = view_of(options.view, instance)
+        self.heads, self.choices = self.view.heads, self.view.choices
+        widths = (self.view.inputs, *options.hidden)
         layers = []
         for inputs, outputs in pairwise(widths):
             layers += [linear(inputs, outputs, rng), nn.ReLU()]
@@ -74,27 +72,23 @@ class QNetwork(nn.Module):  # type: ignore[misc]  # torch is optional, so its ty
         return self.values(self.body(observations)).unflatten(-1, (self.heads, self.choices))
 
 
-def offloaded(actions: Ints, M: int) -> Bits:
-    """Convert each head's choice (..., heads) to whether each stream is offloaded (..., M)."""
-    return actions_to_bits(actions[..., 0], M) if M <= MAX_JOINT else actions == 1
-
-
 class Greedy:
-    """Every miner takes the action that the network values most."""
+    """Every miner takes the actions that the network values most."""
 
     def __init__(self, network: QNetwork, instance: Instance, device: torch.device) -> None:
-        self._network, self._instance, self._device = network, instance, device
+        self._network, self._device = network, device
+        self._view = type(network.view)(instance)
 
     def choose(self, state: State) -> Ints:
-        """Return each head's best choice (systems, N, heads)."""
-        observations = torch.from_numpy(features(state, self._instance)).to(self._device)
+        """Return each head's best choice (systems, rows, heads)."""
+        observations = torch.from_numpy(self._view.observe(state)).to(self._device)
         with torch.no_grad():
             best = self._network(observations.flatten(0, 1)).argmax(dim=-1)
-        choices: Ints = best.unflatten(0, state.g.shape).cpu().numpy()
+        choices: Ints = best.unflatten(0, observations.shape[:2]).cpu().numpy()
         return choices
 
     def act(self, state: State) -> Bits:
-        return offloaded(self.choose(state), self._instance.M)
+        return self._view.offloaded(self.choose(state))
 
 
 @torch_defaults()
@@ -111,9 +105,10 @@ def train(request: Request) -> Trained:
     target_network = copy.deepcopy(q_network).eval()
     optimizer = torch.optim.Adam(q_network.parameters(), lr=options.lr, fused=True)
     greedy = Greedy(q_network, instance, device)
-    observation = ((feature_count(instance),), np.float32)
+    view = q_network.view
+    observation = ((view.inputs,), np.float32)
     memory = Replay(
-        min(options.replay, (slots + 1) * instance.N),
+        min(options.replay, (slots + 1) * view.rows),
         {
             "seen": observation,
             "action": ((q_network.heads,), np.int64),
@@ -131,14 +126,14 @@ def train(request: Request) -> Trained:
     loop = Loop(state, run, options.log_every)
 
     for slot in loop:
-        # Every miner acts, and adds one transition. There is one system, so [0] drops that axis.
-        seen, epsilon = features(env.state, instance)[0], schedule.at(slot)
+        # Every row of the view acts, and adds one transition. There is one system, so [0] drops that axis.
+        seen, epsilon = view.observe(env.state)[0], schedule.at(slot)
         best = greedy.choose(env.state)[0]
         explores = rng.random(best.shape) < epsilon
         action = np.where(explores, rng.integers(0, q_network.choices, best.shape), best)
-        result = env.step(offloaded(action, instance.M)[None])
-        reward = options.reward_scale / q_network.heads * result.reward[0]
-        memory.add(seen=seen, action=action, reward=reward, after=features(env.state, instance)[0])
+        result = env.step(view.offloaded(action[None]))
+        reward = options.reward_scale * view.rewards(result.reward[0])
+        memory.add(seen=seen, action=action, reward=reward, after=view.observe(env.state)[0])
         state.log_values(epsilon=epsilon, reward=result.reward, privacy=result.P)
 
         # Learn.
@@ -167,7 +162,7 @@ def train(request: Request) -> Trained:
             state.log_values(**evaluate_greedy(greedy, instance))
 
     if loop.is_complete:
-        loop.finish(policy_arrays(q_network, "q", feature_count(instance)), header("network", instance))
+        loop.finish(policy_arrays(q_network, "q", view.inputs), options.policy_header(instance))
     return run.trained()
 
 
@@ -178,13 +173,15 @@ class Policy:
         self._network = load_module(out / "policy.npz", self._build)
 
     def _build(self, algo: str, settings: Settings) -> QNetwork:
-        training = read_training(algo, Options, settings)
+        training = read_training(algo, Options, settings if "view" in settings else with_former_defaults(settings))
         self._trained_for = training.instance
         return QNetwork(training.instance, training.options, np.random.default_rng(0))
 
     def propose(self, instance: Instance, budget_s: float) -> Greedy:  # noqa: ARG002  # it answers at once
         trained = self._trained_for
-        if (trained.M, trained.N > 1) != (instance.M, instance.N > 1):  # several miners see two more features
+        # A network for one stream fits every system. One for a miner has inputs that depend on the system.
+        is_same = (trained.M, trained.N > 1) == (instance.M, instance.N > 1)
+        if isinstance(self._network.view, MinerView) and not is_same:
             detail = f"was trained for N={trained.N} M={trained.M}, which does not fit N={instance.N} M={instance.M}"
             raise Refused(detail, field="policy")
         return Greedy(self._network, instance, torch.device("cpu"))

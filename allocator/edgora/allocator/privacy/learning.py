@@ -32,7 +32,7 @@ from edgora.allocator.privacy.policies import Policy
 from edgora.allocator.privacy.problem import LEARNERS, PRIVACY, SOLVERS, policy_of, solve_policy
 from edgora.allocator.privacy.solution import copies_of
 from edgora.allocator.privacy.trained import SHIPPED, load, load_shipped
-from edgora.allocator.privacy.training import describe_instance, read_training, split_settings
+from edgora.allocator.privacy.training import describe_instance, read_training, settings_to_resume, split_settings
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["LEARNING", "PrivacyLearning"]
@@ -54,19 +54,22 @@ class PrivacyLearning:
     """Implements `learn.problem.Learning`."""
 
     algorithms = tuple(sorted(LEARNERS))
-    torch_algorithms = ("DRLO",)
-    """The algorithms that `drlo_torch` trains."""
+    torch_algorithms = ("DRLO", "ddqn-vec")
+    """The algorithms that `drlo_torch` and `ddqn_vec_torch` train."""
     weights = SHIPPED
 
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
         if algo not in LEARNERS:
             raise NotFound(f"privacy has no algorithm {algo!r}: use one of {', '.join(self.algorithms)}", field="algo")
         library, settings = choose_library(algo, settings, has_torch_program=algo in self.torch_algorithms, out=out)
+        if algo == "DRLO":
+            settings = settings_to_resume(out, settings)
         if library.name == "torch":
             from edgora.allocator.learn.torch_training import Request
-            from edgora.allocator.privacy import drlo_torch
+            from edgora.allocator.privacy import ddqn_vec_torch, drlo_torch
 
-            return drlo_torch.train(Request(algo, out, seed, settings, note, stopped, library.device))
+            program = drlo_torch.train if algo == "DRLO" else ddqn_vec_torch.train
+            return program(Request(algo, out, seed, settings, note, stopped, library.device))
         instance, learner, total, all_settings, tensorboard = read_training(algo, LEARNERS[algo], settings)
         run = Run(out, "privacy", algo, seed, all_settings, total, note, stopped, tensorboard=tensorboard)
         if not run.finished:

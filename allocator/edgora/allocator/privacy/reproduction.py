@@ -1,184 +1,177 @@
-"""Reproduces the figures and tables of the privacy paper (reproductions.md).
+"""Reproduces the figures and tables of the privacy paper (reproductions.md). `trial` trains and measures.
 
-N is the number of miners and M the number of data streams per miner. In each slot, a step of time, a miner offloads a
-stream to the edge server or processes it itself. beta is the weight of energy against latency, and w_P is the weight of
-privacy. RLO is the paper's Q-learning and DRLO its DQN. NO offloads nothing and EO everything.
-
-The learning curves and the privacy figure (fig4, fig7) use one miner with w_P = 50, evaluated exactly. The results for
-cost, power and latency (fig5, fig6, table2, table3) use w_P = 0, so the agents minimise cost only. This is needed
-because privacy has a cost, and no single policy is best in both (privacy.md 5). Systems with several streams are
-simulated, with the same random numbers for all policies.
-
-CMDP and RL-privacy are learners that the paper compares with; afterstate and lookahead are our own policies, and RVI is
-the exact optimum. "Printed" values are the paper's.
+In each slot, a step of time, a miner offloads a task to the edge server or processes it itself. beta is the weight of
+energy against latency. RLO is the paper's Q-learning and DRLO its DQN. NO offloads nothing and EO everything.
+RL-privacy is a learner that the paper compares with. "Printed" values are the paper's.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
-from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import NamedTuple
+from itertools import pairwise, product
 
-from edgora.allocator.formats.arrays import Settings
-from edgora.allocator.learn.problem import ignore_progress, never_stop
-from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities, play, reference_rewards
-from edgora.allocator.privacy.exact import miner_tables
-from edgora.allocator.privacy.learning import LEARNING
-from edgora.allocator.privacy.model import Instance, Params, make
-from edgora.allocator.privacy.policies import Policy
-from edgora.allocator.privacy.problem import solve_policy
-from edgora.allocator.privacy.qlearning import FLOOR_SHARE, min_cost_policy
-from edgora.allocator.privacy.trained import load
-from edgora.allocator.privacy.training import describe_instance
-from edgora.allocator.reproduce.item import (
-    Comparison,
-    Note,
-    Points,
-    Reproduction,
-    Rows,
-    Setting,
-    learning_curve,
-    plot_lines,
-)
+from edgora.allocator.privacy.evaluation import reference_rewards
+from edgora.allocator.privacy.trial import BY_TEXT, COST_ONLY, PRINTED, READINGS, Costs, Reading, Task, Trial
+from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines, spread
+from edgora.allocator.reproduce.verdict import is_ahead, judge, lead, listed
 
 __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
+
+_SCHEMES = ("DRLO", "RLO", "EO", "NO")
+_PAPER_REWARDS = {0.5: "4.5 against 4", 0.8: "5 against 4.3"}
+"""The final rewards of DRLO and RLO in the paper, by beta."""
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:
     """Fig. 4: reward against the number of training slots, for RLO and DRLO at both values of beta."""
-    slots, seeds = (1_000, range(1)) if setting.quick else (10_000, range(5))
+    trial = Trial(setting, note)
+    long_slots = trial.slots * 5 // 2  # the paper's 10,000
+    longer = f"RLO, {long_slots:,} slots"
     rows: Rows = []
     points: Points = []
-    paper_values = {("DRLO", 0.5): "4.5", ("DRLO", 0.8): "5", ("RLO", 0.5): "4", ("RLO", 0.8): "4.3"}
     printed = []
-    library = setting.deep_library()
-    for beta in (0.5, 0.8):
-        references = dict(zip(("random", "best average"), reference_rewards(make(beta=beta), 0), strict=True))
-        points += [(f"beta = {beta:g}", name, (slot, y)) for name, y in references.items() for slot in (0, slots)]
-        for algo in ("RLO", "DRLO"):
-            label = f"privacy.fig4: {algo}, beta {beta:g}"
-            settings = {"beta": beta, "slots": slots, **(library.settings() if algo == "DRLO" else {})}
-            curve = learning_curve(LEARNING, algo, settings, "greedy", seeds, note, label)
-            rows += [(beta, algo, *point) for point in curve]
-            points += [(f"beta = {beta:g}", algo, point) for point in curve]
-            ours = f"{curve[-1][1]:.2f} of {references['best average']:.2f}"  # a point is (slot, mean, deviation)
-            printed.append(Comparison(f"{algo}, beta {beta:g}, final reward", paper_values[algo, beta], ours))
+    final: dict[tuple[Task, str], list[float]] = {}
+    tasks = [Task(reading, beta) for reading in (BY_TEXT, PRINTED) for beta in _PAPER_REWARDS]
+    for task in tasks:
+        panel = f"beta {task.beta:g}, {task.reading.name}"
+        _, best = reference_rewards(task.system(), 0)
+        learned = {algo: trial.learn(algo, task) for algo in ("DRLO", "RLO")}
+        for name, runs in (learned | {longer: trial.learn("RLO", task, long_slots)}).items():
+            final[task, name] = [run.averages.reward for run in runs]
+            for seed, run in enumerate(runs):
+                rows += [(task.reading.name, task.beta, name, seed, *point) for point in run.curve.items()]
+            for slot in runs[0].curve:
+                reward = spread([run.curve[slot] for run in runs])
+                points.append((panel, name, (slot, reward.mean, reward.half)))
+        points += [(panel, "optimum", (slot, best)) for slot in (0, long_slots)]
+        deep, table, long = (spread(final[task, name]).text for name in ("DRLO", "RLO", longer))
+        ours = f"{deep} against {table}; RLO after {long_slots:,} slots {long}; optimum {best:.2f}"
+        printed.append(Comparison(f"DRLO against RLO, {panel}", _PAPER_REWARDS[task.beta], ours))
+    wins, long_wins = ([is_ahead(final[t, "DRLO"], final[t, name]) for t in tasks] for name in ("RLO", longer))
     return Reproduction(
-        title="Fig. 4: reward over training, RLO and DRLO",
-        how=f"N = M = 1, w_P = 50, {slots:,} slots, seeds 0..{seeds[-1]}. Greedy policies, evaluated exactly every 500 "
-        f"slots; means and deviations over seeds. DRLO trained with {library}.",
-        columns=("beta", "algorithm", "slot", "greedy_exact", "std_over_seeds"),
+        title="Reward during training",
+        claim="The deep Q-network DRLO learns a higher reward than tabular Q-learning, RLO.",
+        verdict=judge(
+            {
+                f"no clear lead at beta {task.beta:g} with {task.reading.name}": won
+                for task, won in zip(tasks, wins, strict=True)
+            }
+        ),
+        how=f"{trial.describe()} Every 500 slots, its policy so far is evaluated exactly.",
+        columns=("reading", "beta", "algorithm", "seed", "slot", "reward"),
         rows=rows,
-        paragraph="DRLO is above RLO, as printed. The paper's levels are near the best average, so its axis fits these "
-        "constants. RLO is further below DRLO than printed. Ten thousand slots visit the 4,092 cells of its table some "
-        "2.4 times each, so a curve that is flat after 2,500 slots cannot be a table that has converged.",
-        figure=plot_lines(points, "slot", "average reward"),
+        paragraph=(
+            "A device that mines decides in each time slot whether to send its task to a server. Its reward is privacy "
+            "minus cost, and beta is the weight of energy against latency in that cost. The paper's words and its "
+            "equation 8 define privacy differently, so we train with both definitions and both values of beta. "
+            f"DRLO is clearly ahead of RLO in {sum(wins)} of these {len(tasks)} cases. If RLO alone trains for "
+            f"{long_slots:,} slots, DRLO is still ahead in {sum(long_wins)}. The paper gives no units for its reward, "
+            "and we chose them to fit its plot, so only the order of the two learners is a finding."
+        ),
+        figure=plot_lines(points, "time slots of training", "average reward"),
         printed=printed,
     )
 
 
-class Row(NamedTuple):
-    """The results of one algorithm in a system of N miners with M streams each."""
-
-    N: int
-    M: int
-    algorithm: str
-    power_W: float  # noqa: N815  # in files
-    """Energy of the whole system per slot, divided by the reference busy time of 47.5 ms."""
-    latency_ms: float
-    table_cost: float
-    """The weighted sum of power and latency that is compared with the paper's tables; see `SimulationResult`."""
-    cost_c: float
-    """The model's cost c per slot and miner (privacy.md 1)."""
+Results = Mapping[tuple[Reading, int, str], Sequence[Costs]]
+"""The costs for each training seed, by reading, point of the x axis, and scheme."""
 
 
-def _policy(name: str, instance: Instance, options: Settings, setting: Setting) -> Policy:
-    """Compute or train the named policy, with seed 0."""
-    if name not in LEARNING.torch_algorithms:
-        return solve_policy(name, instance, options)
-    settings = {**describe_instance(instance), **options, **setting.deep_library().settings()}
-    with TemporaryDirectory() as folder:
-        trained = LEARNING.train(name, Path(folder), 0, settings, ignore_progress, never_stop)
-        return load(Path(str(trained.policy)), instance)[0]
+def _measure(trial: Trial, beta: float, systems: Mapping[int, tuple[int, int]]) -> Results:
+    """Measure every scheme under every reading. `systems` has the numbers of miners and tasks at each point."""
+    return {
+        (reading, x, name): trial.costs(name, Task(reading, beta), *systems[x])
+        for reading, x, name in product(READINGS, systems, _SCHEMES)
+    }
 
 
-def _evaluate_algorithms(item: str, systems: Iterable[Instance], setting: Setting, note: Note) -> list[Row]:
-    """Evaluate every algorithm on every system. Learners are trained first. `item` is a name such as "fig5"."""
-    slots = 400 if setting.quick else 10_000
-    rows = []
-    for instance in systems:
-        lookahead = ["lookahead"] if instance.M <= 2 else []  # with more streams its tables are too large
-        # Independent copies of the system, measured slots, and unmeasured slots before those.
-        size = (32, 60, 60) if setting.quick else (128, 250 if instance.N > 1 else 800, 100)
-        for name in ("DRLO", "RLO", "EO", "NO", "afterstate", *lookahead):
-            note(f"privacy.{item}: N = {instance.N}, M = {instance.M}, {name}")
-            options = {"slots": slots, "log_every": slots} if name in LEARNING.algorithms else {}
-            if name == "afterstate":
-                options["copies"] = 20
-            run = play(_policy(name, instance, options, setting), instance, 1_000, *size)  # no training uses this seed
-            latency_ms = 1e3 * run.averages.latency
-            rows.append(Row(instance.N, instance.M, name, run.power, latency_ms, run.table_cost, run.averages.cost))
-    return rows
+def _values(results: Results, reading: Reading, x: int, name: str, measure: str) -> list[float]:
+    return [getattr(costs, measure) for costs in results[reading, x, name]]
 
 
-def _comparison(
-    title: str,
-    setup: str,
-    x_column: str,
-    measures: Mapping[str, str],
-    rows: Sequence[Row],
-    setting: Setting,
-    paragraph: str,
-    printed: Sequence[Comparison],
-) -> Reproduction:
-    """Build a reproduction that compares the algorithms, with one panel per measure, plotted against `x_column`."""
-    points = (
-        (label, row.algorithm, (getattr(row, x_column), getattr(row, name)))
-        for name, label in measures.items()
-        for row in rows
-    )
-    sizes = "32 copies x 60 slots, learners 400 slots" if setting.quick else "10^5 miner-slots, learners 10,000 slots"
+def _rows(results: Results) -> Rows:
+    return [
+        (reading.name, x, name, seed, *costs)
+        for (reading, x, name), by_seed in results.items()
+        for seed, costs in enumerate(by_seed)
+    ]
+
+
+def _points(results: Results, measures: Mapping[str, str]) -> Points:
+    """Return one panel for each reading and measure."""
+    points: Points = []
+    for reading, x, name in results:
+        for measure, label in measures.items():
+            value = spread(_values(results, reading, x, name, measure))
+            points.append((f"{label}; {reading.name}", name, (x, value.mean, value.half)))
+    return points
+
+
+def _judge_costs(results: Results, measure: str) -> tuple[str, str]:
+    """Return the verdict on "DRLO costs least at every point", and sentences that explain it."""
+    xs = sorted({x for _, x, _ in results})
+    parts, sentences = {}, []
+    for reading in READINGS:
+        cost = partial(_values, results, reading, measure=measure)
+        wins = {name: sum(is_ahead(cost(x, name), cost(x, "DRLO")) for x in xs) for name in _SCHEMES[1:]}
+        rivals = [name for name, count in wins.items() if count < len(xs)]
+        parts[f'not always clearly below {listed(rivals or wins)} with "{reading.name}"'] = not rivals
+        counts = listed(f"{name} at {count}" for name, count in wins.items())
+        found = f"{counts} of the {len(xs)} points" if rivals else "all three at every point"
+        sentences.append(f'With the reward "{reading.name}", DRLO costs clearly less than {found}.')
+    return judge(parts), " ".join(sentences)
+
+
+_PAPER_SAVINGS = {0.5: {}, 0.8: {"RLO": "-18.7 %", "EO": "-57 %", "NO": "-65 %"}}
+"""DRLO's cost against that of the other schemes with 12 tasks, as the paper's text gives it, by beta."""
+
+
+def _tasks_figure(beta: float, setting: Setting, note: Note) -> Reproduction:
+    """Fig. 5 or 6: energy, latency and cost against the number of tasks."""
+    trial = Trial(setting, note)
+    counts = (2, 12) if setting.quick else (2, 4, 6, 8, 10, 12)
+    results = _measure(trial, beta, {count: (1, count) for count in counts})
+    cost = partial(_values, results, measure="cost")
+    verdict, findings = _judge_costs(results, "cost")
+    printed = [
+        Comparison(
+            f"cost of DRLO against {name} with 12 tasks, {reading.name}",
+            _PAPER_SAVINGS[beta].get(name, "lower"),
+            f"{lead(cost(reading, 12, 'DRLO'), cost(reading, 12, name)).text} %",
+        )
+        for reading, name in product(READINGS, _SCHEMES[1:])
+    ]
+    growth = {name: cost(COST_ONLY, 12, name)[0] / cost(COST_ONLY, 2, name)[0] for name in ("EO", "NO")}
+    if beta == 0.5:
+        printed += [
+            Comparison(f"cost of {name} with 12 tasks, over that with 2", paper, f"{growth[name]:.1f}")
+            for name, paper in (("EO", "2"), ("NO", "2.25"))
+        ]
     return Reproduction(
-        title=title,
-        how=f"{setup}, w_P = 0; {sizes}, one training seed, common draws. Power is the system's energy over 47.5 ms. "
-        f"DRLO trained with {setting.deep_library()}.",
-        columns=Row._fields,
-        rows=rows,
-        paragraph=paragraph,
-        figure=plot_lines(points, {"M": "streams of the miner", "N": "miners"}[x_column], ""),
+        title=f"Energy, latency and cost by the number of tasks, beta {beta:g}",
+        claim=f"For one miner with 2 to 12 tasks, DRLO has the lowest cost at beta {beta:g}.",
+        verdict=verdict,
+        how=f"{trial.describe()} These are the trainings of figure 4, and those for cost only. Each policy then "
+        f"decides task by task, in the same {trial.runs[0]} simulated runs.",
+        columns=("reading", "tasks", "algorithm", "seed", *Costs._fields),
+        rows=_rows(results),
+        paragraph=(
+            "The learners DRLO and RLO are compared with sending every task to the server (EO) and sending none (NO). "
+            "The cost is the weighted sum of the tasks' energies and latencies. A learner that is also rewarded for "
+            f"privacy gives up some cost for it, so we train with three rewards. {findings} From 2 to 12 tasks, the "
+            f"cost of EO grows {growth['EO']:.0f} times, because tasks also wait for each other."
+            + (" We could not reproduce the paper's growth, which is only twofold." if beta == 0.5 else "")
+        ),
+        figure=plot_lines(
+            _points(results, {"energy_mj": "energy, mJ", "latency_ms": "latency, ms", "cost": "cost"}),
+            "tasks of the miner",
+            "",
+        ),
         printed=printed,
     )
 
 
-def _streams_figure(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
-    """Fig. 5 or 6: cost against the number of streams."""
-    stream_counts = (2, 12) if setting.quick else (2, 4, 6, 8, 10, 12)
-    rows = _evaluate_algorithms(item, (make(M=streams, beta=beta, w_P=0.0) for streams in stream_counts), setting, note)
-    costs = {name: [row.cost_c for row in rows if row.algorithm == name] for name in ("DRLO", "RLO", "EO", "NO")}
-    paper = {"EO": "15 -> 30", "NO": "16 -> 36", "RLO": "9 at M = 12"}
-    if beta == 0.8:
-        paper = {"DRLO": "-", "RLO": "DRLO is 18.7 % below", "EO": "DRLO is 57 % below", "NO": "DRLO is 65 % below"}
-    return _comparison(
-        f"Fig. {item[3:]}: cost against the number of streams, beta {beta:g}",
-        "N = 1, streams of 25..75 kb",
-        "M",
-        {"cost_c": "cost c of a slot"},
-        rows,
-        setting,
-        "Agents cost less than both fixed policies, and cost grows with the streams, as printed. The printed growth "
-        "does not return. The data grow sixfold; so does the energy, and waits grow faster. The paper's costs double. "
-        "No model in which a stream costs energy can do that. DRLO has a head with two values for each stream, and "
-        "each learns as if the other streams were chance. `afterstate` values waits exactly, so it is the line to "
-        "compare with.",
-        [
-            Comparison(f"{name}, cost at M = 2 -> 12", paper[name], f"{costs[name][0]:.1f} -> {costs[name][-1]:.1f}")
-            for name in paper
-        ],
-    )
-
-
-fig5 = partial(_streams_figure, "fig5", 0.5)
-fig6 = partial(_streams_figure, "fig6", 0.8)
+fig5 = partial(_tasks_figure, 0.5)
+fig6 = partial(_tasks_figure, 0.8)
 
 
 PAPER_TABLES = {
@@ -198,79 +191,86 @@ PAPER_TABLES = {
 """The paper's power, latency and cost for five and for ten miners, by beta and algorithm."""
 
 
-def _miners_table(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
+def _miners_table(beta: float, setting: Setting, note: Note) -> Reproduction:
     """Table II or III: power, latency and cost for five and for ten miners."""
-    rows = _evaluate_algorithms(item, (make(N=miners, M=2, beta=beta, w_P=0.0) for miners in (5, 10)), setting, note)
-    if beta == 0.5:  # this table of the paper weights power by 1, not by beta
-        rows = [row._replace(table_cost=row.power_W + 0.5 * row.latency_ms) for row in rows]
-    printed = [
-        Comparison(
-            f"{row.algorithm}, N = {row.N}: power, latency, cost",
-            PAPER_TABLES[beta][row.algorithm][row.N == 10],  # entry 0 is for five miners, entry 1 for ten
-            f"{row.power_W:.1f} W, {row.latency_ms:.1f} ms, {row.table_cost:.1f}",
-        )
-        for row in rows
-        if row.algorithm in PAPER_TABLES[beta]
-    ]
-    return _comparison(
-        f"Table {'II' if beta == 0.5 else 'III'}: power, latency and cost, beta {beta:g}",
-        "M = 2",
-        "N",
-        {"power_W": "power, W", "latency_ms": "latency, ms", "table_cost": "table cost"},
-        rows,
-        setting,
-        "The power of DRLO is close to the printed one, and EO and NO cost more than agents, as printed. Three things "
-        "cannot hold. NO and EO differ between the paper's two tables, although fixed policies do not know beta. NO's "
-        "latency doubles with the miners, although devices share nothing; here it stays. And EO's printed cost at N = "
-        "10 is a misprint: it fits neither weighting of watts and milliseconds.",
-        printed,
+    trial = Trial(setting, note)
+    results = _measure(trial, beta, {miners: (miners, 2) for miners in (5, 10)})
+    verdict, findings = _judge_costs(results, "table_cost")
+    measures = {"power_W": "power, W", "latency_ms": "latency, ms", "table_cost": "cost"}
+    printed = []
+    for name, by_size in PAPER_TABLES[beta].items():
+        for miners, paper in zip((5, 10), by_size, strict=True):
+            power, latency, cost = (spread(_values(results, COST_ONLY, miners, name, m)).mean for m in measures)
+            ours = f"{power:.1f} W, {latency:.1f} ms, {cost:.1f}"
+            printed.append(Comparison(f"{name}, {miners} miners: power, latency, cost", paper, ours))
+    for reading in READINGS:
+        difference = lead(*(_values(results, reading, 10, name, "table_cost") for name in ("DRLO", "RLO")))
+        what = f"cost of DRLO against RLO with 10 miners, {reading.name}"
+        printed.append(Comparison(what, "-13 %" if beta == 0.5 else "-11 %", f"{difference.text} %"))
+    return Reproduction(
+        title=f"Power, latency and cost of several miners, beta {beta:g}",
+        claim=f"For 5 and for 10 miners, DRLO has the lowest cost at beta {beta:g}.",
+        verdict=verdict,
+        how=f"{trial.describe()} These are the trainings of figures 4 to 6. Each miner has two tasks, and all policies "
+        f"meet the same {trial.runs[0]} simulated runs. Power is the energy of all miners in a slot, divided by 47.5 ms.",
+        columns=("reading", "miners", "algorithm", "seed", *Costs._fields),
+        rows=_rows(results),
+        paragraph=(
+            "Several miners share one server, so the tasks that they send wait for each other. The cost weights power "
+            f"and latency as the paper's table does. {findings} The table below gives our powers and latencies for the "
+            'reward "cost only". Their size depends on radio rates that the paper does not give, so compare the order '
+            "of the schemes. In the paper, EO and NO change with beta. They cannot here, because neither looks at it."
+        ),
+        figure=plot_lines(_points(results, measures), "miners", ""),
+        printed=printed,
     )
 
 
-table2 = partial(_miners_table, "table2", 0.5)
-table3 = partial(_miners_table, "table3", 0.8)
+table2 = partial(_miners_table, 0.5)
+table3 = partial(_miners_table, 0.8)
+
+_PAPER_LEADS = {10.0: "+5.2 %", 100.0: "+5.5 %"}
+"""DRLO's privacy against that of RL-privacy in the paper, by the mean size of new data in kb."""
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
-    """Fig. 7: privacy against the size of new data, for DRLO, RL-privacy, CMDP and the exact optimum."""
-    sizes = (10, 100) if setting.quick else tuple(range(10, 101, 10))
-    slots = 600 if setting.quick else 10_000
+    """Fig. 7: privacy against the size of new data, for DRLO and RL-privacy."""
+    trial = Trial(setting, note)
+    names = ("DRLO", "RL-privacy")
     rows: Rows = []
-    curves: dict[str, list[tuple[float, float]]] = {}  # the points (kb, privacy) of each algorithm
-    for kb in sizes:
-        # New data are uniform on D1_lo..D1_hi. C is what the device processes per slot, and B its buffer; all in kb.
-        instance = make(params=Params(D1_lo=kb / 2, D1_hi=3 * kb / 2, C=100.0, B=300.0, grid=5.0))
-        tables = miner_tables(instance)
-        note(f"privacy.fig7: {kb} kb")
-        _, afterstate_values = tables.optimum
-        averages = {"RVI": tables.averages(tables.table(tables.greedy(afterstate_values, discount=1.0)))}
-        for name, pretraining in (("DRLO", {}), ("RL-privacy", {"past_slots": slots})):
-            policy = _policy(name, instance, {"slots": slots, "log_every": slots, **pretraining}, setting)
-            averages[name] = exact_averages(offload_probabilities(policy, instance), instance)
-        # CMDP is the cheapest policy that keeps FLOOR_SHARE of DRLO's privacy.
-        averages["CMDP"] = exact_averages(min_cost_policy(tables, FLOOR_SHARE * averages["DRLO"].privacy)[0], instance)
-        for name, result in averages.items():
-            rows.append((kb, name, result.privacy, result.cost, result.reward))
-            curves.setdefault(name, []).append((kb, result.privacy))
-    # The paper's gaps between DRLO and the others, at the first (0) and the last (-1) size.
-    paper = {(0, "RL-privacy"): "5.2 %", (0, "CMDP"): "12.7 %", (-1, "RL-privacy"): "5.5 %", (-1, "CMDP"): "13.4 %"}
-    points = (("beta = 0.5, w_P = 50", name, point) for name, curve in curves.items() for point in curve)
+    points: Points = []
+    printed = []
+    rises, wins = [], {}
+    for reading in (BY_TEXT, PRINTED):
+        privacy = {}
+        for kb, name in product(_PAPER_LEADS, names):
+            averages = [run.averages for run in trial.learn(name, Task(reading, 0.5, kb))]
+            rows += [(reading.name, kb, name, seed, a.privacy, a.cost, a.reward) for seed, a in enumerate(averages)]
+            privacy[kb, name] = [a.privacy for a in averages]
+            mean = spread(privacy[kb, name])
+            points.append((reading.name, name, (kb, mean.mean, mean.half)))
+        rises += [is_ahead(privacy[b, name], privacy[a, name]) for a, b in pairwise(_PAPER_LEADS) for name in names]
+        for kb, paper in _PAPER_LEADS.items():
+            deep, table = (privacy[kb, name] for name in names)
+            wins[reading, kb] = is_ahead(deep, table)
+            what = f"privacy of DRLO against RL-privacy at {kb:g} kb, {reading.name}"
+            printed.append(Comparison(what, paper, f"{lead(deep, table).text} %"))
+    won = f"{sum(wins.values())} of {len(wins)} cases"
     return Reproduction(
-        title="Fig. 7: privacy against the size of new data",
-        how=f"N = M = 1, D1 uniform on x/2..3x/2 kb in steps of 5, {slots:,} slots of training, one seed, exact "
-        f"evaluation. DRLO trained with {setting.deep_library()}.",
-        columns=("kb", "algorithm", "privacy", "cost_c", "reward"),
+        title="Privacy by the size of new data",
+        claim="Privacy rises with the amount of data, and DRLO keeps more of it than earlier schemes.",
+        verdict=judge({"privacy does not always rise": all(rises), f"DRLO leads in {won}": all(wins.values())}),
+        how=f"{trial.describe()} New data vary from half to one and a half times their mean. Policies are evaluated "
+        "exactly, at the two sizes for which the paper gives numbers. At 100 kb, DRLO is that of figure 4.",
+        columns=("reading", "kb", "algorithm", "seed", "privacy", "cost", "reward"),
         rows=rows,
-        paragraph="Privacy rises with the data, as printed. That DRLO is above CMDP is no finding: CMDP keeps whatever "
-        f"floor it is given, here {FLOOR_SHARE:g} of DRLO's privacy, at the least cost. The gap to RL-privacy is set "
-        "by how long its table trains. Neither of them is paid for privacy alone.",
-        figure=plot_lines(points, "mean new data, kb", "average privacy P"),
-        printed=[
-            Comparison(
-                f"DRLO above {other} at {sizes[index]} kb",
-                paper_gap,
-                f"{100.0 * (curves['DRLO'][index][1] / curves[other][index][1] - 1.0):.1f} %",
-            )
-            for (index, other), paper_gap in paper.items()
-        ],
+        paragraph=(
+            "RL-privacy is an earlier scheme that learns a table. We compare it with DRLO at two sizes of data, and "
+            f"with both definitions of privacy. From 10 to 100 kb, privacy rises on {sum(rises)} of the {len(rises)} "
+            f"curves. DRLO keeps clearly more privacy in {won}. Both learners maximise privacy minus cost, so the "
+            "better learner need not be the more private one. We leave out the paper's third scheme, CMDP. It keeps "
+            "whatever minimum of privacy it is given, and the paper does not say which."
+        ),
+        figure=plot_lines(points, "mean size of new data, kb", "average privacy"),
+        printed=printed,
     )

@@ -5,12 +5,14 @@ data, D0 its buffered data, g the channel state (0 bad, 1 good), and level the s
 possible sizes. D0 has `fill_count` possible sizes, up to the buffer's capacity `constants.B`.
 
 A file holds arrays and a header. The header has `problem`, `kind`, the system that the policy was trained for, and its
-`grid` of data sizes. A tabular policy works only on instances with the same grid. There are four kinds:
+`grid` of data sizes. A tabular policy works only on instances with the same grid. There are five kinds:
 
     network     A multi-layer perceptron over `features`. It outputs a Q-value for each of a miner's 2^M actions or,
                 for M > MAX_JOINT (4), two Q-values per stream.
     residual    The same for M <= 4, but `scale` times the action's immediate reward (`known_rewards`) is added
                 to each output.
+    stream-network  A multi-layer perceptron over `stream_features`, with a Q-value for keeping the stream and one for
+                offloading it. It fits any N and M.
     streams     A Q-table (K, fill_count, 2, 1 or 3, 2), indexed by a stream's D1, D0, g, level and action (keep or
                 offload). The level axis has size 1 if the policy ignores the level.
     afterstate  A table W (fill_count, 2, 3) with the discounted value of a stream's remaining buffer, by g and level.
@@ -39,9 +41,11 @@ from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.wire.errors import Refused
 
 __all__ = [
+    "STREAM_FEATURES",
     "AfterstatePolicy",
     "Network",
     "QTablePolicy",
+    "StreamNetwork",
     "bounds",
     "build_policy",
     "decode_policy",
@@ -52,6 +56,8 @@ __all__ = [
     "known_rewards",
     "load",
     "load_shipped",
+    "shipped_file",
+    "stream_features",
 ]
 
 
@@ -74,6 +80,19 @@ def features(state: State, instance: Instance) -> Floats32:
         shared = np.stack([state.g.mean(axis=1), state.D0.mean(axis=(1, 2)) / mean_kb], axis=1)
         parts.append(np.broadcast_to(shared[:, None], (B, N, 2)))
     return np.concatenate(parts, axis=2, dtype=np.float32, casting="same_kind")
+
+
+STREAM_FEATURES = 3
+
+
+def stream_features(state: State, instance: Instance) -> Floats32:
+    """Return the paper's state of every stream (B,N,M,3): D1, D0 and g, scaled as in `features`."""
+    mean_kb = instance.constants.mean_kb
+    observation = np.empty((*state.D1.shape, STREAM_FEATURES), np.float32)
+    observation[..., 0] = state.D1 / mean_kb - 1.0
+    observation[..., 1] = state.D0 / mean_kb
+    observation[..., 2] = 2 * state.g[:, :, None] - 1
+    return observation
 
 
 def bounds(instance: Instance) -> tuple[float, float]:
@@ -111,6 +130,21 @@ class Network:
             heads = values.reshape(*state.D1.shape, 2)
             return heads[..., 1] > heads[..., 0]
         return actions_to_bits(values.argmax(axis=2), M)
+
+
+class StreamNetwork:
+    """The greedy policy of one Q-network that all streams share."""
+
+    def __init__(self, instance: Instance, perceptron: Perceptron) -> None:
+        if (perceptron.inputs, perceptron.outputs) != (STREAM_FEATURES, 2):
+            shape = f"{perceptron.inputs} features to {perceptron.outputs} values"
+            raise Refused(f"policy: maps {shape}, a stream needs {STREAM_FEATURES} to 2", field="policy")
+        self._instance = instance
+        self._perceptron = perceptron
+
+    def act(self, state: State) -> Bits:
+        values = self._perceptron(stream_features(state, self._instance))
+        return values[..., 1] > values[..., 0]
 
 
 def known_rewards(state: State, instance: Instance) -> Floats32:
@@ -194,6 +228,8 @@ def build_policy(arrays: Arrays, head: Mapping[str, object], instance: Instance)
             if kind == "streams"
             else AfterstatePolicy(instance, arrays.get("W"))
         )
+    if kind == "stream-network":
+        return StreamNetwork(instance, Perceptron.of(arrays, "q"))
     scale = head.get("scale") if kind == "residual" else 0.0
     if kind not in {"network", "residual"} or not isinstance(scale, float) or not 0.0 <= scale < 1e6:
         raise Refused(f"policy: kind {kind!r} with scale {scale!r} is not known", field="policy")
@@ -204,16 +240,23 @@ SHIPPED = Path(__file__).parent / "weights"
 """The folder of the policies that ship with the package. Each has a model card (`learn.card`)."""
 
 
+def shipped_file(algo: str, instance: Instance) -> Path | None:
+    """Return the packaged policy that this algorithm learned on this very system, or None if there is none."""
+    default = make(N=instance.N, M=instance.M)
+    if (instance.beta, instance.w_P, instance.constants) != (default.beta, default.w_P, default.constants):
+        return None
+    path = SHIPPED / f"{algo}-{instance.N}x{instance.M}.npz"
+    return path if path.is_file() else None
+
+
 def load_shipped(algo: str, instance: Instance) -> Policy | None:
     """Load the packaged policy of this algorithm for the instance's N and M. Return None if there is none.
 
-    The paper's own learners were trained with the default settings. For other settings they must learn anew.
+    The paper's own learners were trained with the default settings. For other settings they must learn anew. ddqn-vec
+    need not, because it computes each slot's reward from the instance.
     """
-    path = SHIPPED / f"{algo}-{instance.N}x{instance.M}.npz"
-    default = make()
-    if algo != "ddqn-vec" and (instance.params or (instance.beta, instance.w_P) != (default.beta, default.w_P)):
-        return None
-    return load(path, instance)[0] if path.is_file() else None
+    path = shipped_file(algo, make(N=instance.N, M=instance.M) if algo == "ddqn-vec" else instance)
+    return None if path is None else load(path, instance)[0]
 
 
 def load(path: Path, instance: Instance) -> tuple[Policy, dict[str, Any]]:

@@ -13,14 +13,14 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Count, Settings, Share, StructMeta
 from edgora.allocator.learn import training
-from edgora.allocator.learn.network import Arrays
+from edgora.allocator.learn.network import Arrays, read, read_header
 from edgora.allocator.learn.problem import Progress
 from edgora.allocator.learn.training import CheckpointArrays, LinearSchedule, Run
 from edgora.allocator.privacy.evaluation import Simulation, exact_averages, is_exact, offload_probabilities
-from edgora.allocator.privacy.model import Constants, Instance, SlotResult, SystemSettings, draw
+from edgora.allocator.privacy.model import Constants, Instance, SlotResult, SystemSettings, draw, make
 from edgora.allocator.privacy.policies import Plan, Policy
 from edgora.allocator.privacy.slot import Bits
-from edgora.allocator.privacy.trained import build_policy, header
+from edgora.allocator.privacy.trained import build_policy, header, shipped_file
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status, solver_of
 from edgora.wire.errors import Refused
 
@@ -34,7 +34,9 @@ __all__ = [
     "describe_instance",
     "evaluate_greedy",
     "read_training",
+    "settings_to_resume",
     "split_settings",
+    "with_former_defaults",
 ]
 
 Rate = Annotated[float, msgspec.Meta(gt=0, le=1)]
@@ -118,7 +120,16 @@ class Learner(SolverOptions, metaclass=StructMeta, frozen=True):
         return agent.policy_arrays()
 
     def solve(self, instance: Instance, search: Search) -> Found:
-        """Train in a temporary folder until the run or the search ends. Return the learned policy as a `Plan`."""
+        """Return the learned policy as a `Plan`.
+
+        If the package has the result of this training, with default options on a default system, that is the answer
+        for every seed, and `info.shipped` names it. Otherwise this trains until the run or the search ends.
+        """
+        is_default = self == type(self)() and instance.slots == make().slots
+        if is_default and (path := shipped_file(self.algo, instance)):
+            weights, head = read(path, "policy")
+            info = {"shipped": f"privacy:{path.stem}", "slots": head["run"]["settings"]["slots"]}
+            return Found(Plan(build_policy(weights, head, instance), weights, head), info=info)
 
         def note(progress: Progress) -> None:  # reports the greedy policy's exact reward, else the training reward
             search.report(progress.figures.get("greedy", progress.figures["reward"]), None)
@@ -171,7 +182,27 @@ def read_training(algo: str, learner_class: str | type[Learner], settings: Setti
     slots = learner.slots or learner.default_slots[instance.N > 1]  # for one miner, or for several
     learner = msgspec.structs.replace(learner, slots=slots)
     all_settings = {**describe_instance(instance), **msgspec.to_builtins(learner)}
+    if all_settings.get("view") == "miner":  # as the runs of the releases without this option are identified
+        del all_settings["view"]
     return Training(instance, learner, slots, all_settings, tensorboard)
+
+
+_FORMER_DEFAULTS = {"view": "miner", "epsilon_last": 0.02}
+"""DRLO's defaults in the releases that had no option `view`."""
+
+
+def with_former_defaults(settings: Settings) -> Settings:
+    """Complete the settings of a DRLO run whose record names no `view`."""
+    return {**_FORMER_DEFAULTS, **settings}
+
+
+def settings_to_resume(out: Path, settings: Settings) -> Settings:
+    """Return the settings with which DRLO trains in `out`: a run goes on with the defaults that it began with."""
+    record = read_header(out / "checkpoint.npz").get("run")
+    stored = record.get("identity", {}).get("settings") if isinstance(record, dict) else None
+    if not isinstance(stored, dict) or "view" in stored or "view" in settings:
+        return settings
+    return with_former_defaults(settings)
 
 
 def split_settings(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:

@@ -248,6 +248,10 @@ COLORS: Mapping[str, str] = {
     "gucro": "#7b1fa2",
     "daur": "#1565c0",
     "dashf": "#1565c0",
+    "DRLO": "#1565c0",
+    "RLO": "#f57c00",
+    "EO": "#7b1fa2",
+    "NO": "#9e9e9e",
     "priced": "#2e7d32",
     "optimum": "#2e7d32",
     "printed": "#000000",
@@ -267,7 +271,7 @@ class Spread:
     low: float
     high: float
     text: str
-    """The mean and the half-width, formatted as "1.23 ± 0.04"."""
+    """The mean and the half-width, formatted as "1.23 ± 0.04". A single value has no interval, and stands alone."""
 
     @property
     def text_with_range(self) -> str:
@@ -281,7 +285,7 @@ def spread(values: Sequence[float], digits: tuple[str, str] = (".2f", ".2f")) ->
 
     interval = mean(values)
     half = 0.0 if interval.high is None else interval.high - interval.mean
-    text = f"{interval.mean:{digits[0]}} ± {half:{digits[1]}}"
+    text = f"{interval.mean:{digits[0]}}" + ("" if interval.high is None else f" ± {half:{digits[1]}}")
     return Spread(interval.mean, half, min(values), max(values), text)
 
 
@@ -327,20 +331,23 @@ def plot_lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, yl
     """Plot points as lines with error bars, and return the Figure.
 
     Each point is (panel title, line name, (x, y)) or (panel title, line name, (x, y, error)), where the error is the
-    half-width of an interval. For legibility, a panel shows only its first twelve lines. `scales` sets `xscale` and
-    `yscale` for all panels.
+    half-width of an interval. Points whose x is a name are not joined. For legibility, a panel shows only its first
+    twelve lines. `scales` sets `xscale` and `yscale` for all panels.
     """
     panels: dict[str, dict[str, list[Sequence[Any]]]] = {}
     for title, name, point in points:
         panels.setdefault(title, {}).setdefault(name, []).append(point)
-    rows = 2 if len(panels) > 3 and len(panels) % 2 == 0 else 1
+    rows = next((k for k in (2, 3) if len(panels) > 3 and len(panels) % k == 0), 1)
     columns = len(panels) // rows
     drawing, axes = figure(columns, height=4.2, rows_count=rows, width=min(5.2, 16.0 / columns))
     for axis, (title, series) in zip(axes, panels.items(), strict=True):
         for name, data in list(series.items())[:12]:
-            axis.errorbar(*zip(*data, strict=True), marker=".", capsize=2, lw=1, color=COLORS.get(name), label=name)
-            if isinstance(data[0][0], str):  # the x of the first point is a name, which needs room
-                axis.tick_params(axis="x", rotation=20)
+            is_named = isinstance(data[0][0], str)
+            style = {"marker": "o", "linestyle": "none"} if is_named else {"marker": "."}
+            axis.errorbar(*zip(*data, strict=True), **style, capsize=2, lw=1, color=COLORS.get(name), label=name)
+            if is_named:  # names need room
+                axis.tick_params(axis="x", rotation=30)
+                axis.margins(x=0.1)
         axis.set(title=title, xlabel=xlabel, ylabel=ylabel, **scales)
         axis.legend(fontsize=7, frameon=False)
     return drawing

@@ -1,0 +1,155 @@
+"""The trial behind the privacy paper's figures (privacy.md 5): how the learners train, and how policies are measured.
+
+As in the paper, a learner trains once, on one miner with one task, and its policy then decides each task of larger
+systems. A task is a stream of the model. Trainings are cached, because all figures share them.
+"""
+
+from dataclasses import dataclass
+from functools import lru_cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from edgora.allocator.formats.arrays import Floats, Settings
+from edgora.allocator.learn.problem import Progress, never_stop
+from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities, play
+from edgora.allocator.privacy.exact import Averages
+from edgora.allocator.privacy.learning import LEARNING
+from edgora.allocator.privacy.model import Instance, draw
+from edgora.allocator.privacy.policies import Constant, Policy, Table
+from edgora.allocator.privacy.trained import load
+from edgora.allocator.reproduce.item import Note, Setting
+
+__all__ = ["BY_TEXT", "COST_ONLY", "PRINTED", "READINGS", "Costs", "Learned", "Reading", "Task", "Trial"]
+
+
+class Reading(NamedTuple):
+    """One way to read the paper's reward."""
+
+    name: str
+    usage: str
+    w_P: float  # noqa: N815  # the paper's symbol
+
+
+BY_TEXT = Reading("privacy as described", "text", 50.0)
+PRINTED = Reading("privacy as in equation 8", "literal", 50.0)
+COST_ONLY = Reading("cost only", "text", 0.0)
+READINGS = (BY_TEXT, PRINTED, COST_ONLY)
+
+_EVALUATION_SEED = 1_000
+"""No training draws these random numbers."""
+
+
+class Task(NamedTuple):
+    """What a learner trains on. `kb` is the mean size of new data; the paper's sizes are 50 to 150 kb."""
+
+    reading: Reading
+    beta: float
+    kb: float = 100.0
+
+    def settings(self) -> Settings:
+        # Sizes come in the default steps of 10 kb where those fit.
+        sizes = {"D1_lo": self.kb / 2, "D1_hi": 3 * self.kb / 2, "grid": 5.0 if self.kb % 20 else 10.0}
+        return {"beta": self.beta, "w_P": self.reading.w_P, "usage": self.reading.usage, "C": 100.0, "B": 300.0} | sizes
+
+    def system(self, miners: int = 1, tasks: int = 1) -> Instance:
+        return draw(0, {**self.settings(), "N": miners, "M": tasks})
+
+
+@dataclass(frozen=True, slots=True)
+class Learned:
+    """The result of one training."""
+
+    table: Floats
+    """Whether the policy offloads, in every state of one task."""
+    averages: Averages
+    curve: dict[int, float]
+    """The exact average reward of the policy so far, by slot."""
+
+
+class Costs(NamedTuple):
+    """The averages of one policy in one system."""
+
+    energy_mj: float
+    """Energy of a miner's tasks in a slot."""
+    power_W: float  # noqa: N815  # in files
+    """Energy of the whole system in a slot, divided by the reference busy time of 47.5 ms."""
+    latency_ms: float
+    """Mean over the tasks."""
+    cost: float
+    """A miner's cost by the paper's equation 18, which sums both energy and latency over the tasks."""
+    table_cost: float
+    """The weighted sum of power and latency that the paper's tables use."""
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """The trial at the size that `setting` asks for."""
+
+    setting: Setting
+    note: Note
+
+    @property
+    def seeds(self) -> range:
+        return self.setting.seeds(full=5, quick=1)
+
+    @property
+    def slots(self) -> int:
+        return 250 if self.setting.quick else 4_000
+
+    @property
+    def runs(self) -> tuple[int, int, int]:
+        """The number of simulated runs, and the counted and the warm-up slots of each."""
+        return (8, 30, 30) if self.setting.quick else (50, 100, 60)
+
+    def learn(self, algo: str, task: Task, slots: int | None = None) -> list[Learned]:
+        """Train with every seed."""
+        self.note(f"privacy: {algo}, {task.reading.name}, beta {task.beta:g}, {task.kb:g} kb")
+        return [_train(algo, task, slots or self.slots, seed, self.setting) for seed in self.seeds]
+
+    def costs(self, algo: str, task: Task, miners: int, tasks: int) -> list[Costs]:
+        """Return the costs of a learner, or of NO or EO, for each training seed. All meet the same random numbers."""
+        if algo in {"NO", "EO"}:
+            fixed = Constant(offload=algo == "EO")
+            return [_measure(fixed, task.system(miners, tasks), self.runs)] * len(self.seeds)
+        system = task.system(miners, tasks)
+        return [_measure(Table(system, learned.table), system, self.runs) for learned in self.learn(algo, task)]
+
+    def describe(self) -> str:
+        """Return a sentence on the trainings, for `Reproduction.how`."""
+        seeds = f"each of {len(self.seeds)} seeds" if len(self.seeds) > 1 else "one seed"
+        return (
+            f"Each learner trains for {self.slots:,} time slots on one miner with one task, with {seeds}. "
+            f"DRLO trained with {self.setting.deep_library()}."
+        )
+
+
+@lru_cache(maxsize=256)
+def _train(algo: str, task: Task, slots: int, seed: int, setting: Setting) -> Learned:
+    options: dict[str, object] = {"slots": slots, "log_every": min(slots, 500)}
+    if algo == "RL-privacy":  # its pretraining counts as samples too
+        options |= {"slots": slots // 2, "past_slots": slots // 2}
+    if algo in LEARNING.torch_algorithms:
+        options |= setting.deep_library().settings()
+    curve: dict[int, float] = {}
+
+    def record(progress: Progress) -> None:
+        if "greedy" in progress.figures:
+            curve[progress.done] = progress.figures["greedy"]
+
+    instance = task.system()
+    with TemporaryDirectory() as folder:
+        trained = LEARNING.train(algo, Path(folder), seed, {**task.settings(), **options}, record, never_stop)
+        table = offload_probabilities(load(Path(str(trained.policy)), instance)[0], instance)
+    averages = exact_averages(table, instance)
+    return Learned(table, averages, curve | {trained.slots: averages.reward})
+
+
+def _measure(policy: Policy, system: Instance, runs: tuple[int, int, int]) -> Costs:
+    result = play(policy, system, _EVALUATION_SEED, *runs)
+    energy, latency = result.averages.energy, result.averages.latency
+    c, beta = system.constants, system.beta
+    cost = c.S * (beta * energy / c.E_0 + (1.0 - beta) * system.M * latency / c.L_0)
+    # The paper's table for beta 0.5 weights power by 1, not by beta.
+    table_cost = result.power + 0.5e3 * latency if beta == 0.5 else result.table_cost
+    return Costs(1e3 * energy, result.power, 1e3 * latency, cost, table_cost)
