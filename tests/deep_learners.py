@@ -26,6 +26,8 @@ SHORT: dict[str, dict[str, object]] = {
     "privacy": {"slots": 48, "N": 2, "M": 2, "batch": 16, "hidden": [16, 8], "replay": 60} | FORMER_DRLO,
 }
 PAPERS = ["ddqn", "DRLO"]
+IMPLIED: dict[str, dict[str, str]] = {"ddqn": {"users": "drawn", "servers": "drawn"}, "DRLO": {}}
+"""What a checkpoint of 600788a8 means beside `SHORT`."""
 
 
 def problem_of(algo: str) -> str:

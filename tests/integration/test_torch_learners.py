@@ -13,11 +13,11 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from deep_learners import PAPERS, SHORT, assert_same_network, problem_of, released_run, train
+from deep_learners import IMPLIED, PAPERS, SHORT, assert_same_network, problem_of, released_run, train
 from edgora.allocator import registry
 from edgora.allocator.allocd.jobs.process import validate_request
 from edgora.allocator.allocd.jobs.requests import TrainJob
-from edgora.allocator.baas import reproduction
+from edgora.allocator.baas import trial
 from edgora.allocator.fleet.mining import SlotObservation
 from edgora.allocator.learn.training import Run
 from edgora.allocator.privacy.mining import MINERS, PrivacyMiner
@@ -55,6 +55,7 @@ def log(out: Path) -> list[dict[str, float]]:
         *((algo, {}) for algo in registry.learning("baas").torch_algorithms),
         ("dqn", {"output": "sigmoid", "profile": "paper", "obs": "paper"}),
         ("ddqn", {"U": 1, "M": 3, "copies": 1, "updates_per_slot": None, "horizon": 10}),
+        ("ddqn", {"reward": "server", "users": "drawn", "profile": "wired"}),
         ("DRLO", {}),
         ("DRLO", {"M": 6, "double": True}),
         ("DRLO", {"view": "stream"}),
@@ -82,6 +83,22 @@ def test_ddqn_vec_learns_in_torch_what_it_learns_in_numpy(tmp_path: Path) -> Non
     assert_same_network(tmp_path / "numpy", tmp_path / "torch")
 
 
+@pytest.mark.parametrize("algo", ["pair-q", "struct-ddqn"])
+def test_our_baas_networks_learn_alike_in_torch_and_resume_there(algo: str, tmp_path: Path) -> None:
+    settings = {"U": 4, "M": 2, "slots": 48, "copies": 4, "batch": 8, "updates_per_slot": 0.5}
+    settings |= {"warm_slots": 8} if algo == "struct-ddqn" else {}
+
+    def run(folder: str, stops: Iterator[bool], **library: str) -> Any:
+        return registry.learning("baas").train(
+            algo, tmp_path / folder, 5, settings | library, lambda _: None, lambda: next(stops, False)
+        )
+
+    assert run("numpy", iter(())).library == "numpy"
+    assert not run("torch", iter([False] * 6 + [True]), library="torch").finished
+    assert run("torch", iter(())).library == "torch"
+    assert_same_network(tmp_path / "numpy", tmp_path / "torch")
+
+
 @pytest.mark.parametrize("algo", PAPERS)
 def test_a_stopped_run_ends_with_the_same_bytes(algo: str, tmp_path: Path) -> None:
     whole, parts = tmp_path / "whole", tmp_path / "parts"
@@ -98,7 +115,7 @@ def test_a_stopped_run_ends_with_the_same_bytes(algo: str, tmp_path: Path) -> No
 @pytest.mark.parametrize("algo", PAPERS)
 def test_a_checkpoint_of_the_last_release_goes_on_in_numpy(algo: str, tmp_path: Path) -> None:
     assert train(algo, released_run(algo, tmp_path / "old"), device="cpu").library == "numpy"
-    train(algo, tmp_path / "whole", library="numpy")
+    train(algo, tmp_path / "whole", library="numpy", **IMPLIED[algo])
     assert_same_network(tmp_path / "whole", tmp_path / "old")
 
 
@@ -119,7 +136,7 @@ def test_train_names_torch_and_the_policy_runs_without_it(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("library", ["torch", "numpy"])
 def test_reproduce_trains_with_the_library_that_it_names(library: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    used, summarise, evaluate = set(), Run.trained, reproduction._evaluate_schemes
+    used, summarise = set(), Run.trained
 
     def spy(run: Run) -> Any:
         trained = summarise(run)
@@ -127,14 +144,12 @@ def test_reproduce_trains_with_the_library_that_it_names(library: str, monkeypat
         return trained
 
     monkeypatch.setattr(Run, "trained", spy)
-    monkeypatch.setattr(  # one point of the figure is enough
-        reproduction, "_evaluate_schemes", lambda item, points, *rest: evaluate(item, points[:1], *rest)
-    )
+    trial.run.cache_clear()  # another test may have made these trainings
     flag = "--library numpy" if library == "numpy" else ""
-    done = CliRunner().invoke(app, f"reproduce baas.fig7 --quick --out figures --json {flag}")
+    done = CliRunner().invoke(app, f"reproduce baas.training --quick --out figures --json {flag}")
     assert f"trained with {library} " in json.loads(done.stdout)["items"][0]["how"]
     assert {("dqn", library), ("ddqn", library)} <= used
-    assert {name for _, name in used} == {library}
+    assert {name for algo, name in used if algo != "qlearning"} == {library}
 
 
 @pytest.mark.parametrize("device", ["cuda:99", "gpu", "meta", ""])

@@ -48,6 +48,22 @@ def test_policies_that_grant_nothing_say_so(name):
         score(name)
 
 
+@pytest.mark.parametrize("servers", [2, 4, 7])
+def test_the_double_dqn_grants_by_reputation_whatever_the_number_and_order_of_servers(servers):
+    reputations = [1_000_000 - 100_000 * rank for rank in range(servers)]
+    listed, reversed_ = (
+        [
+            power
+            for _, power in propose_grants(
+                GrantsInstance(1, WorkParams(), tuple(enumerate(each))), live_policy("baas:ddqn"), 5.0
+            ).grants
+        ]
+        for each in (reputations, reputations[::-1])
+    )
+    assert listed == reversed_[::-1]
+    assert listed[0] > listed[-1]
+
+
 class Even:
     def propose(self, instance, budget_s):
         assert len(TRUSTED) == instance.params.M

@@ -13,6 +13,7 @@ policies      trained policies, their input features, and all solvers by name
 
 Learning. A new algorithm is one file, with an entry in `policies.LEARNERS`:
 
+view          the order in which the paper's learners see users and servers
 training      the base class, options and replay buffer that the learners share
 qlearning     the paper's tabular baseline
 dqn_torch     the paper's DQN and double DQN, and their ablations: a torch program to copy
@@ -26,9 +27,11 @@ paper         the entry points that the platform uses
 problem       the problem's entry in the registry
 learning      training and evaluation
 rounds        the same policies in live rounds of the market
+small_rounds  live rounds of any size, for a learner that knows one user and a few servers
 env           the Gymnasium environment
 flat_env      a second environment, with one discrete action per user
 goals         measures scores and times against their limits
+trial         trains and plays the paper's schemes under equal conditions
 reproduction  the paper's figures and tables
 """
 

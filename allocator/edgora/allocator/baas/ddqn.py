@@ -7,7 +7,7 @@ for each server and level:
     Q(s, a) = V(s) + sum over servers q_m(s, u_m) + sum over servers h_m(s, level_m)
 
 With U UEs and M servers there are about (U+1)^M 5^M joint actions, too many to enumerate. But Q is a sum. So the best
-selection of UEs is an assignment problem (an idle server adds 0), and each server's best level is an argmax. This makes
+selection of UEs is an assignment problem (an idle server, if allowed, adds 0), and each server's best level is an argmax. This makes
 both targets y exact. Here r is the reward, s' the next state, gamma the discount factor and Q' the target network:
 
     dqn     y = r + gamma max_a Q'(s', a)
@@ -16,10 +16,13 @@ both targets y exact. Here r is the reward, s' the next state, gamma the discoun
 The ablation `no-alloc` requests 60 MHash/s for every server and learns only the selection. `no-select` plays a random
 matching and learns only the levels.
 
-Rewards are centred on their mean during warm-up. Otherwise V would be about 330, and its error would hide differences
+Rewards are centred on their mean during warm-up. Otherwise V would be in the hundreds, and its error would hide differences
 of 1 between actions. `output=sigmoid` is the paper's output layer, which maps Q to (0, 1). To keep the values in that
 range, rewards are then scaled to (1 - gamma) (r - r_min) / (2 (r_max - r_min)), where r_min and r_max are the extremes
-during warm-up (baas.md 5).
+during warm-up.
+
+The network sees users and servers in the order of the options `users` and `servers` (`view`), as Q-learning does.
+With `reward=server`, each server's part of Q, V / M + q_m + h_m, has its own target, from that server's reward.
 """
 
 from collections.abc import Sequence
@@ -30,19 +33,19 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.baas import training
-from edgora.allocator.baas.model import LEVELS, Choice, Params, Slots
+from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Params, Slots
 from edgora.allocator.baas.policies import FlatPolicy, flat_features, flat_input_size, greedy_heads
 from edgora.allocator.baas.solvers import epsilon_greedy
-from edgora.allocator.baas.training import Learner, Memory, Step, TrainingOptions
+from edgora.allocator.baas.training import Learner, Memory, PaperOptions, Step
 from edgora.allocator.formats.arrays import Count, Discount, Floats, Floats32, Ints, Positive, Share
 from edgora.allocator.learn.network import Arrays, TrainableNetwork, Weights, initial_weights, with_prefix
 
-__all__ = ["Arguments", "DeepQ", "network", "train"]
+__all__ = ["Arguments", "DeepQ", "network", "policy_header", "train"]
 
 Width = Annotated[int, msgspec.Meta(ge=1, le=4096)]
 
 
-class Arguments(TrainingOptions, frozen=True):
+class Arguments(PaperOptions, frozen=True):
     hidden: Annotated[tuple[Width, ...], msgspec.Meta(min_length=1, max_length=8)] = (64, 32, 32)
     """Widths of the hidden layers."""
     output: Literal["linear", "sigmoid"] = "linear"
@@ -69,17 +72,24 @@ def network(params: Params, hidden: Sequence[int], rng: np.random.Generator) -> 
     return initial_weights(rng, flat_input_size(params), *hidden, outputs)
 
 
+def policy_header(algo: str, params: Params, options: Arguments) -> dict[str, object]:
+    """Return the header of the policy file, from which `FlatPolicy` learns how to use the weights."""
+    trained_for = {name: getattr(params, name) for name in ("U", "M", "profile", "obs", "idle")}
+    view = {"users": options.users, "servers": options.servers}
+    return {"form": "flat", "algo": algo, "ablation": algo.partition("dqn-")[2], **trained_for, **view}
+
+
 class DeepQ(Learner):
     def start(self) -> None:
         options = self.options
         params = self.params
         self._is_double = self.algo.startswith("ddqn")
         self._ablation = self.algo.partition("dqn-")[2]  # "no-alloc", "no-select" or ""
-        trained_for = {name: getattr(params, name) for name in ("U", "M", "profile", "obs")}
-        # The header of the policy file, from which `FlatPolicy` learns how to use the weights.
-        self.header = {"form": "flat", "algo": self.algo, "ablation": self._ablation, **trained_for}
+        self.header = policy_header(self.algo, params, options)
         self._network = TrainableNetwork(network(params, options.hidden, self.rng), options.polyak)
-        self._memory = Memory(params, min(options.memory, options.slots + options.copies))
+        self._memory = Memory(
+            params, min(options.memory, options.slots + options.copies), by_server=options.reward == "server"
+        )
         # A checkpoint saves whatever is in `parts` and `tables`.
         self.parts |= {"network": self._network, "memory": self._memory}
         self._warmup_stats = self.tables["warm"] = np.array([0.0, 0.0, np.inf, -np.inf])
@@ -96,44 +106,53 @@ class DeepQ(Learner):
         options = self.options
         self._memory.remember(step.slots, step.result, step.choice.request, step.next_slots)
         if step.played_before < options.warm_slots:
-            reward = step.result.reward
+            reward = options.rewards(step.result).ravel()
             count, total, low, high = self._warmup_stats
             self._warmup_stats[:] = count + len(reward), total + reward.sum(), min(low, *reward), max(high, *reward)
         if step.played_after < options.warm_slots:
             return
         for _ in range(step.updates_due(options.updates_per_slot or (1.0 if options.copies == 1 else 0.1))):
-            batch = self._memory.transitions(self.rng, options.batch)
+            batch = self._memory.transitions(self.rng, options.batch).seen(options.view)
             next_features = flat_features(batch.after)
             target_heads = self._network.target(next_features)
             selector_heads = self._network(next_features) if self._is_double else target_heads
             assign, level = greedy_heads(selector_heads, batch.after, self._ablation, self.rng)
-            next_value = self._q_value(target_heads, self._head_mask(assign, level))
+            next_value = self._q_values(target_heads, *self._chosen_heads(assign, level))
             target = self._scale_rewards(batch.reward) + options.gamma * next_value
             features = flat_features(batch.slots)
-            mask = self._head_mask(batch.assign, np.searchsorted(LEVELS, batch.power))
-            predicted = self._q_value(self._network(features), mask)
+            heads = self._network(features)
+            index, weight = self._chosen_heads(batch.assign, np.searchsorted(LEVELS, batch.power))
+            predicted = self._q_values(heads, index, weight)
             error = predicted - target
-            loss_gradient = 2.0 * error / options.batch  # of the mean squared error, with respect to Q
+            loss_gradient = 2.0 * error / error.size  # of the mean squared error, with respect to Q
             if options.output == "sigmoid":
                 loss_gradient *= predicted * (1.0 - predicted)  # the derivative of the sigmoid
-            self._network.adam_step(features, loss_gradient[:, None] * mask, options.rate)
+            cells = index + heads.shape[1] * np.arange(len(heads))[:, None]
+            head_gradient = np.bincount(cells.ravel(), (loss_gradient * weight).ravel(), heads.size)
+            self._network.adam_step(features, head_gradient.reshape(heads.shape).astype(np.float32), options.rate)
             self.log_values(loss=np.square(error))
             self.updates += 1
 
-    def _head_mask(self, assign: Ints, level: Ints) -> Floats32:
-        """Return a 0/1 mask of the heads whose sum is Q(s, a), with shape (batch, outputs)."""
+    def _chosen_heads(self, assign: Ints, level: Ints) -> tuple[Ints, Floats]:
+        """Return the index and the weight in Q(s, a) of each server's heads V, q and h, each (3, batch, M)."""
         U, M = self.params.U, self.params.M
-        q = (assign[:, None] == np.arange(U)[:, None]) & (self._ablation != "no-select")
-        h = (level[:, :, None] == np.arange(len(LEVELS))) & (self._ablation != "no-alloc")
-        heads = (np.ones((len(assign), 1)), q.reshape(-1, U * M), h.reshape(-1, M * len(LEVELS)))
-        return np.concatenate(heads, axis=1, dtype=np.float32)
+        server = np.arange(M)
+        index, weight = np.zeros((3, *assign.shape), np.int64), np.empty((3, *assign.shape))
+        index[1] = 1 + np.maximum(assign, 0) * M + server
+        index[2] = 1 + U * M + server * len(LEVELS) + level
+        weight[0] = 1.0 / M
+        weight[1] = (assign != IDLE) & (self._ablation != "no-select")
+        weight[2] = self._ablation != "no-alloc"
+        return index, weight
 
-    def _q_value(self, heads: Floats32, mask: Floats32) -> Floats:
-        """Return Q(s, a) for each row of the batch."""
-        total: Floats = np.vecdot(heads, mask)
+    def _q_values(self, heads: Floats32, index: Ints, weight: Floats) -> Floats:
+        """Return Q(s, a) (batch, 1), or with `reward=server` each server's part of it (batch, M)."""
+        values: Floats = (heads[np.arange(len(heads))[:, None], index] * weight).sum(axis=0)
+        if self.options.reward == "total":
+            values = values.sum(axis=1, keepdims=True)
         if self.options.output == "sigmoid":
-            total = 1.0 / (1.0 + np.exp(-total))
-        return total
+            values = 1.0 / (1.0 + np.exp(-values))
+        return values
 
     def _scale_rewards(self, reward: Floats) -> Floats:
         """Centre the rewards, or rescale them for the sigmoid output."""

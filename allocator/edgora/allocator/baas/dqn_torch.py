@@ -3,8 +3,8 @@
     python dqn_torch.py --algo ddqn --device cpu --set slots=8000
     edgora evaluate baas --policy dqn_torch:Policy --seeds 2000..2015
 
-An action a gives each of M servers one of U users, or none, and one of 5 levels of hash power. Such joint actions are
-too many to list, so the network outputs heads, and Q is a sum of them:
+An action a gives each of M servers one of U users, or none if allowed, and one of 5 levels of hash power.
+Such joint actions are too many to list, so the network outputs heads, and Q is a sum of them:
 
     Q(s, a) = V(s) + sum over servers q_m(s, u_m) + sum over servers h_m(s, level_m)
 
@@ -13,7 +13,8 @@ The best users are then an assignment problem, and each server's best level is a
     dqn     y = r + gamma max_a Q'(s', a)
     ddqn    y = r + gamma Q'(s', argmax_a Q(s', a))
 
-The ablation `no-alloc` requests 60 MHash/s for every server, and `no-select` plays a random matching.
+The ablation `no-alloc` requests 60 MHash/s for every server, and `no-select` plays a random matching. The network
+sees users and servers in the order of `options.view`, so its heads belong to places in that order.
 
 `baas.ddqn` is the same algorithm in numpy, and draws the same random numbers from a seed.
 """
@@ -27,12 +28,12 @@ import numpy as np
 import torch
 from torch import nn
 
-from edgora.allocator.baas.ddqn import Arguments
+from edgora.allocator.baas.ddqn import Arguments, policy_header
 from edgora.allocator.baas.instance import Batch, Instance, Stream
 from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Params, Slots, read_params, split
 from edgora.allocator.baas.policies import flat_features, flat_input_size, greedy_heads
 from edgora.allocator.baas.solvers import epsilon_greedy
-from edgora.allocator.baas.training import Memory
+from edgora.allocator.baas.training import Memory, implied_settings
 from edgora.allocator.formats.arrays import Ints, Settings
 from edgora.allocator.formats.files import read_settings
 from edgora.allocator.learn.problem import Trained
@@ -99,23 +100,26 @@ def train(request: Request) -> Trained:
     q_network = QNetwork(params, options, rng).to(device)
     target_network = copy.deepcopy(q_network).eval()
     optimizer = torch.optim.Adam(q_network.parameters(), lr=options.rate, fused=True)
-    memory = Memory(params, min(options.memory, options.slots + options.copies))
+    memory = Memory(params, min(options.memory, options.slots + options.copies), by_server=options.reward == "server")
     warm = np.array([0.0, 0.0, np.inf, -np.inf])  # count, sum, minimum and maximum of the rewards during warm-up
 
     def observe(slots: Slots) -> torch.Tensor:
         return torch.from_numpy(flat_features(slots)).to(device)
 
     def q_value(heads: torch.Tensor, assign: Ints, level: Ints) -> torch.Tensor:
-        """Return Q(s, a) for each row. `assign` and `level` (batch, M) are each server's user and level."""
+        """Return Q(s, a) (batch, 1), or with `reward=server` each server's part of it (batch, M).
+
+        `assign` and `level` (batch, M) are each server's user and level.
+        """
         V, q, h = heads.split([1, U * M, M * len(LEVELS)], dim=1)
         users, levels = torch.from_numpy(assign).to(device), torch.from_numpy(level).to(device)
-        total = V[:, 0]
+        parts = V.expand(-1, M) / M
         if ablation != "no-select":
-            pairs = q.reshape(-1, U, M).gather(1, users.clamp(min=0)[:, None])[:, 0]
-            total = total + (pairs * (users != IDLE)).sum(dim=1)
+            parts = parts + q.reshape(-1, U, M).gather(1, users.clamp(min=0)[:, None])[:, 0] * (users != IDLE)
         if ablation != "no-alloc":
-            total = total + h.reshape(-1, M, len(LEVELS)).gather(2, levels[:, :, None]).sum(dim=(1, 2))
-        return total.sigmoid() if options.output == "sigmoid" else total
+            parts = parts + h.reshape(-1, M, len(LEVELS)).gather(2, levels[:, :, None])[:, :, 0]
+        values = parts if options.reward == "server" else parts.sum(dim=1, keepdim=True)
+        return values.sigmoid() if options.output == "sigmoid" else values
 
     # A checkpoint holds whatever is named here, and the loop resumes from it.
     state = TrainingState(
@@ -129,7 +133,9 @@ def train(request: Request) -> Trained:
         torch=TorchState(optimizer, online=q_network, target=target_network),
     )
     settings = {**msgspec.structs.asdict(params), **msgspec.structs.asdict(options)}
-    run = request.open_run("baas", settings, options.slots, tensorboard=options.tensorboard)
+    run = request.open_run(
+        "baas", settings, options.slots, tensorboard=options.tensorboard, implied=implied_settings(algo)
+    )
     if run.finished:
         return run.trained()
     loop = Loop(state, run, options.log_slots)
@@ -137,17 +143,19 @@ def train(request: Request) -> Trained:
     for slot in loop:  # counts the slots of all copies
         # Act in every copy of the environment.
         slots, epsilon = envs.slots, schedule.at(slot)
+        seen = options.view.see(slots)
         with torch.no_grad():
-            heads = q_network(observe(slots)).cpu().numpy()
+            heads = q_network(observe(seen.slots)).cpu().numpy()
         assign, level = greedy_heads(heads, slots, ablation, np.random.default_rng(explore_rng.integers(2**63)))
-        choice = epsilon_greedy(slots, Choice(assign, np.asarray(LEVELS)[level]), explore_rng, epsilon)
+        best = seen.from_places(Choice(assign, np.asarray(LEVELS)[level]))
+        choice = epsilon_greedy(slots, best, explore_rng, epsilon)
         result = envs.step(choice)
         memory.remember(slots, result, choice.request, envs.next_slots)
         state.log_values(reward=result.reward, epsilon=epsilon)
 
         count, total, low, high = warm
         if slot < options.warm_slots:
-            reward = result.reward
+            reward = options.rewards(result).ravel()
             warm[:] = count + len(reward), total + reward.sum(), min(low, *reward), max(high, *reward)
             count, total, low, high = warm
         if slot + copies < options.warm_slots:
@@ -155,10 +163,10 @@ def train(request: Request) -> Trained:
 
         # Learn.
         for _ in range(int((slot + copies) * updates_per_slot) - int(slot * updates_per_slot)):
-            batch = memory.transitions(rng, options.batch)
+            batch = memory.transitions(rng, options.batch).seen(options.view)
             if options.output == "sigmoid":  # the paper's output holds (0, 1); later rewards may exceed the warm-up's
                 reward = (1.0 - options.gamma) * (batch.reward - low) / (2.0 * (high - low or 1.0))
-            else:  # uncentred, V would be about 330, and its error would hide differences of 1 between actions
+            else:  # uncentred, V would be in the hundreds, and its error would hide differences of 1 between actions
                 reward = batch.reward - total / count
             with torch.no_grad():
                 after = observe(batch.after)
@@ -180,9 +188,7 @@ def train(request: Request) -> Trained:
             state.updates += 1
 
     if loop.is_complete:
-        trained_for = {"U": U, "M": M, "profile": params.profile, "obs": params.obs}
-        header = {"form": "flat", "algo": algo, "ablation": ablation, **trained_for}
-        loop.finish(policy_arrays(q_network, "net", flat_input_size(params)), header)
+        loop.finish(policy_arrays(q_network, "net", flat_input_size(params)), policy_header(algo, params, options))
     return run.trained()
 
 
@@ -195,7 +201,8 @@ class Policy:
 
     def _build(self, algo: str, settings: Settings) -> QNetwork:
         self._ablation = algo.partition("dqn-")[2]
-        self._params, options = read_options(algo, settings)
+        self._params, options = read_options(algo, {**implied_settings(algo), **settings})
+        self._view = options.view
         return QNetwork(self._params, options, self._rng)
 
     def propose(self, instance: Instance, budget_s: float) -> dict[str, object]:  # noqa: ARG002  # it answers at once
@@ -203,9 +210,11 @@ class Policy:
         trained, asked = (f"U={p.U} M={p.M} profile={p.profile} obs={p.obs}" for p in (self._params, slots.params))
         if trained != asked:
             raise Refused(f"was trained for {trained}, not for {asked}", field="policy")
-        heads = self._network(torch.from_numpy(flat_features(slots))).numpy()
-        assign, level = greedy_heads(heads, slots, self._ablation, self._rng)
-        return {"assign": assign[0], "request": np.asarray(LEVELS)[level[0]]}
+        seen = self._view.see(slots)
+        heads = self._network(torch.from_numpy(flat_features(seen.slots))).numpy()
+        assign, level = greedy_heads(heads, slots, self._ablation, self._rng, idle=self._params.idle)
+        choice = seen.from_places(Choice(assign, np.asarray(LEVELS)[level]))
+        return {"assign": choice.assign[0], "request": choice.request[0]}
 
 
 if __name__ == "__main__":

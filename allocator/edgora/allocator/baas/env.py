@@ -17,7 +17,8 @@ hash power to the blocks.
 The action is a dict. `assign` has a UE or -1 (idle) for each server, and `request` has the hash power that each
 server asks for, in MHash/s. With `action="levels"` the action is one MultiDiscrete: M entries that choose idle (0) or a
 UE (1..U), then M entries that choose one of the five hash power levels. `flat_env` offers a Discrete action space,
-which any library accepts.
+which any library accepts. Where servers may not idle, as in profile `paper`, a server without a UE gets the first one
+that nobody serves.
 
 An episode is truncated after `horizon` slots (200 by default) and never terminates. The vectorised form resets in the
 same step and returns the observation to bootstrap from in `infos["final_obs"]`. An integer seed gives one random
@@ -165,7 +166,7 @@ def _observation_space(params: Params) -> spaces.Dict:
         "f": (0.0, np.inf, per_server),
         "rate": (0.0, np.inf, (params.U, params.M)),
     }
-    if params.profile == "paper":
+    if params.profile != "hetero":
         del boxes["rate"]
     names = ("xi", "Y") if params.obs == "paper" else tuple(boxes)
     return spaces.Dict({name: spaces.Box(*boxes[name], np.float64) for name in names})

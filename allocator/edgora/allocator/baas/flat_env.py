@@ -55,6 +55,8 @@ class _BaaSEpisode(Episode):
         self._order = np.argsort(-self._worth.max(axis=1), kind="stable")
         self._position = 0
         params = self._state.params
+        # Where servers may not idle, every pair can be a loss.
+        self._worth_scale = float((self._worth if params.idle else np.abs(self._worth)).max())
         block_value = mining_value(params, self._state.b)
         power = split_power(block_value, self._state.cap, params.H)
         self._plan.request[self._slot_index] = power[0]
@@ -80,7 +82,7 @@ class _BaaSEpisode(Episode):
         free = self.allowed_servers()
         desired = self._state.tau[0, user]
         slack = (desired - self._seconds[user]) / (desired + self._seconds[user])
-        relative_worth = self._worth[user] / max(self._worth.max(), _MIN_WORTH_SCALE)
+        relative_worth = self._worth[user] / max(self._worth_scale, _MIN_WORTH_SCALE)
         per_server = np.stack((relative_worth * free, slack * free, self._state.Y[0] / 2.0, free), axis=1)
         return per_server, np.array((self._position / len(self._order), free.mean()))
 
@@ -102,6 +104,9 @@ class _BaaSEpisode(Episode):
         self._position += 1
         if self._position == len(self._order):
             result = play_slot(self._state, Choice(self._plan.assign[t : t + 1], self._plan.request[t : t + 1]))
+            filled = result.assign[0] != self._plan.assign[t]  # where servers may not idle, the model gave them users
+            reward += float(result.worth[0, filled].sum())
+            self._plan.assign[t] = result.assign[0]
             self._history = (result.A[0], result.B[0])
             self._slot_index = t + 1
             if not self.is_over:

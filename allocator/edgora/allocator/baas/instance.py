@@ -5,7 +5,7 @@ immutable. `draw` and `load` validate it, so models and solvers need no checks o
 
 In an instance with several slots, reputation carries over from slot to slot, starting from the history before slot 0.
 Each slot has its own speeds and rates, though they may all be equal. Profile `paper` has equal servers and no radio;
-profile `hetero` draws speeds and distances.
+profile `wired` draws speeds, and `hetero` draws speeds and distances.
 
 Array shapes use B for copies of the environment, T for slots, U for UEs and M for servers. The arrays have the
 paper's symbols as names; `Instance` explains each. As fields, A and B are the two sums of the reputation history.
@@ -72,7 +72,7 @@ class Layout(NamedTuple):
     f: Floats
     """Server speeds, Gcycle/s (B,M)."""
     rate: Floats | None
-    """Uplink rates, Mbit/s (B,U,M). None in profile `paper`."""
+    """Uplink rates, Mbit/s (B,U,M). None except in profile `hetero`."""
 
 
 class Drawn(NamedTuple):
@@ -97,8 +97,10 @@ class Stream:
         f = self.rng.uniform(params.f_lo, params.f_hi, (copies, params.M))
         servers = self.rng.uniform(0.0, SIDE_M, (copies, 1, params.M, 2))
         ues = self.rng.uniform(0.0, SIDE_M, (copies, params.U, 1, 2))
-        if params.profile == "paper":  # after the draws, so that both profiles get the same slots from a seed
+        if params.profile == "paper":  # after the draws, so that all profiles get the same slots from a seed
             return Layout(np.full((copies, params.M), PAPER_SPEED), None)
+        if params.profile == "wired":
+            return Layout(f, None)
         distance = np.hypot(ues[..., 0] - servers[..., 0], ues[..., 1] - servers[..., 1])
         snr = PowerLaw(params.snr_100, REFERENCE_M, params.a, NEAREST_M).gain(distance)  # `a` is the path loss exponent
         return Layout(f, shannon(params.B_w, snr))  # `B_w` is the bandwidth
@@ -252,7 +254,7 @@ class Instance:
     B: Floats
     """Reputation history before slot 0: the decayed sum of each server's actual latencies, s (M,)."""
     rate: Floats | None
-    """Uplink rates, Mbit/s (T,U,M). None in profile `paper`."""
+    """Uplink rates, Mbit/s (T,U,M). None except in profile `hetero`."""
     listed: bool
     """Whether the file has a list `slots`. The list may have a single entry."""
 
@@ -355,8 +357,8 @@ def _read_arrays(entry: Any, params: Params, t: int, prefix: str) -> dict[str, F
     sizes = {"U": params.U, "M": params.M}
     arrays = {}
     unwanted = {"A": "only slot 0 carries a history", "B": "only slot 0 carries a history"} if t else {}
-    if params.profile == "paper":
-        unwanted["rate"] = "profile paper has no rates"
+    if params.profile != "hetero":
+        unwanted["rate"] = f"profile {params.profile} has no rates"
     for name, rule in _ARRAYS.items():
         values = getattr(entry, name)
         path = f"{prefix}{name}"

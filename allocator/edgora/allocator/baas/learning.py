@@ -10,6 +10,7 @@ is a step of time. A `Batch` plays one copy of the environment per seed; its `sl
 import importlib
 import time
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -23,10 +24,12 @@ from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Params, play_slot, 
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, WEIGHTS, Policy, load_policy
 from edgora.allocator.baas.problem import UserPolicy, write_trace
 from edgora.allocator.baas.solvers import Random, reward_bound
+from edgora.allocator.baas.training import implied_settings
 from edgora.allocator.formats.arrays import Count, Floats, Seed, Settings, StrictStruct
 from edgora.allocator.formats.files import check_seed, read_settings
 from edgora.allocator.learn import intervals
 from edgora.allocator.learn.libraries import choose_library
+from edgora.allocator.learn.network import read_header
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Statistic, Stopped, Trained, Trial
 from edgora.wire.errors import NotFound, Refused
 
@@ -173,8 +176,15 @@ class BaasLearning:
         if algo not in LEARNERS:
             raise NotFound(f"baas trains no {algo!r}: use one of {', '.join(self.algorithms)}", field="--algo")
         check_seed(seed)
-        library, settings = choose_library(algo, settings, has_torch_program=algo in self.torch_algorithms, out=out)
-        if library.name == "torch":
+        is_flat = algo in self.torch_algorithms
+        # Our own networks have a few hundred weights, and numpy trains them before torch is imported.
+        if not is_flat and settings.get("device", "cpu") != "cpu":
+            raise Refused(f"{algo} trains only on the cpu", field="device", fix="leave out the device")
+        library, settings = choose_library(
+            algo, settings, has_torch_program=algo != "qlearning", out=out, prefers_torch=is_flat
+        )
+        settings = _implied_by(out / "checkpoint.npz", implied_settings(algo)) | settings
+        if library.name == "torch" and is_flat:
             from edgora.allocator.baas import dqn_torch
             from edgora.allocator.learn.torch_training import Request
 
@@ -183,13 +193,16 @@ class BaasLearning:
         params = read_params(model_settings, f"baas train {algo}")
         module: Any = importlib.import_module(f"edgora.allocator.baas.{LEARNERS[algo]}")
         arguments = read_settings(algo_settings, module.Arguments, f"baas algorithm {algo}")
-        trained: Trained = module.train(algo, params, arguments, seed, out, note, stopped)
+        with _library_defaults(library.name):
+            trained: Trained = module.train(algo, params, arguments, seed, out, note, stopped, library.name)
         return trained
 
     def evaluate(
         self, policy: str | Proposer, seeds: range, settings: Settings, trace: Path | None, note: Note
     ) -> Evaluation:
         began = time.process_time()
+        if isinstance(policy, str) and settings.get("profile") == "paper":  # the card's command keeps its result
+            settings = _implied_by(Path(policy), {"idle": True}) | dict(settings)
         params, slots, name, loaded_policy = _prepare_evaluation(policy, seeds, settings)
 
         def progress(done: int) -> None:
@@ -227,6 +240,22 @@ class BaasLearning:
         params = read_params(model_settings, "baas trial")
         data = f"{params.U} users and {params.M} servers, drawn as {params.profile}"
         return Trial(data, baseline="greedy", seeds=SCORE_SEEDS[:16], settings=model_settings)
+
+
+def _implied_by(file: Path, implied: Settings) -> dict[str, object]:
+    """Return those of the `implied` settings that the run of a checkpoint or policy file is too old to name."""
+    run = read_header(file).get("run")
+    identity = run.get("identity", run) if isinstance(run, dict) else None  # a policy file has only the identity
+    named = identity.get("settings") if isinstance(identity, dict) else None
+    return {key: value for key, value in implied.items() if key not in named} if isinstance(named, dict) else {}
+
+
+def _library_defaults(library: str) -> AbstractContextManager[None]:
+    if library == "numpy":
+        return nullcontext()
+    from edgora.allocator.learn.torch_training import torch_defaults
+
+    return torch_defaults()
 
 
 def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings) -> tuple[Params, int, str, Policy]:

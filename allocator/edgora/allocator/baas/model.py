@@ -51,6 +51,7 @@ __all__ = [
     "caps",
     "check",
     "drop_duplicates",
+    "fill_idle",
     "grant",
     "latency",
     "mining_value",
@@ -61,7 +62,7 @@ __all__ = [
     "worth",
 ]
 
-Profile = Literal["paper", "hetero"]
+Profile = Literal["paper", "hetero", "wired"]
 
 P_MIN = 20.0
 """Minimum hash power of a server, MHash/s."""
@@ -73,6 +74,8 @@ LEVELS = (20.0, 40.0, 60.0, 80.0, 100.0)
 """The hash powers that a policy with discrete actions can request, MHash/s."""
 PAPER_SPEED = 5.0
 """The speed f of every server in profile `paper`, Gcycle/s."""
+_PAPER_LATENCY_PENALTY = 1.0
+"""The paper's k_T, token/s: its equation 11 subtracts seconds from tokens."""
 SIDE_M = 500.0
 """Side length of the square in which UEs and servers are placed, metres."""
 NEAREST_M = 10.0
@@ -88,7 +91,7 @@ class Params(StrictStruct, frozen=True, omit_defaults=True):
     """The scalar parameters of the model. Each `x_lo`, `x_hi` pair is the range from which x is drawn uniformly."""
 
     profile: Profile = "hetero"
-    """`paper` has equal servers and no radio. In `hetero`, speeds differ and uplink rates depend on distance."""
+    """`paper` has equal servers and no radio. In `wired` speeds differ, and in `hetero` uplink rates differ too."""
     U: Count = 20
     """Number of UEs."""
     M: Count = 10
@@ -107,7 +110,7 @@ class Params(StrictStruct, frozen=True, omit_defaults=True):
     """Minimum desired execution time of a task, s."""
     tau_hi: Positive = 12.0
     f_lo: Positive = 3.0
-    """Minimum speed of a server in `hetero`, Gcycle/s."""
+    """Minimum speed of a server in `hetero` and `wired`, Gcycle/s."""
     f_hi: Positive = 7.0
     b_lo: Positive = 1.0
     """Minimum block size, KB."""
@@ -115,7 +118,7 @@ class Params(StrictStruct, frozen=True, omit_defaults=True):
     mu: Positive = 0.15
     """Price of computing, token/Gcycle."""
     k_T: NotNegative = 0.5  # noqa: N815  # the paper's symbol, in `--set`
-    """Penalty for latency, token/s. The paper uses 1, which can be set."""
+    """Penalty for latency, token/s. As a setting it defaults to the paper's 1 unless servers may idle."""
     R: NotNegative = 30.0
     """Block reward, token."""
     rho: NotNegative = 1.0
@@ -140,6 +143,8 @@ class Params(StrictStruct, frozen=True, omit_defaults=True):
     """Path loss exponent."""
     theta: NotNegative = 0.015
     """The bonus that the solver `priced` gives a task for each second that it beats its desired time, token/s."""
+    idle: bool = True
+    """Whether a server may serve nobody while a UE waits. As a setting it defaults to true only in `hetero`."""
 
     @property
     def H(self) -> float:  # noqa: N802  # the paper's symbol
@@ -158,8 +163,17 @@ def check(params: Params, prefix: str = "") -> Params:
 
 
 def read_params(settings: Settings, what: str) -> Params:
-    """Parse `--set` pairs into checked params. `what` names the caller in error messages."""
-    return check(read_settings(settings, Params, what))
+    """Parse `--set` pairs into checked params. `what` names the caller in error messages.
+
+    Except in `hetero`, the paper's rules are the default: every server serves a UE, and a second costs a token. The
+    defaults of `Params` itself differ, because they say what a file means that leaves a field out.
+    """
+    params = read_settings(settings, Params, what)
+    if "idle" not in settings:
+        params = msgspec.structs.replace(params, idle=params.profile == "hetero")
+    if "k_T" not in settings and not params.idle:
+        params = msgspec.structs.replace(params, k_T=_PAPER_LATENCY_PENALTY)
+    return check(params)
 
 
 def split(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
@@ -194,7 +208,7 @@ class Slots:
     B: Floats
     """Decayed sum of the actual latencies of the same tasks, s (B,M)."""
     rate: Floats | None
-    """Uplink rates, Mbit/s (B,U,M). None in profile `paper`, where uploads take no time."""
+    """Uplink rates, Mbit/s (B,U,M). None except in profile `hetero`: uploads then take no time."""
 
     @property
     def copies(self) -> int:
@@ -232,7 +246,7 @@ class SlotResult:
     """The result of a choice."""
 
     assign: Ints
-    """The assignment after `drop_duplicates` has removed duplicate UEs (B,M)."""
+    """The assignment after `drop_duplicates` has removed duplicate UEs, and after `fill_idle` if it applies (B,M)."""
     rep: Floats
     """Reputation before the slot (B,M)."""
     hash: Floats
@@ -324,10 +338,26 @@ def drop_duplicates(assign: Ints) -> Ints:
     return np.where((first_server[cell] == server_ids).reshape(copies, M), assign, IDLE)
 
 
+def fill_idle(assign: Ints, U: int) -> Ints:
+    """Give the UEs that nobody serves to the idle servers, both in index order. `assign` must have no duplicates."""
+    is_idle = assign == IDLE
+    if not is_idle.any():
+        return assign
+    copies = np.arange(len(assign))[:, None]
+    is_served = np.zeros((len(assign), U + 1), dtype=bool)
+    is_served[copies, assign] = True  # IDLE marks the extra last column
+    waiting_first = is_served[:, :U].argsort(axis=1, kind="stable")
+    turn = is_idle.cumsum(axis=1) - 1
+    waiting_count = U - np.count_nonzero(~is_idle, axis=1, keepdims=True)
+    return np.where(is_idle & (turn < waiting_count), waiting_first[copies, np.minimum(turn, U - 1)], assign)
+
+
 def play_slot(slots: Slots, choice: Choice) -> SlotResult:
     """Apply a choice and return the result. The hash power caps use the reputation from before the slot."""
     params = slots.params
     assign = drop_duplicates(choice.assign)
+    if not params.idle:
+        assign = fill_idle(assign, params.U)
     served = assign != IDLE
     # Indices into the flattened (B,U) arrays. An idle server reads UE 0, and `served` then zeroes the values.
     task_index = np.maximum(assign, 0) + params.U * np.arange(slots.copies)[:, None]

@@ -63,7 +63,7 @@ class PairQ(Learner):
         self._networks: dict[str, TrainableNetwork] = {}
         self._examples: dict[str, Replay] = {}
         for name, inputs, outputs in (("pair", PAIR_FEATURES, 2), ("block", BLOCK_FEATURES, 1)):
-            self._networks[name] = TrainableNetwork(
+            self._networks[name] = self.network_class(
                 initial_weights(self.rng, inputs, options.units, outputs, skip=True)
             )
             fields = {"x": ((inputs,), np.float32), "y": ((outputs,), np.float32)}  # features and labels

@@ -20,8 +20,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.baas.model import IDLE, LEVELS, P_MEAN, Choice, Params, Slots
+from edgora.allocator.baas.model import IDLE, LEVELS, P_MEAN, Choice, Params, Slots, split
 from edgora.allocator.baas.solvers import Exact, Genetic, Greedy, Random, match_pairs, random_matching, split_power
+from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import CountOrZero, Floats, Floats32, Ints, NotNegative, Share
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.solvers import SolverOptions
@@ -144,6 +145,11 @@ def require_full_obs(algo: str, params: Params) -> None:
         raise Refused(f"{algo} needs obs=full: it looks at demands", field="obs")
 
 
+def _trained_params(header: Mapping[str, Any]) -> Params | None:
+    """Return the params of the training that wrote a policy file, or None if the header records no training."""
+    return msgspec.convert(split(header["run"]["settings"])[0], Params) if "run" in header else None
+
+
 # ---- pair ------------------------------------------------------------------------------------------------------------
 
 
@@ -177,7 +183,8 @@ class PairPolicy:
         require_full_obs(self.name, slots.params)
         worth = self.scores(slots)
         value = self.blocks(block_features(slots))[..., 0]  # per unit of each server's hash power
-        return Choice(match_pairs(worth), split_power(value.astype(np.float64), slots.cap, slots.params.H))
+        assign = match_pairs(worth, idle=slots.params.idle)
+        return Choice(assign, split_power(value.astype(np.float64), slots.cap, slots.params.H))
 
 
 def from_first_format(arrays: Arrays, name: str) -> dict[str, NDArray[Any]]:
@@ -205,6 +212,10 @@ class FlatPolicy:
         self.name = str(header["algo"])
         self._ablation = str(header["ablation"])
         self._trained_for = (int(header["U"]), int(header["M"]), str(header["profile"]), str(header["obs"]))
+        self._view = View.of(header)
+        self._may_idle = bool(header.get("idle", True))
+        """Whether idling was an action in its training. If not, the sign of a head means nothing."""
+        self.trained_params = _trained_params(header)
         self.network = Perceptron.of(arrays, "net")
         U, M = self._trained_for[:2]
         self.takes_one_ue = (U, self._trained_for[2]) == (1, "paper")
@@ -215,13 +226,18 @@ class FlatPolicy:
         self._rng = np.random.default_rng(seed)
 
     def decide(self, slots: Slots) -> Choice:
-        assign, level = greedy_heads(self._heads(slots), slots, self._ablation, self._rng)
-        return Choice(assign, np.asarray(LEVELS)[level])
+        seen = self._view.see(slots)
+        assign, level = greedy_heads(self._heads(seen.slots), slots, self._ablation, self._rng, idle=self._may_idle)
+        return seen.from_places(Choice(assign, np.asarray(LEVELS)[level]))
 
     def scores(self, slots: Slots) -> Floats32:
         """Return the head of each pair of UE and server (B,U,M)."""
         U, M = slots.params.U, slots.params.M
-        return self._heads(slots)[:, 1 : 1 + U * M].reshape(-1, U, M)
+        seen = self._view.see(slots)
+        heads = self._heads(seen.slots)[:, 1 : 1 + U * M].reshape(-1, U, M)
+        scores = np.empty_like(heads)
+        scores[np.arange(slots.copies)[:, None, None], seen.users[:, :, None], seen.servers[:, None]] = heads
+        return scores
 
     def _heads(self, slots: Slots) -> Floats32:
         params = slots.params
@@ -232,17 +248,20 @@ class FlatPolicy:
         return self.network(flat_features(slots))
 
 
-def greedy_heads(heads: Floats32, slots: Slots, ablation: str, rng: np.random.Generator) -> tuple[Ints, Ints]:
+def greedy_heads(
+    heads: Floats32, slots: Slots, ablation: str, rng: np.random.Generator, *, idle: bool = True
+) -> tuple[Ints, Ints]:
     """Return the UE and the hash power level of each server, each (B,M), for the legal action with the highest Q.
 
     Q = V + sum q + sum h. `heads` holds the state value V, then q for each pair, then h for each server and level. The
-    ablation `no-alloc` always requests 60 MHash/s. `no-select` draws a random matching from `rng`.
+    ablation `no-alloc` always requests 60 MHash/s. `no-select` draws a random matching from `rng`. A server idles only
+    if both `idle` and the slot's params allow it.
     """
     U, M = slots.params.U, slots.params.M
     if ablation == "no-select":
         assign = random_matching(rng, slots.copies, U, M)
     else:
-        assign = match_pairs(heads[:, 1 : 1 + U * M].reshape(-1, U, M))
+        assign = match_pairs(heads[:, 1 : 1 + U * M].reshape(-1, U, M), idle=idle and slots.params.idle)
     if ablation == "no-alloc":
         return assign, np.full_like(assign, LEVELS.index(P_MEAN))
     return assign, heads[:, 1 + U * M :].reshape(-1, M, len(LEVELS)).argmax(axis=2)
@@ -272,14 +291,14 @@ def table_states(slots: Slots) -> Ints:
     return (reputation * 4 + block) * 3 + speed  # 4 block size bins, 3 speed bins
 
 
-def table_choice(slots: Slots, actions: Ints) -> Choice:
+def table_choice(slots: Slots, actions: Ints, *, by_demand: bool = True) -> Choice:
     """Convert Q-table actions (B,M) to a choice.
 
     The servers choose in index order. An action selects one fifth of the free UEs, sorted by demand, and the server
-    takes the UE with the highest demand in that fifth.
+    takes the UE with the highest demand in that fifth. Without `by_demand`, a UE's index stands in for its demand.
     """
     fifth, level = np.divmod(actions, len(LEVELS))
-    demand = slots.d * slots.xi
+    demand = slots.d * slots.xi if by_demand else np.indices(slots.d.shape, dtype=np.float64)[1]
     assign = np.full(actions.shape, IDLE)
     rows = np.arange(slots.copies)
     for m in range(min(slots.params.M, slots.params.U)):  # every server takes one, so U - m are free in every copy
@@ -296,13 +315,17 @@ class TablePolicy:
 
     def __init__(self, arrays: Arrays, header: Mapping[str, Any], _seed: int = 0) -> None:
         self.name = str(header["algo"])
+        self._view = View.of(header, users="sorted")
+        self.trained_params = _trained_params(header)
         self._table = arrays["table"]
         if self._table.shape != (STATES, ACTIONS) or not np.isfinite(self._table).all():
             raise ValueError(f"table must be {STATES} x {ACTIONS} finite numbers")
 
     def decide(self, slots: Slots) -> Choice:
         require_full_obs(self.name, slots.params)
-        return table_choice(slots, self._table[table_states(slots)].argmax(axis=2))
+        seen = self._view.see(slots)
+        actions = self._table[table_states(seen.slots)].argmax(axis=2)
+        return seen.from_places(table_choice(seen.slots, actions, by_demand=False))
 
 
 _POLICY_CLASSES: Mapping[str, Callable[[Arrays, Mapping[str, Any], int], LearnedPolicy]] = {

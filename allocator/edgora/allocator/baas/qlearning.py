@@ -4,14 +4,14 @@ A table over the joint state would never see a state twice: with 20 UEs it has a
 observes only itself:
 
     state    its reputation (3 bins, split at 0.9 and 1.3), block size (4 equal bins) and speed (3 equal bins)
-    action   one of 5 hash power levels, and one fifth of the free UEs sorted by demand; the server takes the UE with
-             the highest demand in that fifth
-    reward   the worth of its task (revenue minus latency penalty) plus its mining income
+    action   one of 5 hash power levels, and one fifth of the list of free UEs; the server takes the last UE of it
+    reward   the slot's utility, or with `reward=server` the server's own part of it, as for the networks
 
-A UE's demand is the work of its task. `Slots` holds the state of one time slot in each copy of the environment.
+The slot's utility is centred on its mean in the first step. `Slots` holds one time slot of each copy.
 
-The servers choose in index order. When several servers or copies of the environment visit a cell in the same step,
-their targets are averaged before the update. So the step size is the same with 32 copies as with one.
+The options `users` and `servers` give the order of the list and the order in which servers choose (`view`).
+When several servers or copies of the environment visit a cell in the same step, their targets are averaged before the
+update. So the step size is the same with 32 copies as with one.
 """
 
 from functools import partial
@@ -21,14 +21,14 @@ import numpy as np
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import Choice, Slots
 from edgora.allocator.baas.policies import ACTIONS, STATES, require_full_obs, table_choice, table_states
-from edgora.allocator.baas.training import Learner, Step, TrainingOptions
-from edgora.allocator.formats.arrays import Discount, Share
+from edgora.allocator.baas.training import Learner, PaperOptions, Step
+from edgora.allocator.formats.arrays import Discount, Floats, Share
 from edgora.allocator.learn.network import Arrays
 
 __all__ = ["Arguments", "TableQ", "train"]
 
 
-class Arguments(TrainingOptions, frozen=True):
+class Arguments(PaperOptions, frozen=True):
     alpha: Share = 0.1
     """Learning rate."""
     gamma: Discount = 0.85
@@ -40,29 +40,42 @@ class TableQ(Learner):
 
     def start(self) -> None:
         require_full_obs(self.algo, self.params)
-        self.header = {"form": "table", "algo": self.algo}
+        options = self.options
+        self.header = {"form": "table", "algo": self.algo, "users": options.users, "servers": options.servers}
         self._table = self.tables["cells"] = np.zeros((STATES, ACTIONS))  # checkpoints save `tables`
+        if options.reward == "total":
+            self.tables["centre"] = np.zeros(())
 
     def policy_arrays(self) -> Arrays:
         return {"table": self._table.astype(np.float32)}
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
         """Choose epsilon-greedily. Each server explores independently."""
-        self._actions = self._table[table_states(slots)].argmax(axis=2)
+        self._seen = self.options.view.see(slots)
+        self._actions = self._table[table_states(self._seen.slots)].argmax(axis=2)
         explores = rng.random(self._actions.shape) < epsilon
         self._actions[explores] = rng.integers(0, ACTIONS, int(explores.sum()))
-        return table_choice(slots, self._actions)
+        return self._seen.from_places(table_choice(self._seen.slots, self._actions, by_demand=False))
 
     def learn(self, step: Step) -> None:
         """Move every visited cell towards the mean of its TD targets."""
         next_value = self._table[table_states(step.next_slots)].max(axis=2)
-        targets = step.result.worth + step.result.income + self.options.gamma * next_value
-        cells, cell_index = np.unique(table_states(step.slots) * ACTIONS + self._actions, return_inverse=True)
+        targets = self._seen.by_place(self._rewards(step) + self.options.gamma * next_value)
+        cells, cell_index = np.unique(table_states(self._seen.slots) * ACTIONS + self._actions, return_inverse=True)
         mean_target = np.bincount(cell_index.ravel(), weights=targets.ravel()) / np.bincount(cell_index.ravel())
         error = mean_target - self._table.flat[cells]
         self._table.flat[cells] += self.options.alpha * error
         self.log_values(loss=np.square(error))
         self.updates += 1
+
+    def _rewards(self, step: Step) -> Floats:
+        """Return each server's reward (B,M), or one column for all servers."""
+        rewards: Floats = self.options.rewards(step.result)
+        if self.options.reward == "server":
+            return rewards
+        if step.played_before == 0:
+            self.tables["centre"][...] = rewards.mean()
+        return rewards - float(self.tables["centre"])
 
 
 train = partial(training.train, TableQ)

@@ -1,40 +1,22 @@
-"""Reproduces the figures and tables of the BaaS paper (baas.md 5, reproductions.md).
+"""Reproduces the figures and tables of the BaaS paper by the method of baas.md 10, which `trial` implements.
 
-The paper's utility curves have no numbers, so no utility value is claimed as reproduced. All schemes are evaluated on
-the same random slots, from seeds that were not used in training. The deep learners are the paper's flat networks with
-an exact argmax. We add `pair-q`, which learns one scorer for all user-server pairs, and `exact`, each slot's optimum.
-They show what can be achieved with the same information.
+The paper's utility curves have no numbers, so we compare their trends and their order. `random` and `exact`, each
+slot's optimum, show the range in which a scheme can lie.
 
-Symbols: U (or N) users, M servers, work per Mbit xi, block size b. Profile `paper` has equal servers and no radio;
-`hetero` has unequal speeds and uplinks. A slot is a step of time. A layout is one seed's speeds and uplinks, which stay
-fixed over its slots. A `Comparison` holds a quantity, the paper's value, and ours.
+Symbols: U (or N) users, M servers, work per Mbit xi, block size b. A slot is a step of time. A `Comparison` holds a
+quantity, the paper's value, and ours.
 """
 
-import tempfile
-import time
-from collections.abc import Sequence
-from pathlib import Path
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-import msgspec
 import numpy as np
 from matplotlib.figure import Figure
 
-from edgora.allocator.baas.learning import LEARNING, SCORE_SEEDS, play, score_scale
-from edgora.allocator.baas.model import Params
-from edgora.allocator.baas.policies import LEARNERS, SOLVERS, Policy, load_policy
-from edgora.allocator.learn.libraries import Library
-from edgora.allocator.learn.problem import ignore_progress, never_stop
-from edgora.allocator.reproduce.item import (
-    Comparison,
-    Note,
-    Points,
-    Reproduction,
-    Setting,
-    learning_curve,
-    plot_lines,
-    spread,
-)
+from edgora.allocator.baas.model import Params, read_params
+from edgora.allocator.baas.trial import COPIES, READINGS, SMALL_GA, Outcome, Protocol, difference, sign, verdict
+from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Setting, Spread, plot_lines, spread
 from edgora.contracts import gas_table
 from edgora.gas.paper_trading import measure_paper_trading
 
@@ -42,199 +24,312 @@ __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3", "training"]
 
 PAPER_NAMES = {"ga": "GA", "qlearning": "Q-learning", "dqn": "DQN", "ddqn": "double DQN"}
 """Maps the solver name of each of the paper's schemes to its name in the paper."""
-_ALL_SCHEMES = ("random", *PAPER_NAMES, "pair-q", "exact")
-_WINDOW_SLOTS = 50
-"""Number of slots averaged into one point of Fig. 4."""
+_LEARNERS = {scheme: name for scheme, name in PAPER_NAMES.items() if scheme != "ga"}
+_RIVALS = {"dqn": "DQN", "qlearning": "Q-learning", "ga": "the genetic algorithm"}
+_ALL_SCHEMES = ("random", *PAPER_NAMES, "exact")
+_LEVELS = {1: "higher than", 0: "level with", -1: "lower than"}
+_TRENDS = {1: "rises", 0: "stays level", -1: "falls"}
+_AXES = {"utility": "utility, token/slot", "ecl": "latency, s/slot"}
 
 
 class SchemeResult(NamedTuple):
-    """The results of one scheme at one point of a sweep, as means per slot."""
+    """A row of a sweep's data: the `Outcome` of one scheme and seed at one point."""
 
-    profile: str
     point: float  # the swept value: U, xi or b
     scheme: str
+    seed: int
     utility: float
-    half_width_95: float
-    """Half the width of the utility's 95 % confidence interval over layouts."""
+    utility_if_all_pay: float
+    utility_without_fees: float
+    score: float
     ecl: float
-    """Sum of the latencies in a slot, s. The paper calls it ECL."""
-    served: float
     cpu_s: float
-    """CPU seconds for training and evaluation, on one thread."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Sweep:
+    """The outcomes of several schemes at several points."""
+
+    protocol: Protocol
+    rows: Sequence[SchemeResult]
+
+    @classmethod
+    def run(
+        cls, item: str, points: Mapping[float, Params], schemes: Sequence[str], setting: Setting, note: Note
+    ) -> "_Sweep":
+        protocol = Protocol.of(setting)
+        rows = []
+        for point, params in points.items():
+            for scheme in schemes:
+                note(f"baas.{item}: {point:g}, {scheme}")
+                outcomes = protocol.outcomes(scheme, params)
+                rows += [SchemeResult(point, scheme, seed, *outcome[:-1]) for seed, outcome in enumerate(outcomes)]
+        return cls(protocol, rows)
+
+    def values(self, scheme: str, column: str, *points: float) -> list[float]:
+        """Return a value for each seed: the mean over `points`, or over all points if none is given."""
+        rows = [row for row in self.rows if row.scheme == scheme and (row.point in points or not points)]
+        return [
+            float(np.mean([getattr(row, column) for row in rows if row.seed == seed]))
+            for seed in range(self.protocol.seeds)
+        ]
+
+    def change(self, column: str, first: float, last: float, scheme: str = "ddqn") -> Spread:
+        return difference(self.values(scheme, column, last), self.values(scheme, column, first))
+
+    def leads(self, rivals: Mapping[str, str], column: str = "utility", *points: float) -> dict[str, Spread]:
+        """Return double DQN minus each rival, by the rival's printed name."""
+        own = self.values("ddqn", column, *points)
+        return {name: difference(own, self.values(rival, column, *points)) for rival, name in rivals.items()}
+
+    def plot(self, xlabel: str, ylabel: str, **panels: str) -> Any:
+        """Plot one panel for each keyword, which maps a column to the panel's title."""
+        points: Points = []
+        for column, title in panels.items():
+            for point, scheme in dict.fromkeys((row.point, row.scheme) for row in self.rows):
+                value = spread(self.values(scheme, column, point))
+                points.append((title, scheme, (point, value.mean, value.half)))
+        return plot_lines(points, xlabel, ylabel)
+
+
+def _paper(**settings: object) -> Params:
+    return read_params({"profile": "paper", **settings}, "baas reproduce")
+
+
+def _standing(leads: Mapping[str, Spread]) -> str:
+    """Say where double DQN stands, such as "higher than Q-learning; level with DQN"."""
+    groups = {words: [name for name, lead in leads.items() if sign(lead) == level] for level, words in _LEVELS.items()}
+    return ", ".join(f"{words} {' and '.join(names)}" for words, names in groups.items() if names)
+
+
+def _lead_rows(leads: Mapping[str, Spread], what: str, paper: str = "above 0") -> list[Comparison]:
+    return [Comparison(f"{what}: double DQN minus {name}", paper, lead.text) for name, lead in leads.items()]
+
+
+def _trend(change: Spread) -> str:
+    return _TRENDS[sign(change)]
+
+
+def _convergence_step(outcome: Outcome, floor: float) -> float:
+    """Return the first logged step with 90 % of the final gain over `floor`. The last tenth of a run is its end."""
+    steps, utilities = np.transpose(outcome.curve)
+    end = utilities[-max(len(steps) // 10, 1) :].mean()
+    return float(steps[np.argmax(utilities >= floor + 0.9 * (end - floor))])
+
+
+def _long_outcomes(protocol: Protocol, item: str, note: Note) -> dict[str, dict[str, list[Outcome]]]:
+    """Return the outcomes of the paper's learners, by reading and scheme."""
+    outcomes: dict[str, dict[str, list[Outcome]]] = {}
+    for reading in READINGS:
+        for scheme in _LEARNERS:
+            note(f"baas.{item}: {reading}, {scheme}")
+            outcomes.setdefault(reading, {})[scheme] = protocol.outcomes(scheme, _paper(), reading)
+    return outcomes
+
+
+_READING_PHRASES = {
+    "sorted": "With the users sorted by demand",
+    "as they come": "With the users as they come",
+    "reward by server": "With sorted users and a reward for each server",
+}
+_PAPER_CONVERGENCE = {"ddqn": "about 250", "dqn": "about 400", "qlearning": "the last"}
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:
-    """Fig. 4: utility against the number of training slots."""
-    slots, seeds = (400, range(1)) if setting.quick else (2_000, range(5))
-    params = Params(profile="paper")
-    library = setting.deep_library()
-    rows = []
-    for scheme in ("qlearning", "dqn", "ddqn", "pair-q"):
-        deep = {"warm_slots": 128, **library.settings()} if scheme in LEARNING.torch_algorithms else {}
-        settings = {"profile": "paper", "copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | deep
-        curve = learning_curve(LEARNING, scheme, settings, "reward", seeds, note, f"baas.fig4: {scheme}")
-        rows += [(scheme, *point) for point in curve]
-    optimum = play(params, SOLVERS["exact"]().policy(0), SCORE_SEEDS[:4], slots=50).metrics["utility"].mean()
-    ends = {name: f"ends at {mean:.2f} +- {std:.2f} of {optimum:.2f}" for name, _, mean, std in rows}  # last row wins
-    points = ((f"per-slot optimum: {optimum:.2f}", name, xy) for name, *xy in rows)
+    """Fig. 4: utility against the steps of training."""
+    protocol = Protocol.of(setting, long=True)
+    floor = float(np.mean([outcome.utility for outcome in protocol.outcomes("random", _paper())]))
+    rows, printed, sentences = [], [], []
+    sooner: dict[str, list[bool]] = {"dqn": [], "qlearning": []}
+    for reading, schemes in _long_outcomes(protocol, "fig4", note).items():
+        steps = {}
+        for scheme, outcomes in schemes.items():
+            for entries in zip(*(outcome.curve for outcome in outcomes), strict=True):
+                utility = spread([value for _, value in entries])
+                rows.append((reading, scheme, entries[0][0], utility.mean, utility.half))
+            steps[scheme] = [_convergence_step(outcome, floor) for outcome in outcomes]
+            ours = f"{spread(steps[scheme], (',.0f', ',.0f')).text}; it ends at {utility.text} token"
+            printed.append(
+                Comparison(f"{reading}: {_LEARNERS[scheme]} converges at step", _PAPER_CONVERGENCE[scheme], ours)
+            )
+        signs = {rival: sign(difference(steps[rival], steps["ddqn"])) for rival in sooner}
+        for rival, level in signs.items():
+            sooner[rival].append(level > 0)
+        words = {1: "sooner than", 0: "as soon as", -1: "later than"}
+        order = " and ".join(f"{words[level]} {_LEARNERS[rival]}" for rival, level in signs.items())
+        sentences.append(f"{_READING_PHRASES[reading]}, double DQN converges {order}.")
+    counts = f"sooner than DQN under {sum(sooner['dqn'])} of {len(READINGS)} readings, than Q-learning under {sum(sooner['qlearning'])}"
     return Reproduction(
-        title="Convergence: utility over slots of training",
-        how=f"Profile paper, U = 20, M = 10, {len(seeds)} seeds, one environment, one update a slot, epsilon 1 to 0.05 "
-        f"over the first 40 %. Means of {_WINDOW_SLOTS} slots, with the deviation over seeds. "
-        f"DQNs trained with {library}.",
-        columns=("scheme", "slot", "utility", "std_over_seeds"),
+        title="Convergence: utility over the steps of training",
+        claim="Double DQN converges sooner than DQN and Q-learning.",
+        verdict=verdict([holds for each in sooner.values() for holds in each], counts),
+        how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)}",
+        columns=("reading", "scheme", "step", "utility", "half_width_95"),
         rows=rows,
-        paragraph="The gap between double and plain DQN does not return. Rewards are additive and nearly myopic, so "
-        "there is no over-estimation for the double target to cure. The paper's curve is flat after 250 slots. A flat "
-        "network cannot learn that fast from one slot at a time; the paper trains on 100,000 prepared samples. pair-q, "
-        "a scorer that all pairs share, gets there from what the ledger records of each served pair.",
-        figure=plot_lines(points, "slots of training", "utility, token"),
-        printed=[
-            Comparison("ddqn is flat after", "about 250 slots", ends["ddqn"]),
-            Comparison("dqn is flat after", "about 400 slots, lower", ends["dqn"]),
-            Comparison("Q-learning", "slowest and lowest", ends["qlearning"]),
-        ],
+        paragraph="The paper's double DQN converges after about 250 steps, its DQN after about 400, and its Q-learning "
+        "last. It leaves open what the learners see, so each panel shows one reading, applied to all three. "
+        f"{' '.join(sentences)} A learner has converged here when it has 90 % of its final gain over random play, which "
+        f"earns {floor:.1f} token. So a learner that gains little can converge early; `baas.training` compares what "
+        "they reach. The curves include the random actions with which the learners explore.",
+        figure=plot_lines(
+            ((reading, scheme, xy) for reading, scheme, *xy in rows), "steps of training", _AXES["utility"]
+        ),
+        printed=printed,
     )
+
+
+def training(setting: Setting, note: Note) -> Reproduction:
+    """The order of the schemes after as much training as the paper's: 100,000 samples."""
+    protocol = Protocol.of(setting, long=True)
+    genetic = {scheme: protocol.outcomes(scheme, _paper()) for scheme in ("ga", SMALL_GA)}
+    rows, printed, sentences = [], [], []
+    leads: dict[str, dict[str, Spread]] = {}
+    for reading, learners in _long_outcomes(protocol, "training", note).items():
+        scores = {scheme: [outcome.score for outcome in each] for scheme, each in (learners | genetic).items()}
+        rows += [(reading, scheme, seed, score) for scheme, each in scores.items() for seed, score in enumerate(each)]
+        leads[reading] = {name: difference(scores["ddqn"], scores[rival], 3) for rival, name in _RIVALS.items()}
+        printed += _lead_rows(leads[reading], f"score, {reading}")
+        own, table = (np.mean(scores[scheme]) for scheme in ("ddqn", "qlearning"))
+        sentences.append(
+            f"{_READING_PHRASES[reading]}, double DQN scores {own:.2f} and Q-learning {table:.2f}. "
+            f"Double DQN is then {_standing(leads[reading])}."
+        )
+    wins = {name: sum(sign(each[name]) > 0 for each in leads.values()) for name in _RIVALS.values()}
+    large, small = (spread([outcome.score for outcome in each]).text for each in genetic.values())
+    return Reproduction(
+        title="The order of the schemes after the paper's 100,000 samples",
+        claim="Double DQN earns more than DQN, Q-learning and a genetic algorithm.",
+        verdict=verdict(
+            [sign(lead) > 0 for each in leads.values() for lead in each.values()],
+            f"of {len(READINGS)} readings it beats Q-learning under {wins['Q-learning']}, DQN under {wins['DQN']}, "
+            f"the genetic algorithm under {wins[_RIVALS['ga']]}",
+        ),
+        how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)}",
+        columns=("reading", "scheme", "seed", "score"),
+        rows=rows,
+        paragraph=f"A score of 0 is random play, and no policy can exceed 1. {' '.join(sentences)} The genetic algorithm "
+        f"scores {large} when it may evaluate the true utility of 3,050 actions in each slot, and {small} with 20 "
+        f"(`{SMALL_GA}`). The paper gives no budget for it. Nor does it say how its network and its table encode an "
+        "action for ten servers, so these results rest on our encodings.",
+        figure=_plot_scores(rows),
+        printed=printed,
+    )
+
+
+def _plot_scores(rows: Sequence[tuple[str, str, int, float]]) -> Figure:
+    """Plot the mean score of each scheme as a bar, in one panel for each reading."""
+    figure = Figure(figsize=(12, 3.2), layout="constrained")
+    axes: Any = figure.subplots(1, len(READINGS), sharex=True, sharey=True)
+    schemes = list(dict.fromkeys(row[1] for row in rows))
+    for axis, reading in zip(axes, READINGS, strict=True):
+        scores = [spread([row[3] for row in rows if row[:2] == (reading, scheme)]) for scheme in schemes]
+        axis.barh(schemes, [score.mean for score in scores], xerr=[score.half for score in scores], capsize=3)
+        axis.set(title=reading, xlabel="score: 0 is random play, 1 the bound")
+    return figure
+
+
+_PAYERS = {"utility": "served users pay", "utility_if_all_pay": "all users pay"}
+"""The two readings of the paper's equation 11, by the column that has their utility."""
+
+
+def _users_sweep(item: str, users: Sequence[int], setting: Setting, note: Note) -> _Sweep:
+    return _Sweep.run(item, {U: _paper(U=U) for U in users}, _ALL_SCHEMES, setting, note)
 
 
 def fig5(setting: Setting, note: Note) -> Reproduction:
     """Fig. 5: utility against the number of users."""
-    users = (5, 20) if setting.quick else (5, 10, 15, 20, 25, 30)
-    points = [(u, Params(profile=profile, U=u)) for profile in ("paper", "hetero") for u in users]
-    rows = _evaluate_schemes("fig5", points, _ALL_SCHEMES, setting, note)
-    order = sorted(PAPER_NAMES, key=lambda scheme: np.mean([row.utility for row in rows if row.scheme == scheme]))
-    return _sweep_reproduction(
-        "Utility over the number of users",
-        "users U",
-        rows,
-        setting,
-        "Utility rises with the number of users, as printed: more users leave a better choice of ten. The paper's "
-        "order does not return. Its lowest curve, the genetic algorithm, evaluates the true utility of the slot and is "
-        "above every flat network. Those read one long vector, so they learn the same thing U M times. The shared "
-        "table of Q-learning is above them too: it looks at demand alone, and soon sees that heavy tasks pay.",
-        [
-            Comparison("utility over U = 5..30", "rises for all", _describe_endpoints(rows)),
-            Comparison(
-                "from lowest to highest", "GA, ..., double DQN", ", ".join(PAPER_NAMES[scheme] for scheme in order)
-            ),
+    sweep = _users_sweep("fig5", (5, 10, 30) if setting.quick else (5, 10, 20, 30), setting, note)
+    few, many = sweep.change("utility", 5, 10), sweep.change("utility", 10, 30)
+    all_pay = sweep.change("utility_if_all_pay", 5, 30)
+    leads = sweep.leads(_RIVALS, "utility", 30)
+    return Reproduction(
+        title="Utility over the number of users",
+        claim="Utility rises with the number of users, and double DQN earns the most.",
+        verdict=verdict(
+            [sign(gap) > 0 for gap in (few, many, all_pay, *leads.values())],
+            f"from 10 users on it {_trend(many)}; at 30, double DQN is {_standing(leads)}",
+        ),
+        how=f"10 servers. {sweep.protocol.describe(_LEARNERS)}",
+        columns=SchemeResult._fields,
+        rows=sweep.rows,
+        paragraph="With the paper's constants, a task costs more in latency than it earns, and every server must serve "
+        f"one. If only served users pay, double DQN's utility {_trend(few)} from 5 to 10 users, as more servers get a "
+        f"task. From 10 to 30 users it {_trend(many)}, as the servers can pick smaller tasks. The paper's equation 11 "
+        f"can also mean that all users pay, served or not. Then utility {_trend(all_pay)} from 5 to 30 users. At 30 "
+        f"users, double DQN is {_standing(leads)}. These trainings are short; `baas.training` has the paper's length.",
+        figure=sweep.plot("users U", _AXES["utility"], **_PAYERS),
+        printed=[
+            Comparison("change of utility from 5 to 10 users, token", "above 0", few.text),
+            Comparison("the same from 10 to 30 users", "above 0", many.text),
+            Comparison("the same from 5 to 30 users, if all users pay", "above 0", all_pay.text),
+            *_lead_rows(leads, "utility at 30 users"),
         ],
     )
 
 
 def fig6(setting: Setting, note: Note) -> Reproduction:
     """Fig. 6: utility against the work per Mbit of task data."""
-    demands = (0.6, 1.6) if setting.quick else (0.6, 0.8, 1.0, 1.2, 1.4, 1.6)
-    points = [(xi, Params(profile="paper", xi_lo=xi, xi_hi=xi)) for xi in demands]
-    rows = _evaluate_schemes("fig6", points, _ALL_SCHEMES, setting, note)
-    return _sweep_reproduction(
-        "Utility over the demand of tasks",
-        "work for each data xi, Gcycle/Mbit",
-        rows,
-        setting,
-        "Utility rises with demand for every scheme, because a served task is worth mu - k_T / f = 0.05 token for each "
-        "Gcycle. Equation 11 adds tokens and seconds with weight 1. With that weight a task would be worth 0.15 - 0.2 "
-        "token, the best policy would serve nobody, and the figure could not rise (`k_T=1` shows it).",
-        [Comparison("utility over xi = 0.6..1.6", "rises", _describe_endpoints(rows))],
-    )
-
-
-def fig7(setting: Setting, note: Note) -> Reproduction:
-    """Fig. 7: utility against the block size, for the full schemes and their ablations.
-
-    `no-alloc` fixes the hash power instead of learning it. `no-select` matches users to servers at random.
-    """
-    sizes = (2.0, 10.0) if setting.quick else (1.0, 4.0, 7.0, 10.0)
-    schemes = ("ddqn", "ddqn-no-alloc", "ddqn-no-select", "dqn", "dqn-no-alloc", "dqn-no-select", "exact")
-    points = [(b, Params(profile="paper", b_lo=0.5 * b, b_hi=1.5 * b)) for b in sizes]
-    rows = _evaluate_schemes("fig7", points, schemes, setting, note)
-    means = {scheme: np.mean([row.utility for row in rows if row.scheme == scheme]) for scheme in schemes}
-    return _sweep_reproduction(
-        "Utility over the size of blocks, and the ablations",
-        "block size b, KB (b_m uniform in [0.5 b, 1.5 b])",
-        rows,
-        setting,
-        "Utility rises with the block size by about its fees, rho b. Equation 6 alone falls with the size, so fees "
-        "must be part of a block's reward. The full scheme gains little over its halves. What hash power can gain "
-        "depends on how much blocks differ: with equal blocks and all of H spent, income would not depend on the split "
-        "at all. Double and plain DQN lie within the noise of training.",
-        [Comparison("utility over b = 1..10", "rises", _describe_endpoints(rows))]
-        + [
-            Comparison(f"joint against {ablation}", "higher", f"{means['ddqn'] - means[f'ddqn-{ablation}']:+.2f} token")
-            for ablation in ("no-alloc", "no-select")
+    demands = (0.6, 1.6) if setting.quick else (0.6, 1.1, 1.6)
+    sweep = _Sweep.run("fig6", {xi: _paper(xi_lo=xi, xi_hi=xi) for xi in demands}, _ALL_SCHEMES, setting, note)
+    served, all_pay = (sweep.change(column, 0.6, 1.6) for column in _PAYERS)
+    leads = sweep.leads(_RIVALS)
+    return Reproduction(
+        title="Utility over the demand of tasks",
+        claim="Utility rises with the demand of tasks, and double DQN earns the most.",
+        verdict=verdict(
+            [sign(gap) > 0 for gap in (served, all_pay, *leads.values())],
+            f"it {_trend(all_pay)} if all users pay, and {_trend(served)} if only served users do",
+        ),
+        how=f"20 users and 10 servers. {sweep.protocol.describe(_LEARNERS)}",
+        columns=SchemeResult._fields,
+        rows=sweep.rows,
+        paragraph="A Gcycle of work earns 0.15 token and takes 0.2 s, and the paper's equation 11 subtracts seconds from "
+        f"tokens. So if only served users pay, more work is a greater loss: double DQN's utility {_trend(served)} with "
+        f"demand. The equation can also mean that all 20 users pay, while only 10 are served. Then utility "
+        f"{_trend(all_pay)}. On average over the demands, double DQN is {_standing(leads)}.",
+        figure=sweep.plot("demand xi, Gcycle/Mbit", _AXES["utility"], **_PAYERS),
+        printed=[
+            Comparison("change of utility from a demand of 0.6 to 1.6, token", "above 0", served.text),
+            Comparison("the same if all users pay", "above 0", all_pay.text),
+            *_lead_rows(leads, "mean utility"),
         ],
     )
 
 
-def table2(setting: Setting, note: Note) -> Reproduction:
-    """Table II: latency and running time of the schemes."""
-    points = [(u, Params(profile=profile, U=u)) for profile in ("paper", "hetero") for u in (10, 20, 30)]
-    rows = _evaluate_schemes("table2", points, _ALL_SCHEMES, setting, note)
-    printed = [
-        Comparison(
-            f"{PAPER_NAMES[scheme]}, {profile}: {quantity} at N = 10 / 20 / 30",
-            paper_values,
-            " / ".join(f"{getattr(row, column):.2f}" for row in rows if (row.profile, row.scheme) == (profile, scheme)),
-        )
-        for quantity, column, profile, table in (
-            ("latency, s", "ecl", "paper", _PAPER_LATENCIES),
-            ("latency, s", "ecl", "hetero", _PAPER_LATENCIES),
-            ("running time, s", "cpu_s", "paper", _PAPER_TIMES),
-        )
-        for scheme, paper_values in table.items()
-    ]
-    return _sweep_reproduction(
-        "Latency and running time of the schemes (Table II)",
-        "users N",
-        rows,
-        setting,
-        "The printed 53.42 and 74.09 s of double DQN at N = 10 and 20 are what a policy has that serves the heaviest "
-        "tasks. That confirms the reading of xi as work for each data: 10 x 24 x 1.1 / 5 = 52.8 s. The printed "
-        "differences at N = 10 cannot come from equal servers: there everybody is served, and no scheme can differ "
-        "from another. At N = 30 the ten heaviest tasks take 82 s on average, so the printed 99 to 146 s need more "
-        "tasks than one for each server. A low latency is not good by itself, since serving nobody has none. So "
-        "utility and served tasks stand beside it in the data. The genetic algorithm takes milliseconds a slot here, "
-        "not hours.",
-        printed,
-        "ecl",
-    )
-
-
-def training(setting: Setting, note: Note) -> Reproduction:
-    """The order of the schemes after as much training as the paper's: 100,000 samples."""
-    lengths, seeds, layouts, slots = ((640,), 2, 4, 20) if setting.quick else ((8_000, 100_000), 3, 16, 60)
-    params, library = Params(profile="paper"), setting.deep_library()
-    scale = score_scale(params, SCORE_SEEDS[:layouts], slots)
-
-    def score(policy: Policy) -> float:
-        return scale.score(play(params, policy, SCORE_SEEDS[:layouts], slots)).mean
-
-    genetic = score(SOLVERS["ga"]().policy(0))
-    rows, scores = [], {}
-    points: Points = []
-    for length in lengths:
-        points.append(("", "ga", (length, genetic)))
-        for scheme in ("qlearning", "dqn", "ddqn"):
-            note(f"baas.training: {scheme}, {length:,} slots")
-            values = [score(_train_policy(scheme, params, length, library, seed)) for seed in range(seeds)]
-            rows += [(scheme, length, seed, value) for seed, value in enumerate(values)]
-            points.append(("", scheme, (length, spread(values).mean, spread(values).half)))
-            scores[scheme] = values  # those of the longest training remain
-    lead = spread(np.subtract(scores["ddqn"], scores["dqn"]).tolist(), ("+.2f", ".2f"))
-    best = spread(scores["ddqn"]).text
+def fig7(setting: Setting, note: Note) -> Reproduction:
+    """Fig. 7: utility against the block size, for the full schemes and their ablations."""
+    schemes = ("ddqn", "ddqn-no-alloc", "ddqn-no-select", "dqn", "dqn-no-alloc", "dqn-no-select", "exact")
+    points = {b: _paper(b_lo=0.5 * b, b_hi=1.5 * b) for b in (1.0, 10.0)}
+    sweep = _Sweep.run("fig7", points, schemes, setting, note)
+    with_fees, without = (sweep.change(column, *points) for column in ("utility", "utility_without_fees"))
+    leads = sweep.leads({"ddqn-no-select": "random users", "ddqn-no-alloc": "equal hash power", "dqn": "DQN"})
+    gains = {1: "gains", 0: "gains nothing", -1: "loses"}
+    selection, allocation, _ = (gains[sign(lead)] for lead in leads.values())
     return Reproduction(
-        title="The order of the schemes after the paper's 100,000 samples",
-        how=f"Profile paper, U = 20, M = 10. {seeds} seeds of training, with intervals of 95 % over them; {layouts} "
-        f"layouts of {slots} slots that no training saw. DQNs trained with {library}.",
-        columns=("scheme", "slots", "seed", "score"),
-        rows=[("ga", 0, 0, genetic), *rows],
-        paragraph="The other figures train for 8,000 slots; this one checks whether their order comes from that. A score "
-        "of 0 is random play, and 1 a bound on every policy. The paper does not say how its network encodes a joint "
-        "action, so the networks' scores are those of our encoding: a sum of heads with an exact argmax.",
-        figure=plot_lines(points, "slots of training", "score", xscale="log"),
+        title="Utility over the size of blocks, and the ablations",
+        claim="Utility rises with the block size, and choosing both users and hash power earns the most.",
+        verdict=verdict(
+            [sign(gap) > 0 for gap in (with_fees, without, *leads.values())],
+            f"it {_trend(with_fees)} with fees and {_trend(without)} without; choosing users {selection}, "
+            f"choosing hash power {allocation}",
+        ),
+        how="20 users and 10 servers. Each block has between half and one and a half times the mean size. "
+        + sweep.protocol.describe({scheme: PAPER_NAMES[scheme] for scheme in ("dqn", "ddqn")}),
+        columns=SchemeResult._fields,
+        rows=sweep.rows,
+        paragraph="The paper says that larger blocks earn more, but its equation 6 pays the same reward for every block, "
+        f"and loses large ones more often. Counted by that equation, double DQN's utility {_trend(without)} with the "
+        f"block size. We add a fee of one token for each KB, and then it {_trend(with_fees)}. Double DQN {selection} by "
+        f"choosing users, compared with serving random ones (`no-select`). It {allocation} by choosing hash power, "
+        "compared with asking the same for all servers (`no-alloc`). Hash power can matter only as far as the servers' "
+        "blocks differ, and the paper does not say how far they do.",
+        figure=sweep.plot(
+            "mean block size b, KB", _AXES["utility"], utility="with fees", utility_without_fees="without fees"
+        ),
         printed=[
-            Comparison(f"double DQN minus DQN after {lengths[-1]:,} slots", "above 0", lead.text),
-            Comparison("double DQN; Q-learning", "the first is higher", f"{best}; {spread(scores['qlearning']).text}"),
-            Comparison("double DQN; GA", "the first is higher", f"{best}; {genetic:.2f}"),
+            Comparison("change of utility from 1 to 10 KB with fees, token", "above 0", with_fees.text),
+            Comparison("the same without fees", "above 0", without.text),
+            *_lead_rows(leads, "mean utility"),
         ],
     )
 
@@ -255,73 +350,46 @@ _PAPER_TIMES = {
 """The running times in the paper's Table II for 10, 20 and 30 users, s."""
 
 
-def _evaluate_schemes(
-    item: str, points: Sequence[tuple[float, Params]], schemes: Sequence[str], setting: Setting, note: Note
-) -> list[SchemeResult]:
-    """Evaluate every scheme at every point on the same held-out layouts. Learners are trained first."""
-    train_slots, layouts, slots = (640, 4, 20) if setting.quick else (8_000, 16, 60)
-    library = setting.deep_library()  # before the clock starts: importing torch is no part of a running time
-    rows = []
-    for point, params in points:
-        for scheme in schemes:
-            note(f"baas.{item}: {params.profile}, {point:g}, {scheme}")
-            began = time.process_time()
-            if scheme in LEARNERS:
-                policy = _train_policy(scheme, params, 1_000 if scheme == "pair-q" else train_slots, library)
-            else:
-                policy = SOLVERS[scheme]().policy(0)
-            statistics = play(params, policy, SCORE_SEEDS[:layouts], slots).statistics()
-            cpu_s = time.process_time() - began
-            utility = statistics["utility"]
-            half_width = utility.mean - (utility.low or utility.mean)  # `low`: the interval's lower end, if any
-            ecl, served = statistics["ecl"].mean, statistics["served"].mean
-            rows.append(SchemeResult(params.profile, point, scheme, utility.mean, half_width, ecl, served, cpu_s))
-    return rows
-
-
-def _train_policy(scheme: str, params: Params, slots: int, library: Library, seed: int = 0) -> Policy:
-    settings = {**msgspec.to_builtins(params), "slots": slots}
-    if scheme in LEARNING.torch_algorithms:
-        settings |= library.settings()
-    with tempfile.TemporaryDirectory() as folder:
-        trained = LEARNING.train(scheme, Path(folder), seed, settings, ignore_progress, never_stop)
-        return load_policy(Path(str(trained.policy)))
-
-
-def _sweep_reproduction(
-    title: str,
-    xlabel: str,
-    rows: Sequence[SchemeResult],
-    setting: Setting,
-    paragraph: str,
-    printed: Sequence[Comparison],
-    metric: str = "utility",
-) -> Reproduction:
-    """Build a reproduction that plots the rows, with one curve per scheme and one panel per profile."""
-    points = []
-    for row in rows:
-        error_bar = [row.half_width_95] if metric == "utility" else []
-        points.append((row.profile, row.scheme, (row.point, getattr(row, metric), *error_bar)))
-    train_slots, layouts = ("640", "4 layouts of 20") if setting.quick else ("8,000", "16 layouts of 60")
+def table2(setting: Setting, note: Note) -> Reproduction:
+    """Table II: latency and running time of the schemes."""
+    users = (10, 20, 30)
+    sweep = _users_sweep("table2", users, setting, note)
+    # If latency is free, `exact` serves the largest tasks.
+    largest = [np.mean([each.ecl for each in sweep.protocol.outcomes("exact", _paper(U=U, k_T=0))]) for U in users]
+    latency, cpu = (sweep.leads(_RIVALS, column, 20, 30) for column in ("ecl", "cpu_s"))
+    printed = [
+        Comparison(
+            f"{PAPER_NAMES[scheme]}: {quantity} at 10 / 20 / 30 users",
+            paper_values,
+            " / ".join(f"{np.mean(sweep.values(scheme, column, U)):.1f}" for U in users),
+        )
+        for quantity, column, table in (
+            ("latency, s,", "ecl", _PAPER_LATENCIES),
+            ("running time, s,", "cpu_s", _PAPER_TIMES),
+        )
+        for scheme, paper_values in table.items()
+    ]
     return Reproduction(
-        title=title,
-        how=f"Learners: one training seed, {train_slots} slots of 32 environments; {layouts} slots that no training "
-        f"saw, the same for all. Intervals of 95 % over layouts. DQNs trained with {setting.deep_library()}.",
+        title="Latency and running time of the schemes (Table II)",
+        claim="Double DQN has the lowest latency and the shortest running time.",
+        verdict=verdict(
+            [sign(lead) < 0 for lead in (*latency.values(), *cpu.values())], f"its latency is {_standing(latency)}"
+        ),
+        how=f"10 servers. A running time is the CPU time for {sweep.protocol.steps * COPIES:,} slots: of training for a "
+        "learner, and for the genetic algorithm of deciding, extrapolated from the slots that it played. "
+        + sweep.protocol.describe(_LEARNERS),
         columns=SchemeResult._fields,
-        rows=rows,
-        paragraph=paragraph,
-        figure=plot_lines(points, xlabel, {"utility": "utility, token/slot", "ecl": "latency, s/slot"}[metric]),
+        rows=sweep.rows,
+        paragraph=f"Latency is the sum over the tasks of a slot. With 20 and 30 users, double DQN's latency is "
+        f"{_standing(latency)}. Its running time is {_standing(cpu)}. With 10 users, ten equal servers serve everybody, so "
+        f"the schemes cannot differ as they do in the paper. Our latency {_trend(sweep.change('ecl', 10, 30))} with "
+        "more users, because the paper's reward favours small tasks. The paper's latency rises. Its figures for double "
+        "DQN at 10 and 20 users are close to those of a policy that always serves the largest tasks, which has "
+        f"{largest[0]:.1f} and {largest[1]:.1f} s. At 30 users that policy has {largest[2]:.1f} s, and no choice of ten "
+        "tasks takes longer, so we cannot explain the paper's 99 to 146 s.",
+        figure=sweep.plot("users N", _AXES["ecl"], ecl=""),
         printed=printed,
     )
-
-
-def _describe_endpoints(rows: Sequence[SchemeResult]) -> str:
-    """Describe each scheme's utility at the first and the last point of the sweep, for the last profile."""
-    curves: dict[str, list[float]] = {}
-    for row in rows:
-        if row.profile == rows[-1].profile:
-            curves.setdefault(row.scheme, []).append(row.utility)
-    return ", ".join(f"{scheme} {curve[0]:.2f} to {curve[-1]:.2f}" for scheme, curve in curves.items())
 
 
 _PAPER_COSTS = {"CreationTrade": (170_948, 0.6630), "Trading": (3_904_827, 15.2275)}
@@ -374,21 +442,27 @@ def table3(setting: Setting, note: Note) -> Reproduction:
     printed.append(Comparison("total", total, f"{lock:,.0f} gas in our contract, paid by lock"))
     return Reproduction(
         title="Gas of a trade (Table III)",
-        how="Receipts of transactions on anvil; 20 gwei for a gas, 195 USD for an ether."
-        + (" Our contract's row from its reviewed gas table." if setting.quick else ""),
+        claim=f"A trade on the chain costs little: {paper_total:,} gas.",
+        verdict=verdict(
+            [plain_total <= paper_total], f"the two functions that it describes take {plain_total:,.0f} gas"
+        ),
+        how="Gas is read from the receipts of transactions on a local chain (anvil). As in the paper, a unit of gas "
+        "costs 20 gwei, and an ether 195 USD."
+        + (" The gas of Edgora's contract is taken from its committed table." if setting.quick else ""),
         columns=("trade", "gas", "ether", "usd", "times_less_than_printed", "times_less_than_plain"),
         rows=[
             (name, float(gas), gas * _ETHER_PER_GAS, _usd(gas), paper_total / gas, plain_total / gas)
             for name, gas in trades.items()
         ],
-        paragraph=f"The arithmetic of the table carries over: {paper_total:,} gas at 20 gwei and 195 USD are "
-        f"{paper_total * _ETHER_PER_GAS:.4f} ether and {_usd(paper_total):.4f} USD, as printed. Its two rows add up "
-        f"to {sum(usd for _, usd in _PAPER_COSTS.values()):.4f} only, because the first was computed from a rounded "
-        "0.0034 ether. The gas does not carry over. The paper's two functions written plainly, one stored record and "
-        f"one payment, cost {creation:,.0f} and {trading:,.0f}, so the printed Trading must hold more than a payment. "
-        f"In our contract a trade that is paid by lock costs {lock:,.0f} in all: {paper_total / lock:.0f} times less "
-        f"than printed, and {plain_total / lock:.1f} times less than written plainly. Repeat users, who pay by "
-        f"voucher, pay {voucher:,.0f} for each task of a batch of 1,000, with deposit, exit and withdrawal apart.",
+        paragraph=f"The paper's sum is right: {paper_total:,} gas are {_usd(paper_total):.4f} USD at its prices. Its two "
+        f"rows add up to {sum(usd for _, usd in _PAPER_COSTS.values()):.4f} USD, because the first was computed from "
+        "rounded ether. The paper does not print its contract, so we wrote the two functions as it describes them. "
+        f"Storing a trade then takes {creation:,.0f} gas, and paying takes {trading:,.0f}. The paper's payment takes "
+        f"{_PAPER_COSTS['Trading'][0] / trading:.0f} times as much, so it must do more than the paper describes. Edgora's "
+        f"own contract pays for tasks in batches. In a batch of 100, a task whose money was locked for it alone takes "
+        f"{lock:,.0f} gas. A task that is paid from its user's deposit takes {table['settle_100x100'] / 100:,.0f}, if "
+        "all 100 users differ. These are the costs of the transactions. [What a user is charged](gas.md#what-a-user-pays) "
+        "is more.",
         figure=figure,
         printed=printed,
     )

@@ -16,6 +16,9 @@ A pair of task and server that the market refuses appears to the policy as a ver
 in wei. For their plans to win, a scenario must set `prefer` to the policy's name and set `floor_bps` low enough
 (docs/reference/papers/tcr.md). `floor_bps` is the least value that a plan needs, relative to that of the greedy plan.
 
+Where servers choose in turn (`greedy`, a Q-table), the fastest chooses first. The order of the servers' ids never
+favours a policy. The paper's learners ship with weights for one UE and four servers, which `small_rounds` plays.
+
 A work round, the servers' race by proof of work (market.md 11), is one slot that only grants hash power:
 
     reputation Y_m                server m's reputation on the ledger; it caps m's hash power as in the paper
@@ -26,8 +29,11 @@ A work round, the servers' race by proof of work (market.md 11), is one slot tha
 import numpy as np
 
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant
-from edgora.allocator.baas.policies import SOLVERS, WEIGHTS, FlatPolicy, Policy, Solver
+from edgora.allocator.baas.policies import SOLVERS, WEIGHTS, FlatPolicy, Policy, Solver, TablePolicy
 from edgora.allocator.baas.problem import UserPolicy
+from edgora.allocator.baas.small_rounds import SmallPolicy
+from edgora.allocator.baas.solvers import Greedy
+from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import Bools, Ints, Settings
 from edgora.allocator.greedy import assign_in_order
 from edgora.allocator.learn.problem import Proposer
@@ -59,12 +65,13 @@ class BaasRounds:
 
     def solver(self, name: str, settings: Settings) -> object:
         """Return the named solver. Raises NotFound for an unknown name and Refused for an invalid option."""
-        flat = WEIGHTS / f"{name}-1x4.npz"  # the paper's networks, trained for the rounds of four servers
+        flat = WEIGHTS / f"{name}-1x4.npz"  # the paper's learners, trained for live rounds
         return solver_of("baas", SOLVERS, name, {"file": str(flat), **settings} if flat.is_file() else settings)
 
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
         """Grant hash power in a work round. Otherwise play slots until one assigns nothing or time runs out."""
         policy = solver.policy(search.seed)
+        policy = SmallPolicy.of(policy) or policy
         if isinstance(instance, GrantsInstance):
             return Found(powers(instance, policy))
         return _build_plan(instance, policy, search)
@@ -86,12 +93,15 @@ def _build_plan(live: object, policy: Policy, search: Search) -> Found:
     """Build a plan slot by slot. Raises Refused if `live` is not a live round."""
     if not isinstance(live, LiveRound):
         raise Refused(f"{PREFIX}... proposes in live rounds, not for a {type(live).__name__}", field="solver")
+    if isinstance(policy, SmallPolicy):
+        return Found(policy.plan(live, slot_of(live, np.arange(live.table.m), live.table.feasible)))
     if isinstance(policy, FlatPolicy) and policy.takes_one_ue:
         return Found(_one_by_one(live, policy))
     table = live.table
     plan = table.rejected()
     room = table.room.copy()
     weight = table.weights()
+    view = View(servers="sorted" if isinstance(policy, Greedy | TablePolicy) else "drawn")
     while True:
         fits = table.feasible & (weight <= room[:, None])
         tasks = np.flatnonzero((plan == REJECTED) & fits.any(axis=0))
@@ -100,7 +110,8 @@ def _build_plan(live: object, policy: Policy, search: Search) -> Found:
         if search.should_stop():
             return Found(plan, status=search.status())
         added = 0
-        for server, ue in enumerate(policy.decide(slot_of(live, tasks, fits)).assign[0].tolist()):
+        seen = view.see(slot_of(live, tasks, fits))
+        for server, ue in enumerate(seen.from_places(policy.decide(seen.slots)).assign[0].tolist()):
             if ue == IDLE:
                 continue
             task = tasks[ue]

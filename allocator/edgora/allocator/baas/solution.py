@@ -13,7 +13,7 @@ import numpy as np
 
 from edgora.allocator import claims
 from edgora.allocator.baas.instance import Instance
-from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Choice, SlotResult, caps
+from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Choice, SlotResult, caps, drop_duplicates
 from edgora.allocator.claims import check_claims, checked_bound, dump
 from edgora.allocator.formats.arrays import LARGEST, FieldRule, Floats, Ints, StrictStruct, checked_array, get_field
 from edgora.allocator.formats.files import read_json
@@ -76,6 +76,8 @@ class Score(claims.Score, frozen=True, kw_only=True):
     - `request`: the distance of the requested hash power from the nearer end of 20..100 MHash/s.
     - `cap`: the server's cap minus its granted hash power.
     - `chain`: the chain's total hash power minus the sum of the grants. It has one entry per slot.
+
+    Where servers may not idle, `serve` is a fifth: the number of served UEs minus min(U, M), for each slot.
     """
 
     revenue: float
@@ -151,14 +153,16 @@ def score(instance: Instance, solution: Solution) -> Score:
     slot_results = play(instance, stored_plan)
     names = ("assign", "hash", "rep", "reward", "revenue", "mining", "ecl", "served")
     columns = {name: np.concatenate([getattr(result, name) for result in slot_results]) for name in names}
+    distinct = drop_duplicates(stored_plan.assign)
     slack = {
-        # The model makes a server idle if an earlier one chose its UE, so the played `assign` then differs.
-        "once": np.where(columns["assign"] == stored_plan.assign, 0.0, -1.0),
+        "once": np.where(distinct == stored_plan.assign, 0.0, -1.0),
         "request": np.minimum(stored_plan.request - P_MIN, P_MAX - stored_plan.request),
         "cap": caps(params, columns["rep"]) - columns["hash"],
         "chain": params.H - columns["hash"].sum(axis=1),
     }
-    tolerance = {"once": 0.0, "request": 1e-9, "cap": 1e-9, "chain": 1e-6 * params.H}
+    if not params.idle:
+        slack["serve"] = np.count_nonzero(distinct != IDLE, axis=1) - float(min(params.U, params.M))
+    tolerance = {"once": 0.0, "serve": 0.0, "request": 1e-9, "cap": 1e-9, "chain": 1e-6 * params.H}
     problems = [f"{name}: least slack is {s.min():.6g}" for name, s in slack.items() if s.min() < -tolerance[name]]
     objective = None if problems else float(columns["reward"].mean())
     recomputed = {"objective": objective, **_slot_fields(instance, stored_plan, slot_results)}

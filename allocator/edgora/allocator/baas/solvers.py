@@ -1,7 +1,8 @@
 """Solvers that know the model (baas.md 3, 4).
 
-In each time slot, a server serves at most one UE and also mines. The worth w of a pair (a UE and a server) is its
-revenue minus its latency penalty. Worths are additive, and within a slot hash power does not depend on who is served.
+In each time slot, a server serves one UE, or none if `Params.idle` allows it, and also mines.
+The worth w of a pair (a UE and a server) is its revenue minus its latency penalty.
+Worths are additive, and within a slot hash power does not depend on who is served.
 So the optimal choice is a maximum-weight matching plus the best split of hash power. Any policy that scores pairs,
 learned or not, turns its scores into a choice with `match_pairs` and `split_power`.
 
@@ -47,16 +48,18 @@ def matching(worth: NDArray[np.floating]) -> Ints:
 
     Pairs with a worth <= 0 stay unmatched.
     """
-    gains = np.maximum(worth, 0.0)
-    ues, servers = linear_sum_assignment(gains, maximize=True)
-    assign = np.full(worth.shape[1], IDLE)
-    assign[servers] = np.where(gains[ues, servers] > 0.0, ues, IDLE)
+    assign: Ints = match_pairs(worth[None])[0]
     return assign
 
 
-def match_pairs(worth: NDArray[np.floating]) -> Ints:
-    """Apply `matching` to each copy: (B,U,M) -> (B,M)."""
-    return np.stack([matching(matrix) for matrix in worth])
+def match_pairs(worth: NDArray[np.floating], *, idle: bool = True) -> Ints:
+    """Return the `matching` of each copy: (B,U,M) -> (B,M). Without `idle` it has min(U, M) pairs, even at a loss."""
+    costs = np.negative(np.maximum(worth, 0.0) if idle else worth, dtype=np.float64, order="C")
+    ues, servers = np.array([linear_sum_assignment(matrix) for matrix in costs]).swapaxes(0, 1)
+    copies = np.arange(len(worth))[:, None]
+    assign = np.full((len(worth), worth.shape[2]), IDLE)
+    assign[copies, servers] = np.where(costs[copies, ues, servers] < 0.0, ues, IDLE) if idle else ues
+    return assign
 
 
 def split_power(value: Floats, cap: Floats, total: float) -> Floats:
@@ -78,9 +81,9 @@ def best_choice(slots: Slots, theta: float = 0.0) -> Choice:
 
     Pairs are weighted by w + theta (tau - T), where tau is the desired time and T the latency.
     """
-    return Choice(
-        match_pairs(worth(slots, theta)), split_power(mining_value(slots.params, slots.b), slots.cap, slots.params.H)
-    )
+    params = slots.params
+    assign = match_pairs(worth(slots, theta), idle=params.idle)
+    return Choice(assign, split_power(mining_value(params, slots.b), slots.cap, params.H))
 
 
 def optimum(slots: Slots) -> Floats:
@@ -113,7 +116,7 @@ class Exact:
 
 
 class Greedy:
-    """In index order, each server takes the free UE with the highest worth, if that worth is positive.
+    """In index order, each server takes the free UE with the highest worth. If it may idle, it takes no loss.
 
     Hash power is requested in proportion to reputation.
     """
@@ -126,9 +129,9 @@ class Greedy:
         rows = np.arange(slots.copies)
         for m in range(params.M):
             ue = free_worth[:, :, m].argmax(axis=1)
-            profitable = free_worth[rows, ue, m] > 0.0
-            assign[profitable, m] = ue[profitable]
-            free_worth[rows[profitable], ue[profitable], :] = -np.inf
+            serves = free_worth[rows, ue, m] > (0.0 if params.idle else -np.inf)
+            assign[serves, m] = ue[serves]
+            free_worth[rows[serves], ue[serves], :] = -np.inf
         return Choice(assign, np.clip(params.H * Y / Y.sum(axis=1, keepdims=True), P_MIN, P_MAX))
 
 
@@ -161,9 +164,9 @@ def epsilon_greedy(slots: Slots, choice: Choice, rng: np.random.Generator, epsil
 class Genetic:
     """The genetic algorithm `ga`. It starts from scratch in every slot and runs for all copies at once.
 
-    A chromosome holds a UE and a hash power level for each server. If two servers choose the same UE, the second stays
-    idle. The fitness is the true reward of the slot, which the learners do not know. This is why the GA beats every
-    flat network (one that reads the whole state as one vector), contrary to the paper's figures (baas.md 5).
+    A chromosome holds a UE and a hash power level for each server. If two servers choose the same UE, the model's rule
+    applies (`play_slot`). The fitness is the true reward of the slot. So the GA tries thousands of actions in a slot in
+    which a learner tries one.
 
     It uses binary tournament selection, uniform crossover and per-gene mutation, and the best chromosome always
     survives. Arrays have the axes (copies, population, servers).
@@ -179,7 +182,7 @@ class Genetic:
         copy_index = np.arange(slots.copies)[:, None]
         repeated_slots = slots.select(copy_index.repeat(self._population))
         shape = (slots.copies, self._population, M, 2)  # a UE and a level for each server
-        low, high = (IDLE, 0), (slots.params.U, len(LEVELS))
+        low, high = (IDLE if slots.params.idle else 0, 0), (slots.params.U, len(LEVELS))
         genes = rng.integers(low, high, shape)
         for generation in range(self._generations + 1):
             ue, level = np.moveaxis(genes.reshape(-1, M, 2), 2, 0)

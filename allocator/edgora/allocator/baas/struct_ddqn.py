@@ -40,7 +40,7 @@ from edgora.allocator.baas.policies import (
 from edgora.allocator.baas.solvers import epsilon_greedy, split_power
 from edgora.allocator.baas.training import HiddenUnits, Learner, Memory, Step, TrainingOptions
 from edgora.allocator.formats.arrays import Count, Floats, Floats32, Ints, Positive, Share
-from edgora.allocator.learn.network import Arrays, Perceptron, TrainableNetwork, initial_weights, with_prefix
+from edgora.allocator.learn.network import Arrays, Perceptron, initial_weights, with_prefix
 
 __all__ = ["Arguments", "StructQ", "train"]
 
@@ -74,7 +74,7 @@ class StructQ(Learner):
         options = self.options
         # The state network reads the mean and the standard deviation of each pair feature.
         self._online = {
-            name: TrainableNetwork(initial_weights(self.rng, inputs, options.units, 1, skip=True), options.polyak)
+            name: self.network_class(initial_weights(self.rng, inputs, options.units, 1, skip=True), options.polyak)
             for name, inputs in {"pair": PAIR_FEATURES, "block": BLOCK_FEATURES, "state": 2 * PAIR_FEATURES}.items()
         }
         """The online networks: `pair` is q, `block` is v, and `state` is V."""

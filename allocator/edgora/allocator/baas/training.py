@@ -8,7 +8,7 @@ U is the number of UEs and M the number of servers. d, xi, tau, b, f, A, B and r
 
 from abc import abstractmethod
 from pathlib import Path
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 import numpy as np
@@ -16,12 +16,24 @@ from numpy.typing import DTypeLike
 
 from edgora.allocator.baas.instance import Batch, Stream
 from edgora.allocator.baas.model import Choice, Params, SlotResult, Slots
-from edgora.allocator.formats.arrays import Count, Floats, Ints, Share, StrictStruct, StructMeta
+from edgora.allocator.baas.view import Order, View
+from edgora.allocator.formats.arrays import Count, Floats, Ints, Settings, Share, StrictStruct, StructMeta
+from edgora.allocator.learn.network import TrainableNetwork
 from edgora.allocator.learn.problem import Note, Stopped, Trained
 from edgora.allocator.learn.replay import Replay
 from edgora.allocator.learn.training import Agent, CheckpointArrays, LinearSchedule, Run, train_agent
 
-__all__ = ["HiddenUnits", "Learner", "Memory", "Step", "TrainingOptions", "Transitions", "train"]
+__all__ = [
+    "HiddenUnits",
+    "Learner",
+    "Memory",
+    "PaperOptions",
+    "Step",
+    "TrainingOptions",
+    "Transitions",
+    "implied_settings",
+    "train",
+]
 
 HiddenUnits = Annotated[int, msgspec.Meta(ge=0, le=256)]
 """The width of a hidden layer, as an option."""
@@ -46,6 +58,34 @@ class TrainingOptions(StrictStruct, metaclass=StructMeta, frozen=True):
     """Whether to write the log as TensorBoard events too."""
 
 
+class PaperOptions(TrainingOptions, frozen=True):
+    """The options that the paper's learners share, so that they see and earn the same."""
+
+    users: Order = "sorted"
+    """The order of the UEs: by rising demand, or as drawn."""
+    servers: Order = "sorted"
+    """The order of the servers: by falling speed, or as drawn."""
+    reward: Literal["total", "server"] = "total"
+    """`total` is the paper's: the slot's utility. `server` gives each server its own part of it (`rewards`)."""
+
+    @property
+    def view(self) -> View:
+        return View(self.users, self.servers)
+
+    def rewards(self, result: SlotResult) -> Floats:
+        """Return the utility (B,1), or each server's task's worth plus its mining income (B,M)."""
+        return result.worth + result.income if self.reward == "server" else result.reward[:, None]
+
+
+def implied_settings(algo: str) -> Settings:
+    """Return the settings that a run of `algo` had if its checkpoint or policy file does not name them."""
+    if algo in {"pair-q", "struct-ddqn"}:
+        return {"idle": True}
+    if algo == "qlearning":
+        return {"idle": True, "users": "sorted", "servers": "drawn", "reward": "server"}
+    return {"idle": True, "users": "drawn", "servers": "drawn", "reward": "total"}
+
+
 class Step(NamedTuple):
     """One transition in every copy of the environment."""
 
@@ -67,8 +107,10 @@ class Step(NamedTuple):
 class Learner(Agent):
     """Base class of the BaaS agents. A subclass chooses actions and learns from their results."""
 
-    def __init__(self, algo: str, params: Params, options: Any, seed: int) -> None:
+    def __init__(self, algo: str, params: Params, options: Any, seed: int, library: str = "numpy") -> None:
         """`options` are the algorithm's `Arguments`. Raises Refused if the algorithm does not support `params`."""
+        self.network_class = _network_class(library)
+        """The class of the networks, which decides the library that trains them."""
         self.algo, self.params, self.options = algo, params, options
         stream = Stream(params, np.random.default_rng(seed), min(options.copies, options.slots))
         self._explore_rng, self.rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
@@ -102,6 +144,14 @@ class Learner(Agent):
         """Store the transitions of a step, and make the updates that are due."""
 
 
+def _network_class(library: str) -> type[TrainableNetwork]:
+    if library == "numpy":
+        return TrainableNetwork
+    from edgora.allocator.learn.torch_network import TorchNetwork  # importing torch takes seconds
+
+    return TorchNetwork
+
+
 def train(
     learner_class: type[Learner],
     algo: str,
@@ -111,11 +161,24 @@ def train(
     out: Path,
     note: Note,
     stopped: Stopped,
+    library: str = "numpy",
 ) -> Trained:
     """Train in the folder `out`. If it holds a checkpoint, resume from there."""
-    learner = learner_class(algo, params, arguments, seed)
+    learner = learner_class(algo, params, arguments, seed, library)
     settings = {**msgspec.structs.asdict(params), **msgspec.structs.asdict(arguments)}
-    run = Run(out, "baas", algo, seed, settings, arguments.slots, note, stopped, tensorboard=arguments.tensorboard)
+    run = Run(
+        out,
+        "baas",
+        algo,
+        seed,
+        settings,
+        arguments.slots,
+        note,
+        stopped,
+        tensorboard=arguments.tensorboard,
+        library=library,
+        implied=implied_settings(algo),
+    )
     if not run.finished:
         train_agent(learner, run, arguments.log_slots, learner.header)
     return run.trained()
@@ -129,7 +192,15 @@ class Transitions(NamedTuple):
     power: Floats
     """Hash power, MHash/s. Each learner decides whether to store the granted or the requested value."""
     reward: Floats
+    """The utility (batch,), or each server's part of it (batch, M)."""
     after: Slots
+
+    def seen(self, view: View) -> "Transitions":
+        """Return the transitions with users and servers in the order of `view`. `reward` gets a second axis."""
+        seen = view.see(self.slots)
+        action = seen.to_places(Choice(self.assign, self.power))
+        reward = self.reward[:, None] if self.reward.ndim == 1 else seen.by_place(self.reward)
+        return Transitions(seen.slots, action.assign, action.request, reward, view.see(self.after).slots)
 
 
 class Memory(Replay):
@@ -139,8 +210,9 @@ class Memory(Replay):
     the state and the next state.
     """
 
-    def __init__(self, params: Params, capacity: int) -> None:
-        self._params = params
+    def __init__(self, params: Params, capacity: int, *, by_server: bool = False) -> None:
+        """With `by_server`, it stores each server's part of the reward."""
+        self._params, self._by_server = params, by_server
         per_ue, per_server = (params.U,), (params.M,)
         self._slot_shapes = {
             "d": per_ue,
@@ -156,14 +228,19 @@ class Memory(Replay):
         fields: dict[str, tuple[tuple[int, ...], DTypeLike]] = {
             name: (shape, np.float32) for name, shape in shapes.items()
         }
-        fields |= {"assign": (per_server, np.int64), "power": (per_server, np.float64), "reward": ((), np.float64)}
+        fields |= {
+            "assign": (per_server, np.int64),
+            "power": (per_server, np.float64),
+            "reward": (per_server if by_server else (), np.float64),
+        }
         super().__init__(capacity, fields)
 
     def remember(self, slots: Slots, result: SlotResult, power: Floats, next_slots: Slots) -> None:
         """Add one transition for each copy."""
         state = {name: getattr(slots, name) for name in (*self._layout_shapes, *self._slot_shapes)}
         next_state = {f"next.{name}": getattr(next_slots, name) for name in self._slot_shapes}
-        self.add(**state, **next_state, assign=result.assign, power=power, reward=result.reward)
+        reward = result.worth + result.income if self._by_server else result.reward
+        self.add(**state, **next_state, assign=result.assign, power=power, reward=reward)
 
     def transitions(self, rng: np.random.Generator, size: int) -> Transitions:
         """Sample `size` transitions uniformly, with replacement."""

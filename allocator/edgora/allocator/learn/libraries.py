@@ -41,9 +41,12 @@ class _Wish(StrictStruct, frozen=True):
 
 
 def choose_library(
-    algo: str, settings: Settings, *, has_torch_program: bool, out: Path | None = None
+    algo: str, settings: Settings, *, has_torch_program: bool, out: Path | None = None, prefers_torch: bool = True
 ) -> tuple[Library, dict[str, object]]:
-    """Return the library that trains `algo` in the folder `out`, and the other settings. Raises Refused."""
+    """Return the library that trains `algo` in the folder `out`, and the other settings. Raises Refused.
+
+    Without `prefers_torch`, a new run uses torch only if the settings ask for it.
+    """
     others = dict(settings)
     wish = read_settings({key: others.pop(key) for key in _Wish.__struct_fields__ if key in others}, _Wish, algo)
     if wish.library not in {None, "numpy", "torch"}:
@@ -63,7 +66,7 @@ def choose_library(
         detail = f"--out {out} holds a run that {begun_with} began, and {wanted} cannot go on with it"
         raise Refused(detail, field=field, fix=f"leave out the {field}, or choose another folder")
     is_installed = importlib.util.find_spec("torch") is not None
-    if (wanted or begun_with or ("torch" if is_installed else "numpy")) == "numpy":
+    if (wanted or begun_with or ("torch" if is_installed and prefers_torch else "numpy")) == "numpy":
         return NUMPY, others
     if not is_installed:
         reason = f"--out {out} holds a run that torch began" if begun_with else f"{field} is {settings[field]!r}"

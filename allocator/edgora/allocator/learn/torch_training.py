@@ -56,11 +56,13 @@ class Request:
     program: str | None = None
     """The digest of a script's text. With it, an edited script is not handed the finished run of its former self."""
 
-    def open_run(self, problem: str, settings: Settings, slots: int, *, tensorboard: bool) -> Run:
-        """Open the folder for a run of `slots` slots. `settings` must include the defaults. Raises Refused."""
+    def open_run(
+        self, problem: str, settings: Settings, slots: int, *, tensorboard: bool, implied: Settings | None = None
+    ) -> Run:
+        """Open the folder for a run of `slots` slots. `Run` explains the arguments. Raises Refused."""
         identity = settings if self.program is None else {**settings, "program": self.program}
         arguments = (self.out, problem, self.algo, self.seed, identity, slots, self.note, self.stopped)
-        return Run(*arguments, tensorboard=tensorboard, library="torch", device=self.device)
+        return Run(*arguments, tensorboard=tensorboard, library="torch", device=self.device, implied=implied)
 
 
 def check_device(device: str) -> None:

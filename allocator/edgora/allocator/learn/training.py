@@ -76,10 +76,12 @@ class Run:
         checkpoint_s: float = CHECKPOINT_S,
         library: str = "numpy",
         device: str = "cpu",
+        implied: Settings | None = None,
     ) -> None:
         """`settings` must include the defaults. `total` is the number of slots (environment steps) to train for.
 
-        `note` receives progress reports, and `stopped` tells whether to stop early.
+        `note` receives progress reports, and `stopped` tells whether to stop early. `implied` has the values of the
+        settings that a checkpoint lacks if it is older than they are.
 
         Raises Refused if the folder is not writable or holds another run.
         """
@@ -88,6 +90,7 @@ class Run:
         self._note = note
         self._stopped = stopped
         self._checkpoint_s = checkpoint_s
+        self._implied = dict(implied or {})
         self._identity = {"problem": problem, "algo": algo, "seed": seed, "settings": dict(settings)}
         self._record: dict[str, Any] = {"done": 0, "updates": 0, "figures": {}, "log": 0, "cpu_s": 0.0}
         """The progress that a checkpoint stores. `done` counts slots, and `log` is the log's length in bytes.
@@ -118,8 +121,8 @@ class Run:
         identity = json.loads(json.dumps(self._identity))  # as a checkpoint would hold it: tuples become lists
         record = checkpoint.state.get("run", {})
         stored = record.get("identity", {})
-        if stored != identity:
-            settings = stored.get("settings", {})
+        settings = self._implied | stored.get("settings", {})
+        if {**stored, "settings": settings} != identity:
             changed = [key for key, value in identity["settings"].items() if settings.get(key) != value]
             detail = f"--out {self._out} holds a run of {stored.get('algo')} with seed {stored.get('seed')}"
             if changed:

@@ -7,15 +7,18 @@ import sys
 import textwrap
 from pathlib import Path
 
+import msgspec
 import numpy as np
 import pytest
 
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.allocator.allocd import AllocatorWorker, ThreadEngine
 from edgora.allocator.baas.model import latency
+from edgora.allocator.baas.rounds import BAAS_ROUNDS
 from edgora.allocator.baas_rounds import slot_of
 from edgora.allocator.live import LiveRound, propose
 from edgora.allocator.registry import policy, problem, solve
+from edgora.allocator.solvers import Search
 from edgora.deploy.scenario import load
 from edgora.market.model import rules
 from edgora.ports.bus import Answer, Proposed, RoundRequest, answers_topic, rounds_topic
@@ -139,12 +142,36 @@ def test_ones_own_baas_policy_proposes_and_what_is_wrong_is_named(
     assert "dqn-no-alloc ships no weights" in untrained.subject
 
 
-def test_the_double_dqn_places_tasks_while_servers_are_down_and_refuses_more_than_it_knows() -> None:
-    answer = propose(a_round(servers=2), policy("mta", "baas:ddqn"), 20.0, floor_bps=0)
-    assert isinstance(answer, Allocation), answer
-    refusal = propose(a_round(servers=5), policy("mta", "baas:ddqn"), 20.0, floor_bps=0)
-    assert isinstance(refusal, Reason)
-    assert "trained for U=1 M=4" in refusal.subject
+@pytest.mark.parametrize("name", ["ddqn", "dqn", "qlearning"])
+@pytest.mark.parametrize("servers", [1, 2, 4, 7])
+def test_the_papers_learners_place_tasks_on_any_number_of_servers(name: str, servers: int) -> None:
+    live = LiveRound(a_round(tasks=40, servers=servers))
+    plan = policy("mta", f"baas:{name}").propose(live, 20.0).plan
+    assert live.table.allows(plan)
+    assert set(plan.tolist()) - {-1} == set(np.flatnonzero(live.table.feasible.any(axis=1)).tolist())
+
+
+@pytest.mark.parametrize("name", ["ddqn", "dqn", "qlearning", "greedy"])
+def test_the_order_of_the_servers_changes_no_plan(name: str) -> None:
+    listed = a_round(tasks=6)
+    change = msgspec.structs.replace
+    reversed_ = change(
+        listed,
+        servers=tuple(change(server, id=3 - server.id) for server in reversed(listed.servers)),
+        tasks=tuple(
+            change(task, source=3 - task.source, excluded=tuple(3 - i for i in task.excluded)) for task in listed.tasks
+        ),
+    )
+    plan, other = (policy("mta", f"baas:{name}").propose(LiveRound(each), 20.0).plan for each in (listed, reversed_))
+    assert (plan >= 0).any()
+    assert plan.tolist() == np.where(other >= 0, 3 - other, -1).tolist()
+
+
+def test_released_weights_still_place_tasks() -> None:
+    file = Path(__file__).parents[3] / "released" / "policy_adb6d4e1_ddqn.npz"
+    solver = BAAS_ROUNDS.solver("ddqn", {"file": str(file)})
+    live = LiveRound(a_round(tasks=8, servers=3))
+    assert BAAS_ROUNDS.search(solver, live, Search(seed=0)).plan.tolist() == [1, 1, 0, 2, 0, 1, 1, 0]
 
 
 async def test_it_serves_a_node_like_any_other() -> None:

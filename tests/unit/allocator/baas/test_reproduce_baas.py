@@ -35,3 +35,5 @@ def test_every_item_runs_quickly(item: str, tmp_path: Path) -> None:
     assert made.rows > 0
     assert {file.name for file in tmp_path.iterdir()} == set(made.files)
     assert made.printed
+    assert made.claim
+    assert made.verdict.partition(":")[0] in {"yes", "no", "in part"}

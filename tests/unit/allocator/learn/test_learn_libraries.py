@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from deep_learners import PAPERS, SHORT, assert_same_network, problem_of, released_run, train
+from deep_learners import IMPLIED, PAPERS, SHORT, assert_same_network, problem_of, released_run, train
 from edgora.allocator.learn.network import read, write
 from edgora.cli import app
 from edgora.wire.errors import Refused
@@ -36,7 +36,7 @@ def test_a_checkpoint_of_the_last_release_goes_on(algo: str, tmp_path: Path) -> 
     out = released_run(algo, tmp_path / "old")
     assert train(algo, out, steps=0).updates > 0
     assert train(algo, out).finished
-    train(algo, tmp_path / "whole")
+    train(algo, tmp_path / "whole", **IMPLIED[algo])
     assert_same_network(tmp_path / "whole", out)
 
 
@@ -48,7 +48,8 @@ def test_a_checkpoint_of_the_last_release_goes_on(algo: str, tmp_path: Path) -> 
         ("ddqn", {"library": "jax"}, "library", "numpy or torch"),
         ("ddqn", {"device": 0}, "device", "str"),
         ("ddqn", {"library": "numpy", "device": "cuda"}, "device", "numpy has only cpu"),
-        ("pair-q", {"device": "cuda"}, "device", "only in numpy"),
+        ("pair-q", {"device": "cuda"}, "device", "only on the cpu"),
+        ("qlearning", {"library": "torch"}, "library", "only in numpy"),
     ],
 )
 def test_what_cannot_train_is_refused_before_the_folder_is_made(
