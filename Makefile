@@ -11,6 +11,8 @@ export PYTHONDONTWRITEBYTECODE =
 
 PIP     = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --constraint constraints.txt
 INSTALL = $(BIN)/uv pip install --quiet --python $(BIN)/python --constraint constraints.txt
+# torch comes before the extra that needs it: a resolver that may choose takes the newest build with gigabytes of CUDA.
+TORCH   = sh deploy/images/install_torch.sh $(BIN)/python constraints.txt
 
 # A library's threads that spin while they wait would take the cores of the other tests.
 PYTEST  = OMP_NUM_THREADS=1 $(BIN)/pytest -q
@@ -76,8 +78,7 @@ compile-runtime:
 	$(BIN)/edgora runtime install python
 
 $(VENV)/.references: $(VENV)/.dev
-	@# torch first, and by pip: a resolver that may choose takes the newest build with gigabytes of CUDA.
-	$(PIP) torch==2.13.0
+	$(TORCH)
 	@# By their names: to install edgora again would take it away for a moment from what runs beside this.
 	$(INSTALL) stable-baselines3 sb3-contrib sentence-transformers ipython==9.19.1 ziglang
 	$(INSTALL) onnx-ir onnxscript skl2onnx
@@ -156,7 +157,7 @@ vision: $(VENV)/.vision ## "What is this?" on the page: servers run ResNet-50, D
 	$(BIN)/edgora demo --serve --scenario vision $(DEMO_ARGS)
 
 $(VENV)/.chat: $(VENV)/.lab
-	$(PIP) torch==2.13.0
+	$(TORCH)
 	$(INSTALL) -e '.[chat]' openai
 	@touch $@
 

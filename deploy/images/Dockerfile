@@ -1,6 +1,6 @@
-# Three images: node (API and consensus processes), fleet (UEs), allocator (the only one with solvers). A fourth, native,
-# is built only on request: a node with onnxruntime, for models that its operator installs. So is science, which
-# serves that environment as uid 10002, and chat, which is native with what converts models for chat and speech.
+# Three images: node (API and consensus processes), fleet (UEs), allocator (the only one with solvers, and with torch).
+# A fourth, native, is built only on request: a node with onnxruntime, for models that its operator installs. So is science,
+# which serves that environment as uid 10002, and chat, which is native with what converts models for chat and speech.
 # Classic instructions only, so that an engine without BuildKit builds them too. What changes seldom comes first: other
 # people's packages are a layer of their own, made from nothing but their pins; ours is one small wheel on top.
 # All else runs as uid 10001, and nothing needs a writable root.
@@ -14,7 +14,7 @@ ENV PYTHONUNBUFFERED=1 HOME=/tmp
 # the layers made from them, as they are. EXTRAS: further extras of pyproject.toml, e.g. trace; none by default.
 FROM base AS lists
 WORKDIR /src
-COPY pyproject.toml constraints.txt deploy/images/install.sh ./
+COPY pyproject.toml constraints.txt deploy/images/install.sh deploy/images/install_torch.sh ./
 ARG EXTRAS=""
 RUN python -c "import os, tomllib; p = tomllib.load(open('pyproject.toml', 'rb'))['project']; x = p['optional-dependencies']; d = p['dependencies']; e = [r for n in os.environ.get('EXTRAS', '').split() for r in x[n]]; \
   [open('/src/' + n + '.txt', 'w').write('\n'.join(r)) for n, r in {'node': d + x['node'] + x['chain'] + e, 'fleet': d + e + ['numpy', *(n for n in x['node'] if n.startswith('wasmtime'))], \
@@ -74,8 +74,13 @@ USER 10001:10001
 ENTRYPOINT ["edgora"]
 
 FROM node-packages AS allocator
-COPY --from=lists /src/solve.txt /lists/
+COPY --from=lists /src/solve.txt /src/install_torch.sh /lists/
 RUN sh /lists/install.sh solve
+# One step of training compiles the part of torch that jobs import.
+ARG EDGORA_TORCH_INDEX
+RUN HOME=/root PIP_NO_CACHE_DIR=1 sh /lists/install_torch.sh python /lists/constraints.txt \
+ && HOME=/root python -c "import torch; w = torch.ones(1, requires_grad=True); w.sum().backward(); torch.optim.Adam([w]).step()" \
+ && rm -rf /tmp/*
 RUN mkdir -p /jobs && chown edgora:edgora /jobs && chmod 700 /jobs
 COPY --from=wheel /dist /dist
 RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
@@ -100,8 +105,10 @@ RUN HOME=/root PIP_NO_CACHE_DIR=1 edgora runtime install science && chmod -R a+r
 USER 10002:10001
 
 FROM native-packages AS chat
-COPY --from=lists /src/chat.txt /lists/
-RUN HOME=/root pip install --quiet --no-cache-dir --no-compile --constraint /lists/constraints.txt --requirement /lists/chat.txt
+COPY --from=lists /src/chat.txt /src/install_torch.sh /lists/
+ARG EDGORA_TORCH_INDEX
+RUN HOME=/root PIP_NO_CACHE_DIR=1 sh /lists/install_torch.sh python /lists/constraints.txt \
+ && HOME=/root pip install --quiet --no-cache-dir --no-compile --constraint /lists/constraints.txt --requirement /lists/chat.txt
 COPY --from=wheel /dist /dist
 RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10001:10001

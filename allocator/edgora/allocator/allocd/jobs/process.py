@@ -8,6 +8,7 @@ memory and file size. It also runs at a lower priority, so that live rounds on t
 
 import asyncio
 import contextlib
+import importlib
 import math
 import os
 import resource
@@ -21,6 +22,7 @@ from pathlib import Path
 from typing import IO, Any, TypeVar
 
 import msgspec
+import psutil
 
 from edgora.allocator import registry
 from edgora.allocator.allocd.child import ChildDied, ChildProcess, send_to_parent
@@ -85,7 +87,7 @@ async def check_in_child(request: JobRequest, root: Path, memory_mb: int) -> Non
     child = await start_child("check")
     try:
         async with asyncio.timeout(_CHECK_TIMEOUT_S):
-            await child.call(call_limited, memory_mb, validate_request, request, root)
+            await child.call(_check_job, request, root, memory_mb)
     except TimeoutError:
         detail = f"checking the request took more than {_CHECK_TIMEOUT_S:.0f} s"
         raise Refused(detail, field="job", fix="ask for less") from None
@@ -103,9 +105,7 @@ async def run_in_child(
     """Run a job until it ends or `stop` is set. Raises the job's own errors, and ChildDied if its process dies."""
     with folder.log.open("wb") as log:
         child = await start_child(str(folder.path), log)
-    working = asyncio.create_task(
-        child.call(call_limited, memory_mb, _execute_job, folder.path, on_message=on_progress)
-    )
+    working = asyncio.create_task(child.call(_execute_job, folder.path, memory_mb, on_message=on_progress))
     stopping = asyncio.create_task(stop.wait())
     try:
         await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
@@ -131,7 +131,7 @@ async def start_child(name: str, log: IO[bytes] | None = None) -> ChildProcess:
 
 def call_limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
     """Apply a job's priority and its memory and file size limits to this process, then call `work`."""
-    os.nice(max(0, _NICENESS - os.nice(0)))
+    _lower_priority()
     memory = memory_mb * 2**20
     with contextlib.suppress(ValueError, OSError):  # macOS refuses limits on memory
         resource.setrlimit(resource.RLIMIT_DATA, (memory, memory))
@@ -143,6 +143,37 @@ def call_limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> 
         raise Refused(detail, field="settings", fix="ask for less: fewer copies, less memory") from None
 
 
+def _lower_priority() -> None:
+    os.nice(max(0, _NICENESS - os.nice(0)))
+
+
+def _load_library(request: JobRequest) -> int:
+    """Import torch if the job may train with it, and return the MiB that this took.
+
+    They come on top of the job's limit, because a build for CUDA reserves gigabytes that it never touches.
+    """
+    if not isinstance(request, TrainJob) or request.settings.get("library") == "numpy":
+        return 0
+    if not _has_torch_program(registry.learning(request.problem), request.algo):
+        return 0
+    _lower_priority()
+    before = _data_mb()
+    with contextlib.suppress(ImportError, OSError):  # the training takes numpy, or says what is wrong
+        importlib.import_module("torch")
+    return _data_mb() - before
+
+
+def _data_mb() -> int:
+    """What counts towards the limit on memory. Only Linux tells, and only there is a limit."""
+    return int(getattr(psutil.Process().memory_info(), "data", 0)) // 2**20
+
+
+def _check_job(request: JobRequest, root: Path, memory_mb: int) -> None:
+    if isinstance(request, TrainJob) and {"library", "device"} & request.settings.keys():
+        memory_mb += _load_library(request)
+    call_limited(memory_mb, validate_request, request, root)
+
+
 def validate_request(request: JobRequest, root: Path) -> None:
     """Run a job's setup without starting the actual work. Raises EdgoraError if the request is invalid."""
     settings = resolve_settings(request.settings, root)
@@ -152,7 +183,8 @@ def validate_request(request: JobRequest, root: Path) -> None:
             with tempfile.TemporaryDirectory() as folder, field_prefix("settings", settings):
                 learning = registry.learning(request.problem)
                 out = Path(folder) / "run"
-                settings = _in_numpy_by_default(learning, request.algo, settings)
+                if _has_torch_program(learning, request.algo) and "device" not in settings:
+                    settings = {"library": "numpy", **settings}  # it takes the same settings, and loads seconds sooner
                 learning.train(request.algo, out, request.seed, settings, ignore_progress, lambda: True)
         case EvaluateJob():
             learning = registry.learning(request.problem)
@@ -188,7 +220,7 @@ def field_prefix(prefix: str, keys: Mapping[str, object] | None = None) -> Itera
         raise
 
 
-def _execute_job(folder: Path) -> JobOutcome:
+def _execute_job(folder: Path, memory_mb: int) -> JobOutcome:
     """Run the job that is stored in `folder`."""
     stop = threading.Event()
     threading.Thread(target=_watch_stdin, args=(stop,), daemon=True).start()
@@ -199,13 +231,14 @@ def _execute_job(folder: Path) -> JobOutcome:
 
     with exclusive(folder / "lock", wait=True):
         job = msgspec.json.decode((folder / "job.json").read_bytes(), type=Job)
+        memory_mb += _load_library(job.request)
         match job.request:
             case TrainJob():
-                return _train(job.request, folder, note, stop.is_set)
+                return call_limited(memory_mb, _train, job.request, folder, note, stop.is_set)
             case EvaluateJob():
-                return _evaluate(job.request, folder, note, stop.is_set)
+                return call_limited(memory_mb, _evaluate, job.request, folder, note, stop.is_set)
             case SolveJob():
-                return _solve(job.request, folder, note, stop.is_set)
+                return call_limited(memory_mb, _solve, job.request, folder, note, stop.is_set)
 
 
 def _watch_stdin(stop: threading.Event) -> None:
@@ -220,16 +253,13 @@ def _watch_stdin(stop: threading.Event) -> None:
     os._exit(3)
 
 
-def _in_numpy_by_default(learning: Learning, algo: str, settings: dict[str, object]) -> dict[str, object]:
-    """Choose numpy unless the job names a library or a device: torch alone can exceed a job's memory limit."""
-    if algo not in getattr(learning, "torch_algorithms", ()) or "device" in settings:
-        return settings
-    return {"library": "numpy", **settings}
+def _has_torch_program(learning: Learning, algo: str) -> bool:
+    return algo in getattr(learning, "torch_algorithms", ())
 
 
 def _train(request: TrainJob, folder: Path, note: Note, stopped: Stopped) -> JobOutcome:
     learning = registry.learning(request.problem)
-    settings = _in_numpy_by_default(learning, request.algo, resolve_settings(request.settings, folder.parent))
+    settings = resolve_settings(request.settings, folder.parent)
     trained, _ = train_with_card(learning, request.algo, folder / "files", request.seed, settings, note, stopped)
     policy = "policy.npz" if trained.finished else None
     return JobOutcome(trained.finished, {**to_json_object(trained), "policy": policy})
