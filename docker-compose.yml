@@ -22,7 +22,9 @@ x-hardened: &hardened
 x-build: &build
   context: .
   dockerfile: deploy/images/Dockerfile
-  args: { EXTRAS: "${EDGORA_EXTRAS:-}" }
+  args:
+    EXTRAS: ${EDGORA_EXTRAS:-}
+    EDGORA_TORCH_INDEX: ${EDGORA_TORCH_INDEX-https://download.pytorch.org/whl/cpu} # empty: pip's own index
 
 x-trace: &trace # off unless asked for; the images then need EDGORA_EXTRAS=trace (docs/observing.md)
   EDGORA_TRACE: ${EDGORA_TRACE:-off}
@@ -207,14 +209,14 @@ services:
     shm_size: ${EDGORA_SCIENCE_MEMORY:-12g} # the tasks' files
     mem_limit: ${EDGORA_SCIENCE_MEMORY:-12g} # what the four nodes sell
 
-  allocator: # the only image with solvers; one worker process and policy a node
+  allocator: # the only image with solvers and torch; one worker process and policy a node
     <<: *hardened
     image: edgora-allocator
     build: { <<: *build, target: allocator }
-    command: ["allocators", "--scenario=/scenario.toml", "--redis=redis://redis:6379/0", "--host=0.0.0.0", "--jobs=/jobs"]
+    command: ["allocators", "--scenario=/scenario.toml", "--redis=redis://redis:6379/0", "--host=0.0.0.0", "--jobs=/jobs", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
     ports: ["127.0.0.1:${EDGORA_ALLOCATOR_PORT:-8190}:8190"]
     environment:
-      <<: [*trace, *pages]
+      <<: [*trace, *direct, *pages]
       EDGORA_HOST_NAMES: allocator # as the fleet and Prometheus call it; other names are refused
       EDGORA_ALLOCATOR_TOKEN: ${EDGORA_ALLOCATOR_TOKEN:-}
     volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro", "jobs:/jobs"] # long runs: docs/papers.md
@@ -329,6 +331,20 @@ services:
       node1: { condition: service_healthy }
       node2: { condition: service_healthy }
       node3: { condition: service_healthy }
+
+  city: # further devices, which keep the platform alive once `fleet` has ended; for quiet, `docker compose stop city`
+    <<: *hardened
+    image: edgora-fleet
+    command: [fleet, --ongoing, --inside, --scenario=/scenario.toml, "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000", "--allocator=http://allocator:8190"]
+    environment:
+      <<: [*trace, *direct]
+      EDGORA_ALLOCATOR_TOKEN: ${EDGORA_ALLOCATOR_TOKEN:-}
+    volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro"]
+    depends_on:
+      fleet: { condition: service_started } # so that the image is there
+    restart: unless-stopped
+    stop_grace_period: 5s # its tasks cost play money
+    mem_limit: 1g
 
   prometheus: # profile `obs`: metrics of nodes and allocators, recording rules and alerts (docs/observing.md)
     <<: *hardened

@@ -16,7 +16,7 @@ from edgora.wire.errors import Conflict
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 MISTYPED = "0x46C7fd0aA33F134eEF2Ad70eC0E2FB99C62A2f31"
 PAGED_SINCE_EVER = ("tasks", "blocks", "batches", "allocations", "work")
-OTHER_LISTS = ("servers", "headers", "evidence", "views", "checkpoints", "positions", "kernels")
+OTHER_LISTS = ("servers", "headers", "evidence", "views", "checkpoints", "positions", "kernels", "papers")
 
 
 async def test_an_address_is_taken_as_a_wallet_prints_it(platform: Platform) -> None:

@@ -90,7 +90,7 @@ async def test_everything_comes_up_healthy(stack: Stack) -> None:
 def test_every_container_is_hardened(stack: Stack) -> None:
     published = {}
     containers = stack.containers()
-    assert {*SERVICES, *ONE_SHOTS, "fleet", "science"} == set(containers)
+    assert {*SERVICES, *ONE_SHOTS, "fleet", "city", "science"} == set(containers)
     for service, found in containers.items():
         host = found["HostConfig"]
         assert host["ReadonlyRootfs"], service
@@ -155,7 +155,7 @@ def test_a_node_mounts_its_own_secrets_only(stack: Stack) -> None:
         mounts = containers[f"node{i}"]["Mounts"]
         assert {mount["Name"] for mount in mounts if mount["Type"] == "volume"} == own[i]
         assert not any(mount["RW"] for mount in mounts if mount.get("Name") not in {f"{stack.project}_node{i}"})
-    for service in ("allocator", "fleet", "redis", "chain", "board", "gateway", "science"):
+    for service in ("allocator", "fleet", "city", "redis", "chain", "board", "gateway", "science"):
         names = {mount.get("Name", "") for mount in containers[service]["Mounts"]}
         assert not any("node" in name or "deployer" in name for name in names), service
     modes = stack.exec("node1", "stat", "--format", "%a %u", "/node/signer.key", "/node")
@@ -171,7 +171,7 @@ def test_a_node_mounts_its_own_secrets_only(stack: Stack) -> None:
             ["numpy", "wasmtime"],
             ["scipy", "highspy", "cvxpy", "eth_tester", "eth", "eth_account", "fastapi"],
         ),
-        ("edgora-allocator", ["scipy", "highspy", "cvxpy"], ["eth_tester", "eth"]),
+        ("edgora-allocator", ["scipy", "highspy", "cvxpy", "torch"], ["eth_tester", "eth"]),
     ],
 )
 def test_an_image_holds_what_it_needs(stack: Stack, image: str, present: list[str], absent: list[str]) -> None:
@@ -246,23 +246,49 @@ async def test_the_fleet_ends_its_tasks(stack: Stack) -> None:
     assert re.search(r"(\d+) of \1 tasks settled or refunded", words), words
 
 
-async def test_all_papers_took_part(stack: Stack) -> None:
-    """As the page says it: the fleet told node 0, and the ledger has the rest."""
+async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Stack) -> None:
+    """On a busy machine some proposals come too late, so this waits for the city's further tasks."""
     await stack.fleet_done()
-    async with httpx2.AsyncClient(base_url=stack.urls[0], timeout=60) as node:
-        parts = {part["paper"]: part["says"] for part in (await node.get("/v1/positions")).json()["parts"]}
-        assert set(parts) == {"tcr", "dpe", "privacy"}
-        assert not parts["tcr"].startswith("0 tasks"), "the allocator's container planned, not the fleet itself"
+    own = {"mta": "qlearning", "tcr": "tcr:dashf", "dpe": "dpe:daur", "baas": "baas:ddqn", "privacy": "DRLO"}
+    allocator = f"http://127.0.0.1:{stack.allocator_port}"
+    async with httpx2.AsyncClient(timeout=60) as http:
 
-        async def both_have_won() -> bool:
-            rounds = (await node.get("/v1/allocations?limit=200")).json()["items"]
-            work = (await node.get("/v1/work")).json()["items"]
-            if "exact" in {found["winner"] for found in rounds} and "baas:exact" in {found["policy"] for found in work}:
-                return True
-            await settles(stack)  # on a busy machine, proposals come too late: this opens another round of each kind
-            return False
+        async def items(url: str) -> list[dict]:
+            return (await http.get(url)).json()["items"]
 
-        await eventually(both_have_won)
+        async def all_have_decided() -> bool:
+            for url in (allocator, *(f"{node}/v1" for node in stack.urls)):
+                newest = {paper["name"]: paper["newest"] for paper in await items(f"{url}/papers")}
+                if {name: decision["algorithm"] for name, decision in newest.items()} != own:
+                    return False
+                assert all(None not in (d["value"], d["baseline_value"]) for d in newest.values()), newest
+            rounds = await items(f"{allocator}/papers/mta/decisions?limit=200")
+            tasks = await items(f"{stack.urls[0]}/v1/tasks?limit=200")
+            return any(r["is_contested"] for r in rounds) and {task["executor"] for task in tasks} >= set(NODES)
+
+        await eventually(all_have_decided, 1.0)
+        parts = (await http.get(f"{stack.urls[0]}/v1/positions")).json()["parts"]
+        assert {part["paper"] for part in parts} == {"tcr", "dpe", "privacy"}, "as the page says it"
+        placed = [p["task"] for r in await items(f"{allocator}/papers/mta/decisions") for p in r["placements"]]
+        credits = [(await http.get(f"{allocator}/tasks/{task}/why")).json()["decided_by"] for task in placed]
+        authors = {(c["server"]["paper"], c["share"]["paper"]) for c in credits if c["server"]}
+        assert authors & {("mta", "tcr"), ("mta", "dpe")}
+
+    async def city_was_paid() -> bool:
+        return b"SETTLED" in await asyncio.to_thread(stack.container("city").logs)
+
+    await eventually(city_was_paid, 1.0)
+    stack.container("city").stop()  # the tests that follow need the processors
+
+
+async def test_a_training_job_reports_torch(stack: Stack) -> None:
+    order = {"kind": "train", "problem": "baas", "algo": "ddqn", "settings": {"slots": 400}}
+    async with httpx2.AsyncClient(base_url=f"http://127.0.0.1:{stack.allocator_port}", timeout=300) as allocator:
+        job = (await allocator.post("/jobs", json=order)).json()
+        await allocator.get(f"/jobs/{job['id']}/events")  # the stream ends with the job
+        job = (await allocator.get(f"/jobs/{job['id']}")).json()
+    assert (job["state"], job["result"]["library"]) == ("finished", "torch"), job
+    assert job["result"]["updates"] > 0
 
 
 def test_doctor_finds_the_stack_in_order_and_its_ports_taken(stack: Stack, tmp_path) -> None:

@@ -96,13 +96,35 @@ def test_privacy_is_decided_by_the_deep_q_network(tmp_path: Path) -> None:
     assert "privacy DRLO sent" in text
 
 
-def test_a_fallback_is_not_passed_off_as_the_algorithm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("algorithm", "settings"),
+    [
+        ("tcr.dashf.Dashf.solve", ["fleet.allocation=tcr:dashf"]),
+        ("privacy.mining.PrivacyMiner.should_offload", ["fleet.mining.policy=DRLO"]),
+    ],
+)
+def test_an_algorithm_that_raises_fails_the_demo(monkeypatch: pytest.MonkeyPatch, algorithm, settings) -> None:
     def fail(*_: object, **__: object) -> None:
-        raise ArithmeticError("no plan today")
+        raise LookupError("no answer today")
 
-    monkeypatch.setattr("edgora.allocator.tcr.dashf.Dashf.solve", fail)
-    command = ["demo", "--paper", "tcr", "--out", str(tmp_path), "--repeats", "1"]
-    words = [word for setting in (*STEADY, "fleet.tasks=1") for word in ("--set", setting)]
-    done = CliRunner().invoke(app, [*command, *words], catch_exceptions=False)
-    assert done.exit_code != 0
-    assert "no plan today" in " ".join(done.output.split())
+    monkeypatch.setattr(f"edgora.allocator.{algorithm}", fail)
+    short = (
+        *STEADY,
+        "fleet.tasks=1",
+        "fleet.ues=1",
+        'fleet.kernels={"hashpuzzle": 1}',
+        "plan.cancelled=0",
+        "plan.expired=0",
+    )
+    words = [word for setting in (*short, *settings) for word in ("--set", setting)]
+    done = CliRunner().invoke(app, ["demo", "--scenario", "baas", *words], catch_exceptions=False)
+    assert done.exit_code == 1
+    assert "no answer today" in " ".join(done.output.split())
+
+
+def test_a_policy_that_misses_every_round_fails_no_demo(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("edgora.allocator.allocd.engine.ThreadEngine.busy_ms", lambda _: 1)  # as on a busy machine
+    late = ("market.proposal_ms=50", "market.solve_ms=20", "city.seconds=2", "workloads.0.deadline_ms=600000")
+    burst = 'workloads.0.arrivals={"model": "bursts", "size": 2, "within_s": 0}'
+    run = demo("mta", tmp_path, *late, burst, "workloads.0.fuel=100000")
+    assert "NOTE: qlearning decided none of" in " ".join(" ".join(format_paper(msgspec.convert(run, PaperRun))).split())

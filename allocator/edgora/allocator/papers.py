@@ -24,6 +24,7 @@ from edgora.wire import extras
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = [
+    "DEFAULT_PAPER",
     "ENTRY_POINT_GROUP",
     "EnvBenchmark",
     "GrowthBenchmark",
@@ -35,10 +36,13 @@ __all__ = [
     "names",
     "names_offering",
     "paper",
+    "policy_name",
     "split_policy_name",
 ]
 
 ENTRY_POINT_GROUP = "edgora.papers"
+DEFAULT_PAPER = "mta"
+"""The paper whose solvers need no `PAPER:` prefix in live rounds."""
 
 _log = logging.getLogger(__name__)
 
@@ -109,6 +113,12 @@ class Paper:
     """The problem in one sentence, for the allocator's REST API."""
     example: tuple[tuple[str, object], ...] = ()
     """The settings that draw the instance of that API's examples, if the default one takes long to solve."""
+    baseline: str = ""
+    """The solver with which the paper compares its algorithm. Live decisions are shown beside this one's."""
+    measure: str = "objective"
+    """What the value of a fleet's plan, or the reward of a mining slot, is called."""
+    rounds_by: Literal["utility", "latency"] = "utility"
+    """By what the paper judges a round of tasks."""
 
 
 @cache
@@ -127,6 +137,11 @@ def split_policy_name(name: str, default_paper: str) -> tuple[str, str]:
     """Split `PAPER:POLICY` into (paper, policy). Without a registered paper as prefix, return (default_paper, name)."""
     prefix, _, policy = name.partition(":")
     return (prefix, policy) if policy and prefix in names() else (default_paper, name)
+
+
+def policy_name(paper: str, solver: str) -> str:
+    """Return the name by which a scenario lets a paper's solver decide rounds or make plans."""
+    return solver if paper == DEFAULT_PAPER else f"{paper}:{solver}"
 
 
 def paper(name: str, field: str = "problem") -> Paper:

@@ -24,10 +24,8 @@ from edgora.allocator.registry import PolicyRunner, policy, user_policy
 from edgora.allocator.solvers import Found, Search, read_table_answer, solver_of, table_of
 from edgora.wire.errors import Refused
 
-__all__ = ["live_policy", "policy_runner"]
+__all__ = ["is_available", "live_policy", "paper_of", "policy_runner"]
 
-_DEFAULT_PAPER = "mta"
-"""The paper whose solvers need no `PAPER:` prefix."""
 _BUILT_IN: Mapping[str, type[Any]] = {"greedy-global": GreedyGlobal, "associated": Associated, "deadline": Deadline}
 
 
@@ -61,11 +59,21 @@ class _UnavailablePolicy:
         raise Refused(self._reason)
 
 
+def paper_of(name: str) -> str | None:
+    """Return the paper whose problem the named policy solves. A built-in policy and `module:object` have none."""
+    paper, unprefixed = papers.split_policy_name(name, papers.DEFAULT_PAPER)
+    return paper if name not in _BUILT_IN and (":" not in name or unprefixed != name) else None
+
+
+def is_available(policy: object) -> bool:
+    """Return whether a policy of `live_policy` can run at all."""
+    return not isinstance(policy, _UnavailablePolicy)
+
+
 def live_policy(name: str, *, seed: int = 0) -> LivePolicy:
     """Return the named policy. Raises NotFound or Refused if the name is invalid."""
-    paper, unprefixed = papers.split_policy_name(name, _DEFAULT_PAPER)
-    needs_paper = name not in _BUILT_IN and (":" not in name or unprefixed != name)
-    if needs_paper and paper not in papers.names():
+    paper = paper_of(name)
+    if paper is not None and paper not in papers.names():
         return _UnavailablePolicy(name, f"{paper} is not installed")
     try:
         return policy_runner(name, seed, {})
@@ -77,6 +85,8 @@ def policy_runner(name: str, seed: int, settings: Settings) -> PolicyRunner:
     """As `live_policy`, with a solver's options. Raises Refused, too, if the policy's paper cannot be used."""
     if name in _BUILT_IN:
         return PolicyRunner(_BuiltInSolvers(), name, seed, settings, None)
-    if ":" in name and papers.split_policy_name(name, _DEFAULT_PAPER)[1] == name:  # module:object, without a paper
+    if (
+        ":" in name and papers.split_policy_name(name, papers.DEFAULT_PAPER)[1] == name
+    ):  # module:object, without a paper
         return PolicyRunner(_BuiltInSolvers(), name, seed, settings, user_policy(name))
-    return policy(_DEFAULT_PAPER, name, seed=seed, settings=settings)  # a `PAPER:` prefix overrides the default
+    return policy(papers.DEFAULT_PAPER, name, seed=seed, settings=settings)  # a `PAPER:` prefix overrides the default

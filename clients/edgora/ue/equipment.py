@@ -128,6 +128,8 @@ class Equipment:
         """The server ids, nearest first."""
         self._task_cache = works
         self.device = device
+        self.on_puzzle: Callable[[str], None] = lambda _: None
+        """Called with the id of each task that the UE sends as a miner."""
         self._channels: dict[tuple[str, int], Calls] = {}
         """By workload and server."""
         transport = AsyncTransport()
@@ -440,6 +442,7 @@ class Equipment:
         self._fleet = fleet
         self._begin(TaskRecord(number=-1, ue=self.index, kernel=bids.kernel, fate="settle", at_ms=0))
         ticket = await self._submit(bids, order)
+        self.on_puzzle(hex0x(ticket.task))
         delivery = await self._receive(ticket)
         final = await self._retry(partial(self.client.finish, ticket.task))
         if delivery.code is not ResultCode.OK:

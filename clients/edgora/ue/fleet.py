@@ -4,7 +4,7 @@ The fleet places its UEs on a map, gives each UE a radio link and a deposit, and
 It returns a record of each task. `equipment` handles the individual task.
 
 A fleet can also plan which server each UE sends to (`replanning`), let some UEs mine (`miner`), and report the UEs'
-positions to the nodes, for the map on the web page (`positions`).
+positions to the nodes, for the map on the web page (`positions`). It also tells them who decided what (`decisions`).
 """
 
 import asyncio
@@ -22,8 +22,9 @@ from edgora.allocator.radio import Channel
 from edgora.allocator.registry import PolicyError
 from edgora.client import Done, Wallet
 from edgora.client.keys.trust import hex0x
+from edgora.ue.decisions import DecisionReporter
 from edgora.ue.equipment import Equipment
-from edgora.ue.miner import PUZZLE_KERNEL, MinedSlot, load_miner, mine
+from edgora.ue.miner import PUZZLE_KERNEL, MinedSlot, load_baseline, load_miner, mine
 from edgora.ue.paper_activity import summarize_papers
 from edgora.ue.plan import Arrival, Fleet, draw_positions, servers_by_distance
 from edgora.ue.positions import tell_positions
@@ -86,6 +87,7 @@ async def run_fleet(
     if roaming is not None:
         roaming.ue_of = {wallet.address: ue for ue, wallet in enumerate(ue_wallets)}
     miner = await asyncio.to_thread(_load_mining_policy, fleet)
+    baseline = None if miner is None else await asyncio.to_thread(load_baseline, fleet.mining)
     task_cache = TaskCache(arrivals)
     devices = _make_devices(fleet)
     ues = [
@@ -134,8 +136,20 @@ async def run_fleet(
         parts=lambda: summarize_papers(waves.made if waves else [], records, mined_slots, fleet.mining.policy),
         roaming=roaming,
     )
-    reporter = asyncio.create_task(report())
-    changed = on_change or (lambda _: None)
+    decisions = DecisionReporter(urls.values(), addresses, fleet.mining)
+    reporters = [asyncio.create_task(report()), asyncio.create_task(decisions.run())]
+    for ue in ues:
+        ue.on_puzzle = decisions.note_puzzle
+
+    def changed(record: TaskRecord) -> None:
+        decisions.note_task(record, waves.made if waves else [])
+        if on_change is not None:
+            on_change(record)
+
+    def decided(slot: MinedSlot) -> None:
+        mined_slots.append(slot)
+        decisions.note_slot(slot)
+
     awaits_end = roaming is None or not roaming.is_measured
     try:
         await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * _WEI_PER_GWEI) for ue in ues))
@@ -151,10 +165,14 @@ async def run_fleet(
         async with asyncio.TaskGroup() as group:
             if miner is not None:
                 mining_tasks = [
-                    group.create_task(mine(fleet.mining, miner, i, seed, ues[i], enough, mined_slots.append))
+                    group.create_task(mine(fleet.mining, miner, i, seed, ues[i], enough, decided, baseline))
                     for i in _mining_ues(fleet, arrivals)
                 ]
             for number, arrival in enumerate(arrivals):
+                if waves is not None and fleet.burst > 1 and number and arrival.at_ms > arrivals[number - 1].at_ms:
+                    # Plan in the pause between two bursts. A plan begun with a burst would be too late for all of it.
+                    await _wait_for_event(enough, deadline=start + (arrivals[number - 1].at_ms + arrival.at_ms) / 2000)
+                    waves.replan_if_due(number)
                 stopped = await _wait_for_event(enough, deadline=start + arrival.at_ms / 1000)
                 if stopped:
                     break
@@ -171,11 +189,13 @@ async def run_fleet(
             await asyncio.gather(*(ues[record.ue].learn_end(record) for record in records))
         if waves is not None or mined_slots:
             await report(once=True)  # report the final totals
+            await decisions.flush()
     except ExceptionGroup as failures:
         raise next((error for error in failures.exceptions if isinstance(error, PolicyError)), failures) from None
     finally:
-        reporter.cancel()
-        await asyncio.gather(reporter, return_exceptions=True)
+        for reporter in reporters:
+            reporter.cancel()
+        await asyncio.gather(*reporters, return_exceptions=True)
         if waves is not None:
             await waves.end()
         for ue in ues:

@@ -21,6 +21,7 @@ import numpy as np
 
 from edgora.allocator import papers
 from edgora.allocator.fleet.mining import Miner, MinerFactory, SlotObservation
+from edgora.allocator.registry import PolicyError
 from edgora.client import Order
 from edgora.client.kernels import order_for_kernel
 from edgora.kernels.bundled import verify_output
@@ -36,6 +37,7 @@ __all__ = [
     "SolvedPuzzle",
     "compare_policies",
     "draw_puzzle",
+    "load_baseline",
     "load_miner",
     "mine",
 ]
@@ -77,6 +79,8 @@ class MinedSlot(msgspec.Struct, kw_only=True):
     """Wei paid."""
     verified: bool | None = None  # whether the solution passed the UE's own check; None without a solution
     error: str | None = None
+    baseline_reward: float | None = None
+    """The reward of what the paper's baseline decides on the same observation."""
 
 
 class PolicyMeans(msgspec.Struct, kw_only=True):
@@ -154,6 +158,13 @@ def load_miner(mining: Mining) -> Miner:
     return miners.create_miner(name, mining.beta)
 
 
+def load_baseline(mining: Mining) -> Miner | None:
+    """Load the baseline of the policy's paper, if it names one. Raises as `load_miner` does."""
+    paper, _ = papers.split_policy_name(mining.policy, _DEFAULT_PAPER)
+    name = papers.paper(paper).baseline
+    return load_miner(msgspec.structs.replace(mining, policy=f"{paper}:{name}")) if name else None
+
+
 async def mine(
     mining: Mining,
     miner: Miner,
@@ -162,13 +173,16 @@ async def mine(
     site: MiningUe,
     enough: asyncio.Event,
     on_slot: Callable[[MinedSlot], None] = lambda _: None,
+    baseline: Miner | None = None,
 ) -> list[MinedSlot]:
     """Run one UE's slots and return their records once every puzzle has ended.
 
     `ue` is the UE's index, and `site` the UE itself.
 
     A puzzle's failure is stored in its slot's `error`. `on_slot` is called with each slot as soon as the policy has
-    decided. Once `enough` is set, no further slot begins.
+    decided. Once `enough` is set, no further slot begins. `baseline` gives each slot its `baseline_reward`.
+
+    Raises PolicyError if the policy fails.
     """
     rng = np.random.default_rng([seed, ue, 11])  # the constant separates this stream from the seed's other streams
     channel_good = bool(rng.integers(0, 2))
@@ -189,8 +203,10 @@ async def mine(
             new_kb = miner.draw_new_kb(rng)
             level = min(2, int(3.0 * await site.load()))  # the load in thirds: 0, 1 or 2
             observation = SlotObservation(new_kb, waiting_kb, channel_good=channel_good, load_level=level)
-            sent = await asyncio.to_thread(miner.should_offload, observation)
+            sent = await _decide(mining.policy, miner, observation)
             slot, left_kb = _model_slot(miner, observation, sent=sent)
+            if baseline is not None:
+                slot.baseline_reward = miner.payoff(observation, offloaded=baseline.should_offload(observation)).reward
             slot.ue, slot.number = ue, number
             slot.at_ms = int(1000.0 * (time.monotonic() - start))
             slot.puzzle_kb = round(new_kb + waiting_kb - left_kb, 6)
@@ -209,6 +225,16 @@ async def mine(
             task.cancel()
         site.fade(1.0)
     return slots
+
+
+async def _decide(policy: str, miner: Miner, observation: SlotObservation) -> bool:
+    try:
+        return await asyncio.to_thread(miner.should_offload, observation)
+    except PolicyError:
+        raise
+    except Exception as error:  # a policy may raise anything
+        detail = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
+        raise PolicyError(f"policy {policy} failed: {detail}", field="fleet.mining.policy") from error
 
 
 async def _solve(slot: MinedSlot, site: MiningUe, slot_puzzle: Puzzle) -> None:

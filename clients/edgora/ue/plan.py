@@ -135,6 +135,10 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     """
     planning: Planning = Planning()
     mining: Mining = Mining()
+    burst: PositiveInt = 1
+    """Number of tasks that arrive at the same moment, from devices in turn. The mean rate stays."""
+    ongoing_per_minute: Annotated[float, msgspec.Meta(ge=0, le=MAX_PER_MINUTE)] = 0.0
+    """Tasks a minute that `edgora fleet --ongoing` sends after the scenario's own, without end. With 0 it sends none."""
 
 
 def with_duration(fleet: Fleet, per_minute: float, minutes: float | None) -> Fleet:
@@ -210,11 +214,13 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
     early_fates = fates[: max(refund_count * 3, 1)]
     rng.shuffle(early_fates)
     fates = early_fates + fates[len(early_fates) :]
-    at_s = 0.0
+    at_s = next_s = 0.0
     arrivals = []
     intervals = _draw_intervals(fleet, rng)
     for number, (kernel, fate) in enumerate(zip(kernels, fates, strict=True)):
-        at_s += next(intervals)
+        next_s += next(intervals)
+        if number % fleet.burst == 0:
+            at_s = next_s
         margin = rng.randint(*fleet.margin)
         input_seed = seed * 1_000_003 + number  # the large prime keeps the inputs of different runs apart
         arrivals.append(Arrival(int(1000 * at_s), number % fleet.ues, kernel, input_seed, margin, fate))

@@ -58,6 +58,11 @@ class Load:
             scenario = replace(scenario, city=replace(scenario.city, seconds=seconds, warmup_s=0.0))
         return cls(scenario)
 
+    @property
+    def length_s(self) -> float:
+        """The time until the last task arrives."""
+        return max((arrival.at_ms for arrival in self.arrivals), default=0) / 1000
+
     def survey(self, instance: RoundInstance) -> Surroundings:
         """Return a round's surroundings. Of a user who is not in the fleet, such as a real phone, nothing is known."""
         roaming = self.roaming

@@ -25,6 +25,7 @@ from edgora.wire.market.transactions import Allocation, Reason, RoundInstance
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
 __all__ = [
+    "DECISIONS_TOPIC",
     "Answer",
     "Bus",
     "Delivery",
@@ -41,6 +42,9 @@ __all__ = [
     "rounds_topic",
     "shares_topic",
 ]
+
+DECISIONS_TOPIC = "decisions"
+"""The topic on which allocators publish each `rest.Decision`, as JSON. Each node is a consumer group."""
 
 
 class Delivery(NamedTuple):

@@ -1,12 +1,14 @@
 """Which papers `edgora demo` puts to work, and what `--paper` refuses."""
 
+from pathlib import Path
+
 import msgspec
 import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.deploy.demo.run import load_city_with_papers, load_demo_scenario
-from edgora.deploy.scenario import Scenario
+from edgora.deploy.scenario import Scenario, load
 
 OWN = {"qlearning", "tcr:dashf", "dpe:daur", "baas:ddqn", "DRLO"}
 
@@ -29,6 +31,22 @@ def algorithms(city: Scenario) -> set[str]:
 )
 def test_the_city_runs_each_papers_own_algorithm_unless_a_setting_takes_its_place(settings, gone, added) -> None:
     assert algorithms(load_city_with_papers(settings)) == OWN - gone | added
+
+
+def test_the_served_city_and_compose_run_the_same_papers_with_the_same_contention() -> None:
+    served, composed = load_city_with_papers([], is_served=True), load(Path("compose"))
+    assert algorithms(served) == algorithms(composed) == OWN
+    for city in (served, composed):
+        slots = [server.slots for server in sorted(city.servers, key=lambda server: server.fine_ask)]
+        assert slots[-1] is None, "a user's task finds room beside a burst"
+        assert sum(slots[:-1]) < city.fleet.burst <= city.fleet.ues, "a burst reaches every server"
+
+
+@pytest.mark.parametrize("settings", [["policy=random"], ['servers=[{}, {}, {}, {"ask": 1}]'], ["paced=true"]])
+def test_the_served_city_leaves_a_users_servers_as_they_are(settings) -> None:
+    served, plain = load_city_with_papers(settings, is_served=True), load(None, settings)
+    assert [served.server(i).slots for i in range(4)] == [plain.server(i).slots for i in range(4)]
+    assert served.faults.allowed
 
 
 def test_a_platform_with_a_policy_is_not_started_without_allocators(tmp_path) -> None:

@@ -21,7 +21,7 @@ def test_only_the_scenario_for_it_allows_faults() -> None:
 
 def test_it_is_the_compose_scenario_otherwise() -> None:
     broken, whole = load(SCENARIOS / "faults.toml"), load(SCENARIOS / "compose.toml")
-    assert whole.market["prefer"] == "exact"  # every round takes proposals, and a false one is seen
+    assert whole.market_params().prefer  # every round takes proposals, and a false one is seen
     assert replace(broken, name=whole.name, faults=Faults()) == whole
 
 

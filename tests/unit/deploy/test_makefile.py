@@ -78,3 +78,24 @@ def test_what_is_lacking_is_said_in_one_line(machine: Machine) -> None:
     machine.python("python3", 13)
     assert "needs node" in machine.refusal("test")
     assert "needs npm" in machine.refusal("up")
+
+
+@pytest.mark.parametrize(
+    ("index", "is_reached", "asked"),
+    [
+        (None, True, ["https://download.pytorch.org/whl/cpu", "own"]),
+        ("https://mirror.example/cpu", False, ["https://mirror.example/cpu", "own"]),
+        ("", True, ["own"]),
+    ],
+)
+def test_torch_comes_from_the_index_for_the_cpu_or_else_from_pips_own(tmp_path, index, is_reached, asked) -> None:
+    python = tmp_path / "python"
+    python.write_text(f'#!/bin/sh\necho "$*"\ncase "$*" in *--index-url*) exit {int(not is_reached)};; esac\n')
+    python.chmod(0o755)
+    env = {"PATH": "/usr/bin:/bin"} | ({} if index is None else {"EDGORA_TORCH_INDEX": index})
+    script = ROOT / "deploy/images/install_torch.sh"
+    done = subprocess.run(["/bin/sh", script, python, "pins.txt"], env=env, capture_output=True, text=True, check=True)
+    calls = [line.split() for line in done.stdout.splitlines()]
+    assert [call[call.index("--index-url") + 1] if "--index-url" in call else "own" for call in calls] == asked
+    assert all("pins.txt" in call and call[-1] == "torch" for call in calls)
+    assert ("CUDA" in done.stderr) == (not is_reached)

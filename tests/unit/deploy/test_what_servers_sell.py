@@ -28,7 +28,8 @@ def test_a_laptop_takes_ten_minutes_with_two_gigabytes_of_memory_and_of_files(na
         settings = NodeSettings(advert=AdvertSettings(**scenario.server(number).advert_settings()), nodes_per_machine=4)
         advert = Supply(settings, Machine(2_000, 16 * GIB)).advert(3 * 10**9, {}, params.credit0)
         limits = advert.terms.limits
-        assert (advert.slots, advert.terms.cores, advert.forward) == (16, 500, 1)
+        slots = 2 if name and number else 16  # in compose, tasks compete for the three cheaper servers
+        assert (advert.slots, advert.terms.cores, advert.forward) == (slots, 500, 1)
         assert 12 <= advert.terms.fine_ask <= 24
         assert (limits.run_ms, 65_536 * limits.memory_pages, limits.file_bytes) == (600_000, 2 * GIB, 2 * GIB)
         assert limits.fuel >= 600 * advert.speed

@@ -26,6 +26,13 @@ def test_every_plan_keeps_its_promises(seed: int, ues: int, tasks: int, cancelle
     assert all(fleet.margin[0] <= a.margin <= fleet.margin[1] for a in arrivals)
 
 
+def test_bursts_come_from_different_devices_and_keep_the_rate() -> None:
+    arrivals = draw_arrivals(Fleet(ues=8, tasks=4_000, rate_per_s=2, burst=8), Refunds(), 3)
+    assert set(Counter(a.at_ms for a in arrivals).values()) == {8}
+    assert len({(a.at_ms, a.ue) for a in arrivals}) == 4_000
+    assert arrivals[-1].at_ms == pytest.approx(2_000_000, rel=0.05)
+
+
 def test_another_seed_is_another_plan() -> None:
     assert draw_arrivals(Fleet(), Refunds(), 1) != draw_arrivals(Fleet(), Refunds(), 2)
     assert draw_positions(Fleet(), 1) != draw_positions(Fleet(), 2)

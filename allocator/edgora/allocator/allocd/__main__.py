@@ -51,6 +51,9 @@ def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
     )
     parser.add_argument("--prefix", default="edgora", help="prefix of the Redis stream names")
     parser.add_argument("--node", type=int, help="server id of the node")
+    parser.add_argument(
+        "--node-url", action="append", default=[], metavar="URL", help="a node to ask for live decisions; repeatable"
+    )
     parser.add_argument("--policy", help="policy to run, named as in a scenario: SOLVER, PAPER:SOLVER or module:object")
     parser.add_argument(
         "--sole",
@@ -112,20 +115,26 @@ async def serve(settings: argparse.Namespace) -> None:
     if settings.sole and settings.node == SOLE_NODE:
         roles.insert(0, ("sole", settings.sole))
     metrics = Metrics(roles[0][1], settings.node)
+    engines = {
+        role: ProcessEngine(policy, seed=settings.seed, floor_bps=settings.floor_bps, sole=role == "sole")
+        for role, policy in roles
+    }
     workers = [
         AllocatorWorker(
             bus,
             settings.node,
-            ProcessEngine(policy, seed=settings.seed, floor_bps=settings.floor_bps, sole=role == "sole"),
+            engine,
             solve_ms=settings.solve_ms,
             consumer=f"{socket.gethostname()}-{os.getpid()}",
             observe=metrics.observe,
             tracing=tracing,
             role=role,
+            describe=engine.describe,
         )
-        for role, policy in roles
+        for role, engine in engines.items()
     ]
-    app = create_app(lambda: workers[0].status, metrics, Planner(bus, solve_in_child, own=settings.allocation), jobs)
+    planner = Planner(bus, solve_in_child, own=settings.allocation)
+    app = create_app(lambda: workers[0].status, metrics, planner, jobs, settings.node_url)
     add_guards(app, access)
     try:
         await _serve_until_signal(settings, app, jobs, *(worker.run() for worker in workers))

@@ -7,11 +7,12 @@ GET /readyz    200 if the engine is ready and the bus is reachable; otherwise 50
 GET /status    counters and the last round
 GET /metrics   Prometheus metrics
 POST /plan     takes a PlanRequest, sends each server its UEs' shares (computing speeds), and returns the RadioPlan
+/papers        live decisions, as a node knows them (node_routes)
 /jobs          long-running jobs, if the service was started with a jobs folder (jobs.routes)
 /problems      likewise: draws, solves and scores at once (jobs.problem_routes)
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import msgspec
 from fastapi import APIRouter, FastAPI, Request, Response
@@ -19,6 +20,7 @@ from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Counter, G
 
 from edgora.allocator.allocd.jobs import Jobs
 from edgora.allocator.allocd.jobs.routes import base_app
+from edgora.allocator.allocd.node_routes import node_router
 from edgora.allocator.allocd.planner import Planner
 from edgora.allocator.allocd.rest.bodies import json_response, read_body
 from edgora.allocator.allocd.rest.document import SCHEMAS, content, request_body, responses
@@ -87,9 +89,16 @@ class Metrics:
 
 
 def create_app(
-    status: Callable[[], WorkerStatus], metrics: Metrics, planner: Planner, jobs: Jobs | None = None
+    status: Callable[[], WorkerStatus],
+    metrics: Metrics,
+    planner: Planner,
+    jobs: Jobs | None = None,
+    nodes: Sequence[str] = (),
 ) -> FastAPI:
-    """Create the application that serves a worker's status and metrics, the planner, and optionally the jobs."""
+    """Create the application that serves a worker's status and metrics, the planner, and optionally the jobs.
+
+    `nodes` are the URLs at which it asks for live decisions.
+    """
     router = APIRouter(tags=["service"])
 
     @router.get("/readyz", responses={503: content({"type": "object"})})
@@ -127,4 +136,4 @@ def create_app(
         radio_plan = await planner.plan(read_request(await read_body(request, MAX_REQUEST_OCTETS, "a plan request")))
         return json_response(radio_plan)
 
-    return base_app("Edgora allocator", jobs, router)
+    return base_app("Edgora allocator", jobs, node_router(nodes), router)

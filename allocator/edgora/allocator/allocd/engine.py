@@ -12,25 +12,32 @@ import contextlib
 import threading
 import time
 import warnings
+from collections.abc import Callable
 from functools import cache
-from typing import Protocol
+from typing import Protocol, TypeVar
 
+from edgora.allocator import papers
 from edgora.allocator.allocd.child import ChildDied, ChildProcess
+from edgora.allocator.comparisons import describe_answer
 from edgora.allocator.live import LivePolicy, propose, propose_grants
-from edgora.allocator.policies import live_policy
+from edgora.allocator.policies import is_available, live_policy
 from edgora.allocator.registry import PolicyError
 from edgora.allocator.sole import SolePolicy
+from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
 __all__ = ["WARM_UP_ROUND", "Engine", "ProcessEngine", "ThreadEngine"]
 
+T = TypeVar("T")
 Round = RoundInstance | GrantsInstance
 PolicyAnswer = Allocation | GrantsPayload | Reason
 
 _RETRY_S = 1.0
 """Seconds to wait before retrying when a child process fails to start."""
+_DESCRIBE_MS = 5_000
+"""The time that a child process gets for `describe`. Its first call loads the baseline."""
 
 WARM_UP_ROUND = RoundInstance(
     round=0,
@@ -91,8 +98,16 @@ def _ms_since(moment: float | None) -> int | None:
 class ThreadEngine:
     """Runs the policy in a thread of this process."""
 
-    def __init__(self, policy: LivePolicy | SolePolicy, *, floor_bps: int = 10_000) -> None:
+    def __init__(
+        self,
+        policy: LivePolicy | SolePolicy,
+        *,
+        floor_bps: int = 10_000,
+        on_failure: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        """`on_failure` is told, from the thread, what a competing policy has raised, even after the round has closed."""
         self.policy = policy.name
+        self._on_failure = on_failure
         self._policy = policy
         self._floor_bps = floor_bps
         self._busy_since: float | None = None
@@ -120,6 +135,9 @@ class ThreadEngine:
                 outcome = _answer(self._policy, instance, budget_ms, self._floor_bps)
             except PolicyError as error:
                 self._failure, outcome = error, Reason("FAILED", self.policy, (instance.round,))
+            if isinstance(outcome, Reason) and outcome.code == "FAILED" and self._is_meant_for(instance):
+                kind = "work round" if isinstance(instance, GrantsInstance) else "round"
+                self._on_failure(str(self._failure or f"{outcome.subject} (in {kind} {instance.round})"))
             self._busy_since = None
             with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits any more
                 loop.call_soon_threadsafe(deliver, outcome)
@@ -131,6 +149,15 @@ class ThreadEngine:
         if self._failure is not None:
             raise self._failure
         return outcome
+
+    def _is_meant_for(self, instance: Round) -> bool:
+        """Every policy is asked for grants, but only one with a `PAPER:` prefix can have any."""
+        has_prefix = papers.split_policy_name(self.policy, "")[1] != self.policy
+        return is_available(self._policy) and (has_prefix or isinstance(instance, RoundInstance))
+
+    async def describe(self, instance: Round, answer: Allocation | GrantsPayload, node: int) -> rest.Decision | None:
+        """Return `comparisons.describe_answer` of the policy's answer."""
+        return await asyncio.to_thread(describe_answer, instance, answer, node)
 
     async def close(self) -> None:
         """Do nothing: a running thread cannot be stopped and is left to finish."""
@@ -148,7 +175,7 @@ class ProcessEngine:
         self._floor_bps = floor_bps
         self._grace_ms = grace_ms
         self._child: ChildProcess | None = None
-        self._solve_task: asyncio.Task[PolicyAnswer | None] | None = None
+        self._solve_task: asyncio.Task[object] | None = None
         self._restart_task: asyncio.Task[None] | None = None
         self._busy_since: float | None = time.monotonic()
         """None while the engine is free. It also counts as busy until `start` has succeeded."""
@@ -169,15 +196,23 @@ class ProcessEngine:
         return _ms_since(self._busy_since)
 
     async def solve(self, instance: Round, budget_ms: int) -> PolicyAnswer:
+        arguments = (self.policy, self._seed, self._sole, self._floor_bps, instance, budget_ms)
+        return await self._call(budget_ms, _propose, *arguments)
+
+    async def describe(self, instance: Round, answer: Allocation | GrantsPayload, node: int) -> rest.Decision | None:
+        """Return `comparisons.describe_answer` of the policy's answer. Raises as `solve` does."""
+        return await self._call(_DESCRIBE_MS, describe_answer, instance, answer, node)
+
+    async def _call(self, budget_ms: int, function: Callable[..., T], *arguments: object) -> T:
         if self._child is None or self._busy_since is not None:
             raise Unavailable(f"the process of policy {self.policy} is not free")
         self._busy_since = time.monotonic()
-        self._solve_task = asyncio.create_task(self._solve_in_child(self._child, instance, budget_ms))
+        self._solve_task = call = asyncio.create_task(self._call_child(self._child, budget_ms, function, arguments))
         # Shielded: if the caller stops waiting, the engine stays busy until the computation ends or is killed.
-        outcome = await asyncio.shield(self._solve_task)
+        outcome = await asyncio.shield(call)
         if outcome is None:
             raise Unavailable(f"the process of policy {self.policy} ended")
-        return outcome
+        return outcome[0]
 
     async def close(self) -> None:
         tasks = [task for task in (self._solve_task, self._restart_task) if task is not None]
@@ -187,13 +222,13 @@ class ProcessEngine:
         if self._child is not None:
             await self._child.kill()
 
-    async def _solve_in_child(self, child: ChildProcess, instance: Round, budget_ms: int) -> PolicyAnswer | None:
-        """Return the policy's answer. If the child dies or times out, start replacing it and return None."""
+    async def _call_child(
+        self, child: ChildProcess, budget_ms: int, function: Callable[..., T], arguments: tuple[object, ...]
+    ) -> tuple[T] | None:
+        """Return the function's result in a tuple. If the child dies or times out, start replacing it and return None."""
         try:
             async with asyncio.timeout((budget_ms + self._grace_ms) / 1000.0):
-                outcome = await child.call(
-                    _propose, self.policy, self._seed, self._sole, self._floor_bps, instance, budget_ms
-                )
+                outcome = await child.call(function, *arguments)
         except (TimeoutError, ChildDied):
             self.lost += 1
             self._restart_task = asyncio.create_task(self._restart(child))
@@ -202,7 +237,7 @@ class ProcessEngine:
             self._busy_since = None
             raise
         self._busy_since = None
-        return outcome
+        return (outcome,)
 
     async def _restart(self, child: ChildProcess) -> None:
         """Kill the child and start a new one, retrying until that succeeds. The engine stays busy meanwhile."""

@@ -3,19 +3,21 @@
 Only one plan is computed at a time: in a thread if the whole platform runs in one process, else in a child process.
 The fleet gets the plan in the response. Each server gets its UEs' shares (their computing speeds) over the bus and
 paces their tasks accordingly. If the policy (the algorithm that a request names) fails, a fallback plan gives each UE
-its nearest server and an equal share, and says why.
+its nearest server and an equal share, and says why. All nodes are told how the plan compares with the paper's baseline.
 """
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Awaitable, Callable
 
 import msgspec
 
 from edgora.allocator.allocd.child import ChildDied, ChildProcess
+from edgora.allocator.comparisons import describe_plan
 from edgora.allocator.fleet.plan_messages import PlanRequest, RadioPlan, split_policies
 from edgora.allocator.fleet.radio_plan import fallback_plan, solve_plan
-from edgora.ports.bus import Bus, Share, Shares, shares_topic
+from edgora.ports.bus import DECISIONS_TOPIC, Bus, Share, Shares, shares_topic
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, TooMany, Unavailable
 
@@ -88,15 +90,19 @@ class Planner:
             plan = await self._solve(request)
             self.plans += 1
             self.fallbacks += bool(plan.fallback)
+            now = self._now_ms()
             try:
-                await self._publish_shares(request, plan)
+                await self._publish_shares(request, plan, now)
             except Unavailable as error:
                 plan = msgspec.structs.replace(plan, untold=error.detail)
+            else:
+                decision = await asyncio.to_thread(describe_plan, request, plan, self.plans, now)
+                with contextlib.suppress(Unavailable):  # the plan is in force all the same
+                    await self._bus.publish(DECISIONS_TOPIC, msgspec.json.encode(decision))
             self.last = plan
         return plan
 
-    async def _publish_shares(self, request: PlanRequest, plan: RadioPlan) -> None:
-        now = self._now_ms()
+    async def _publish_shares(self, request: PlanRequest, plan: RadioPlan, now: int) -> None:
         until = now + int(1000 * request.valid_s)
         for server in request.servers:
             # The bus carries an address as bytes, without its prefix 0x.

@@ -19,21 +19,24 @@ The topic of the rounds also carries work rounds, the servers' races by proof of
 proposes grants: the hash power of each server. If the policy has no grants, nothing is published.
 
 Where a scenario names a sole policy, one worker runs it, and the servers' own policies only propose grants (`Role`).
+
+After each proposal, the worker tells all nodes how it compares with the baseline of the policy's paper (`comparisons`).
 """
 
 import asyncio
 import logging
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Any, Literal
 
 import msgspec
 
 from edgora.allocator.allocd.engine import Engine
 from edgora.allocator.registry import PolicyError
 from edgora.ports.bus import (
+    DECISIONS_TOPIC,
     Answer,
     Bus,
     Delivery,
@@ -49,6 +52,7 @@ from edgora.ports.bus import (
 )
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing
 from edgora.timeouts import within
+from edgora.wire import rest
 from edgora.wire.encoding.codec import decode_with, decoder, encode
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.market.instances import SOLE_NODE
@@ -115,8 +119,13 @@ class AllocatorWorker:
         observe: Callable[[Answer], None] | None = None,
         tracing: Tracing = NO_TRACING,
         role: Role = "compete",
+        describe: Callable[[Any, Any, int], Awaitable[rest.Decision | None]] | None = None,
     ) -> None:
-        """`solve_ms` caps the time budget of each round. `observe` is called with every published round answer."""
+        """`solve_ms` caps the time budget of each round. `observe` is called with every published round answer.
+
+        `describe` is the engine's method of that name. Without it, the worker publishes no decisions.
+        """
+        self._describe = describe
         self._bus = bus
         self._role = role
         self._group = f"{engine.policy} alone" if role == "sole" else engine.policy
@@ -173,6 +182,8 @@ class AllocatorWorker:
                 answer = await self._answer_round(request, newer_round)
                 await self._publish(request.instance.round, answer)
                 self._trace(request, answer, began_ms)
+                if isinstance(answer, Allocation):
+                    await self._publish_decision(request.instance, answer)
             await self._bus.ack(rounds_topic(self._node), self._group, [delivery.id])
         if work_rounds and self._role != "sole":
             await self._answer_work_round(work_rounds[-1])
@@ -187,8 +198,18 @@ class AllocatorWorker:
             result = Reason("FAILED", f"{self._engine.policy}: {error!r}"[:300], (request.instance.round,))
         if isinstance(result, GrantsPayload):
             await self._bus.publish(grants_topic(self._node), encode(GrantsAnswer(result)))
+            await self._publish_decision(request.instance, result)
         elif isinstance(result, Reason):
             _log.info("work round %d: no grants: %s", request.instance.round, result.subject)
+
+    async def _publish_decision(self, instance: object, answer: Allocation | GrantsPayload) -> None:
+        try:
+            decision = None if self._describe is None else await self._describe(instance, answer, self._node)
+        except Exception as error:  # the baseline of somebody's paper may raise anything, and rounds must go on
+            _log.warning("round %d of %s has no comparison: %r", answer.round, answer.policy, error)
+            return
+        if decision is not None:
+            await self._bus.publish(DECISIONS_TOPIC, msgspec.json.encode(decision))
 
     def _decode(self, delivery: Delivery) -> RoundRequest | GrantsRequest | None:
         try:

@@ -25,9 +25,12 @@ from edgora.allocator.fleet.plan_messages import PPM, Delays, PlanRequest, Radio
 from edgora.allocator.radio import shannon
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["PlanConverter", "fallback_plan", "instance_of", "solve_plan"]
+__all__ = ["PlanConverter", "fallback_plan", "has_failed", "instance_of", "solve_plan"]
 
 _MICRO = 1_000_000
+_FAILED = "failed"
+_GAVE_UP = "program_failed"
+"""The code of a convex solver's error at its time limit, among others. To import the class would load cvxpy."""
 
 
 class PlanConverter(Protocol):
@@ -80,9 +83,12 @@ def solve_plan(request: PlanRequest, clock: Callable[[], float] | None = None) -
             clock=clock,
         )
         score = registry.problem(problem).score(instance, solution)
-    except (EdgoraError, ArithmeticError, ValueError, RuntimeError) as error:
+    except Exception as error:  # a solver's libraries may raise anything, and the fleet needs a plan
+        wall_s = time.monotonic() - started
         detail = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
-        return fallback_plan(request, f"{request.policy} failed: {detail}"[:300], time.monotonic() - started)
+        is_late = isinstance(error, EdgoraError) and error.code == _GAVE_UP and wall_s >= request.budget_s
+        what = f"had no plan within {request.budget_s:g} s" if is_late else _FAILED
+        return fallback_plan(request, f"{request.policy} {what}: {detail}"[:300], wall_s)
     if not score.holds:
         reason = f"{request.policy} broke the rules of {problem}: {'; '.join(score.problems)}"
         return fallback_plan(request, reason[:300], time.monotonic() - started)
@@ -95,6 +101,11 @@ def solve_plan(request: PlanRequest, clock: Callable[[], float] | None = None) -
         status=str(info.get("status", "done")),
         wall_s=solution.wall_s,
     )
+
+
+def has_failed(plan: RadioPlan) -> bool:
+    """Return whether the plan is a fallback because its policy raised an exception, and not for lack of time."""
+    return plan.fallback.startswith(f"{plan.policy} {_FAILED}:")
 
 
 def fallback_plan(request: PlanRequest, reason: str, wall_s: float = 0.0) -> RadioPlan:

@@ -6,14 +6,19 @@ import os
 from functools import partial
 from typing import Annotated
 
+import msgspec
 import typer
 
 from edgora.cli.operate.operations import retry_until_available
 from edgora.cli.options import GenesisId, NodeUrls, ScenarioFile, ScenarioOverrides, nodes_or_local
 from edgora.cli.output import CommandResult, cli_command, progress
-from edgora.wire.errors import Unavailable
+from edgora.timeouts import within
+from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["app_commands"]
+
+_OWN_RUN_MARGIN_S = 30.0
+"""For the deposits, the first plan and the last payment of the fleet that sends the scenario's own tasks."""
 
 
 @cli_command(needs_extra="solve")
@@ -43,17 +48,25 @@ def fleet(
             "tasks.",
         ),
     ] = None,
+    ongoing: Annotated[
+        bool,
+        typer.Option(
+            "--ongoing",
+            help="Leave the scenario's own tasks to another fleet, and then send fleet.ongoing_per_minute until Ctrl-C.",
+        ),
+    ] = False,
 ) -> CommandResult:
     """Send tasks from simulated devices to a running platform.
 
     The scenario describes the devices. Give --node once for each server, in order. Exits with 1 if a task was neither
     paid nor refunded.
     """
-    from edgora.client import AsyncClient
+    from edgora.client import AsyncClient, Wallet
     from edgora.deploy.load import Load
     from edgora.deploy.scenario import load
     from edgora.telemetry.tracing import client_span, from_environment, open_tracing
     from edgora.ue.fleet import run_fleet, until_interrupted
+    from edgora.ue.plan import Refunds
     from edgora.ue.records import FleetRun, TaskRecord
     from edgora.ue.replanning import PlanService
 
@@ -71,35 +84,70 @@ def fleet(
             for server in servers
         }
 
+    config = load(scenario, settings or [])
+    urls = dict(enumerate(nodes_or_local(node)))  # by server number
+    if ongoing and (rate, minutes) != (None, None):
+        fix = "leave them out, and set fleet.ongoing_per_minute"
+        raise Refused("--ongoing takes neither --rate nor --minutes", field="ongoing", fix=fix)
+
     async def run() -> FleetRun:
-        config = load(scenario, settings or [])
         per_minute = 60 * config.fleet.rate_per_s if rate is None else rate
         planned = Load(config) if rate is None and minutes is None else Load.lasting(config, per_minute, minutes)
         for note in planned.notes:
             progress.out(note, highlight=False)
         if rate is not None and config.workloads:
             progress.out("--rate has no effect: [[workloads]] keep their own rates", highlight=False)
-        urls = dict(enumerate(nodes_or_local(node)))  # by server number
+        positions = await await_servers()
+        # Once the event `enough` is set, the fleet sends no new tasks.
+        return await send(planned, positions, None if minutes is None else until_interrupted(progress.print))
+
+    async def run_ongoing() -> FleetRun:
+        """Return the last hour's run. The devices keep their keys from hour to hour."""
+        per_minute = config.fleet.ongoing_per_minute
+        last = FleetRun(records=[], addresses=[], rates_bits_s=[], positions_m=[], wall_ms=0)
+        if not per_minute:  # a service that ended would be started again and again
+            progress.out("fleet.ongoing_per_minute is 0, so no tasks follow; Ctrl-C ends it", highlight=False)
+            await until_interrupted(lambda _: None).wait()
+            return last
+        positions, delay_s = await await_servers(), _OWN_RUN_MARGIN_S + Load(config).length_s
+        enough = until_interrupted(progress.print)
+        progress.out(f"{per_minute:g} tasks a minute follow in {delay_s:.0f} s; Ctrl-C ends it", highlight=False)
+        with contextlib.suppress(TimeoutError):
+            await within(enough.wait(), delay_s)
+        wallets = [Wallet.generate() for _ in range(config.fleet.ues)]
+        hour = msgspec.structs.replace(config, seed=config.seed + 1, plan=Refunds(cancelled=0, expired=0))
+        while not enough.is_set():
+            last = await send(Load.lasting(hour, per_minute, minutes=60), positions, enough, wallets)
+        return last
+
+    async def await_servers() -> dict[int, tuple[float, float]]:
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
-            positions = await retry_until_available(partial(fetch_positions, client))
+            return await retry_until_available(partial(fetch_positions, client))
+
+    async def send(
+        planned: Load,
+        positions: dict[int, tuple[float, float]],
+        enough: asyncio.Event | None,
+        wallets: list[Wallet] | None = None,
+    ) -> FleetRun:
         with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:
             return await run_fleet(
                 planned.fleet,
                 planned.arrivals,
-                config.seed,
+                planned.scenario.seed,
                 urls,
                 positions,
                 genesis_id=genesis_id,
                 inside=inside,
                 on_change=print_record,
                 planner=PlanService(allocator),
-                # Once the event `enough` is set, the fleet sends no new tasks.
-                enough=None if minutes is None else until_interrupted(progress.print),
+                wallets=wallets,
+                enough=enough,
                 on_done=partial(client_span, spans),
                 roaming=planned.roaming,
             )
 
-    outcome = asyncio.run(run())
+    outcome = asyncio.run(run_ongoing() if ongoing else run())
     ended = sum(record.state in {"SETTLED", "REFUNDED", "DROPPED", "LOCAL", "ANSWERED"} for record in outcome.records)
     tasks = len(outcome.records)
     summary = f"{ended} of {tasks} tasks settled or refunded in {outcome.wall_ms / 1000:.1f} s"

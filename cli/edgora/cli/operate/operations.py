@@ -337,6 +337,10 @@ def allocators(
         ),
     ] = None,
     as_json: Json = False,
+    node: Annotated[
+        list[str] | None,
+        typer.Option("--node", metavar="URL", help="A node that the allocators ask for live decisions. Repeatable."),
+    ] = None,
 ) -> None:
     """Run one allocator for each node of the scenario, until Ctrl-C."""
     from edgora.deploy.launch.supervise import allocator_children, run_children
@@ -346,7 +350,7 @@ def allocators(
     ports = [first_port + i for i in range(config.consortium.nodes)]
     urls = [f"http://{host}:{port}" for port in ports]
     announce_server(f"allocators: {', '.join(urls)}", {"allocators": urls}, as_json=as_json)
-    raise typer.Exit(asyncio.run(run_children(allocator_children(config, redis, ports, host, jobs))))
+    raise typer.Exit(asyncio.run(run_children(allocator_children(config, redis, ports, host, jobs, nodes=node or ()))))
 
 
 @cli_command(needs_extra="lab")

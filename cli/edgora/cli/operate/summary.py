@@ -53,7 +53,8 @@ def format_comparisons(run: PaperRun) -> list[str]:
         "Real time ran on the ledger and the contract; virtual time models them. A difference is from the first "
         "algorithm, paired by seed, with its 95 % interval."
     )
-    return [*tables, "", *textwrap.wrap(note, COLUMNS), f"Plot: {run.plot}"]
+    limits = [line for limit in run.report.notes for line in _labelled("NOTE:", limit, indent=9)]
+    return [*tables, "", *textwrap.wrap(note, COLUMNS), *limits, f"Plot: {run.plot}"]
 
 
 def _comparison_rows(comparison: Comparison, seeds: Sequence[int]) -> Iterator[str]:

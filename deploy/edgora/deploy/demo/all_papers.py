@@ -2,11 +2,13 @@
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from edgora.allocator import papers
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["grants_policy", "paper_settings"]
+__all__ = ["SERVED_SETTINGS", "grants_policy", "paper_settings", "with_few_slots"]
 
 _PLANNERS = {"tcr": "tcr:dashf", "dpe": "dpe:daur"}
 _MAX_PLANNED_UES = 16
@@ -20,11 +22,21 @@ _PLANNING = (
     "fleet.planning.w_t=0.999",
     "fleet.planning.w_e=0.001",
 )
+SERVED_SETTINGS = (
+    "fleet.burst=8",
+    "fleet.long_tasks=0",
+    "fleet.mining.slot_ms=20000",
+    "fleet.desired_ms=600",  # some tasks take longer, so reputations differ
+    "market.proposal_ms=1500",  # a round closes with the policy's answer, which a burst may delay
+)
+"""For a city that runs for hours: tasks come together, so that they compete, and the machine rests in between."""
+_SERVED_PLANNING = ("fleet.planning.tasks=16", "fleet.planning.every_s=120")
+_FEW_SLOTS = 2
 _DDQN_SERVERS = 4
 """The one size that the shipped double DQN of baas fits."""
 
 
-def paper_settings(plain: Scenario, settings: Sequence[str]) -> list[str]:
+def paper_settings(plain: Scenario, settings: Sequence[str], *, is_served: bool = False) -> list[str]:
     """Return the settings that add the papers to `plain`, the city with the user's `settings`.
 
     A paper stays out if it is not installed, or if the user has said how its part is decided. A study gets none.
@@ -36,7 +48,7 @@ def paper_settings(plain: Scenario, settings: Sequence[str]) -> list[str]:
         added.append("policy=qlearning")
     planners = [policy for paper, policy in _PLANNERS.items() if _is_usable(paper)]
     if planners and plain.fleet.ues <= _MAX_PLANNED_UES and not _names(settings, "fleet.allocation"):
-        added += [f"fleet.allocation={', '.join(planners)}", *_PLANNING]
+        added += [f"fleet.allocation={', '.join(planners)}", *_PLANNING, *(_SERVED_PLANNING * is_served)]
     if policy := grants_policy(plain, settings):
         added += [f"work.prefer={policy}", "work.pace_ms=300", "market.batch_ms=1500"]  # a batch now waits for a race
     return added
@@ -47,6 +59,14 @@ def grants_policy(plain: Scenario, settings: Sequence[str]) -> str:
     if plain.is_study or not _is_usable("baas") or _names(settings, "servers", "work", "market.prefer"):
         return ""
     return "baas:ddqn" if plain.consortium.nodes == _DDQN_SERVERS else "baas:qlearning"
+
+
+def with_few_slots(city: Scenario) -> Scenario:
+    """Give all servers but the dearest few slots. A burst then competes for them, and no user waits for room."""
+    servers = [city.server(index) for index in range(city.sellers)]
+    dearest = max(server.fine_ask for server in servers)
+    few = (s if s.slots or s.fine_ask == dearest else replace(s, slots=_FEW_SLOTS) for s in servers)
+    return replace(city, servers=tuple(few))
 
 
 def _names(settings: Sequence[str], *keys: str) -> bool:

@@ -14,6 +14,7 @@ import msgspec
 import numpy as np
 from rich.console import Console
 
+from edgora.allocator import papers
 from edgora.allocator.fleet.plan_messages import split_policies
 from edgora.allocator.learn.intervals import mean
 from edgora.deploy.demo.run import run_demo
@@ -33,16 +34,14 @@ class Measure(NamedTuple):
 class _Paper(NamedTuple):
     key: str
     """The scenario's key that names the algorithm."""
-    baseline: str
     ours: str
     measures: tuple[Measure, ...]
 
 
 PAPERS: Mapping[str, _Paper] = {
-    "mta": _Paper("policy", "greedy", "exact", (Measure("utility", "utility, gwei"),)),
+    "mta": _Paper("policy", "exact", (Measure("utility", "utility, gwei"),)),
     "baas": _Paper(
         "policy",
-        "baas:qlearning",
         "baas:priced",
         (  # The two terms of its utility that differ: every task is served, so the revenue at a fixed price does not.
             Measure("compute_ms", "computing latency, ms"),
@@ -51,7 +50,6 @@ PAPERS: Mapping[str, _Paper] = {
     ),
     "tcr": _Paper(
         "fleet.allocation",
-        "tcr:gucaa",
         "tcr:priced",
         (
             Measure("plan_objective", "trust per cost, as planned"),
@@ -60,13 +58,11 @@ PAPERS: Mapping[str, _Paper] = {
     ),
     "dpe": _Paper(
         "fleet.allocation",
-        "dpe:gucaa",
         "dpe:priced",
         (Measure("plan_objective", "efficiency, as planned"), Measure("plan_met_objective", "efficiency, as met")),
     ),
     "privacy": _Paper(
         "fleet.mining.policy",
-        "RLO",
         "VI",
         (
             Measure("mining_reward", "reward of a slot"),
@@ -106,7 +102,7 @@ class PaperRun(msgspec.Struct, kw_only=True):
     plot: str
     """The path of the PNG file. An SVG file is beside it."""
     report: Report
-    """Of the real run. Its `problems` also say what keeps a figure from being its algorithm's."""
+    """Of the real run. Its `notes` say what keeps a figure from being its algorithm's."""
 
 
 def scenario_of(paper: str) -> Path:
@@ -128,7 +124,9 @@ def run_paper(
 ) -> PaperRun:
     """Run the paper once in real time, and its rivals with `repeats` seeds in virtual time. The plot goes into `out`."""
     name = scenario_of(paper)
-    scenario, (key, baseline, ours, measures) = load(name, settings), PAPERS[paper]
+    scenario, (key, ours, measures) = load(name, settings), PAPERS[paper]
+    baseline = papers.paper(paper).baseline
+    baseline = baseline if key == "fleet.mining.policy" else papers.policy_name(paper, baseline)
     algorithm: str = attrgetter(key)(scenario)
     if not algorithm:
         raise Refused(f"{key} is empty, so no algorithm of {paper} would run", field=key)
@@ -139,7 +137,7 @@ def run_paper(
         raise Refused("--paper runs the real platform", field="platform", fix=fix)
     out.mkdir(parents=True, exist_ok=True)  # so that a wrong folder is refused before the run
     report = run_demo(name, settings, keep, progress, verbose=verbose)
-    report.problems += _departures(scenario, report)
+    report.notes += _departures(scenario, report)
     assert report.outcome is not None
     real = report.outcome.figures()
 
@@ -156,10 +154,10 @@ def run_paper(
         values = {rival: [run.get(figure) for run in runs] for rival, runs in virtual.items()}
         rows = [Row(time="real", algorithm=algorithm, role=roles[algorithm], value=real.get(figure))]
         rows += [_virtual_row(rival, roles[rival], values, algorithm) for rival in roles]
+        if rows[0].value is None:
+            report.notes.append(f"the run of {algorithm} in real time gave no {figure}")
         report.problems += [
-            f"a run of {row.algorithm} in {row.time} time gave no {figure}"
-            for row in rows
-            if (row.value if row.time == "real" else row.mean) is None
+            f"a run of {row.algorithm} in virtual time gave no {figure}" for row in rows[1:] if row.mean is None
         ]
         comparisons.append(Comparison(figure=figure, label=label, rows=rows))
     plot = _save_plot(out, str(name), comparisons, seeds)
@@ -167,7 +165,7 @@ def run_paper(
 
 
 def _departures(scenario: Scenario, report: Report) -> Iterator[str]:
-    """Yield a sentence for each way in which the real run was not its algorithm's."""
+    """Yield a sentence for each way in which the real run was not its algorithm's. A busy machine can cause each."""
     for wave in report.waves:
         if wave.why:
             yield f"plan {wave.wave} of {wave.policy} did not take effect: {wave.why}"

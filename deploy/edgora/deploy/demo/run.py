@@ -18,10 +18,11 @@ from statistics import median
 from msgspec.structs import replace
 from rich.console import Console
 
+from edgora.allocator.registry import PolicyError
 from edgora.board.settings import Rival
 from edgora.client import AsyncClient
 from edgora.client.account.sellers import advertisers
-from edgora.deploy.demo.all_papers import grants_policy, paper_settings
+from edgora.deploy.demo.all_papers import SERVED_SETTINGS, grants_policy, paper_settings, with_few_slots
 from edgora.deploy.launch.allocator_port import describe_allocator
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
@@ -253,6 +254,7 @@ async def run_scenario(
             is_study=scenario.is_study if is_study is None else is_study,
         )
         report.outcome = outcome_of(tasks, report, read_events(cluster.nodes[0].consensus.store), cluster.paces())
+        report.failures = cluster.failures.sentences
         report.wall_s = round(time.monotonic() - began, 1)
         return report
 
@@ -265,10 +267,15 @@ def load_demo_scenario(path: Path | None, settings: Sequence[str]) -> Scenario:
     return load(None, [*DEMO_SETTINGS, *_MINING_SETTINGS, f"fleet.long_tasks={long_tasks}", *settings])
 
 
-def load_city_with_papers(settings: Sequence[str]) -> Scenario:
-    """Load the built-in city with all five papers at work. Raises Refused."""
+def load_city_with_papers(settings: Sequence[str], *, is_served: bool = False) -> Scenario:
+    """Load the built-in city with all five papers at work, for one run or for `--serve`. Raises Refused."""
     plain = load_demo_scenario(None, settings)
-    city = load_demo_scenario(None, [*paper_settings(plain, settings), *settings])
+    served = ("faults.allowed=true", *SERVED_SETTINGS) if is_served else ()
+    if is_served and plain.is_study:
+        return load(None, [*DEMO_SETTINGS, "faults.allowed=true", *settings])
+    city = load_demo_scenario(None, [*paper_settings(plain, settings, is_served=is_served), *served, *settings])
+    if is_served and not plain.servers:
+        city = with_few_slots(city)
     if policy := grants_policy(plain, settings):  # the city has no tables of servers that a setting could change
         first, second, *others = map(city.server, range(city.sellers))
         city = replace(city, servers=(first, replace(second, policy=policy), *others))
@@ -286,9 +293,11 @@ def run_demo(
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
     install_offered(progress)
-    return asyncio.run(
+    report = asyncio.run(
         run_scenario(loaded, keep, progress, with_call=scenario is None, verbose=verbose, is_study=is_study)
     )
+    report.problems += report.failures
+    return report
 
 
 async def serve(
@@ -298,6 +307,8 @@ async def serve(
 
     `lan` is the address at which phones can open the page. "" chooses one automatically, and None disables phone
     access.
+
+    Raises PolicyError at the end if an algorithm has raised an exception.
     """
     interfaces = interface_addresses()
     phone_address = "" if lan is None else choose_address(lan, interfaces)
@@ -321,6 +332,7 @@ async def serve(
         await _announce_when_live(cluster, progress)
         await await_environments([*cluster.urls.values()])
         interrupted = _on_interrupt()
+        cluster.failures.report = partial(progress.out, highlight=False)
         for line in (describe_allocator(allocator_url), *describe_gateway(url)):
             progress.print(line, highlight=False, soft_wrap=True)
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
@@ -331,6 +343,8 @@ async def serve(
             cluster.faults.resume_all()
         await gateway.aclose()  # it needs the nodes to end its tasks
         await asyncio.gather(*(node.kill() for node in cluster.nodes))  # `stop` would wait for each node's long polls
+        if cluster.failures.sentences:
+            raise PolicyError(cluster.failures.sentences[0])
         return run
 
 
@@ -380,8 +394,8 @@ def run_serving(
     per_minute: float,
     lan: str | None = None,
 ) -> FleetRun:
-    """Run `edgora demo --serve`. With the built-in city, faults can be injected from the web page."""
-    loaded = load(scenario, settings if scenario is not None else [*DEMO_SETTINGS, "faults.allowed=true", *settings])
+    """Run `edgora demo --serve`. The built-in city runs the papers, and faults can be injected from the web page."""
+    loaded = load_city_with_papers(settings, is_served=True) if scenario is None else load(scenario, settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
     with (

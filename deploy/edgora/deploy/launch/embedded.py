@@ -28,6 +28,8 @@ from edgora.adapters.system_clock import SystemClock
 from edgora.allocator.allocd.engine import WARM_UP_ROUND, ThreadEngine
 from edgora.allocator.allocd.planner import Planner, solve_in_child, solve_in_thread
 from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker, Role
+from edgora.allocator.fleet.plan_messages import PlanRequest, RadioPlan
+from edgora.allocator.fleet.radio_plan import has_failed
 from edgora.allocator.live import LivePolicy
 from edgora.allocator.policies import live_policy
 from edgora.allocator.sole import SolePolicy
@@ -42,6 +44,7 @@ from edgora.compute.runtimes.installed.in_use import BuildsInUse
 from edgora.compute.runtimes.own_models.folder import AnyCard
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.deploy.launch.allocator_port import listen_for_allocator
+from edgora.deploy.launch.failures import Failures
 from edgora.deploy.launch.phones import ensure_certificate, phones_url
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.chain import EVM_CHAIN_ID, RunningChain, chain_kind, fitted_to_ganache, open_chain
@@ -139,7 +142,9 @@ class Cluster:
         self.setup: Setup
         self.chain: RunningChain
         self._bus = MemoryBus()
-        self.planner = Planner(self._bus, solve_in_thread)
+        self.failures = Failures()
+        """What the servers' policies and the fleet's planners have raised."""
+        self.planner = Planner(self._bus, self._solve_plan)
         """Makes the radio plans of fleets (simulated UEs) that have an allocation policy. The demo uses it."""
         self._cleanup = AsyncExitStack()
         self.on_done: Callable[[Done], None] | None = None
@@ -157,6 +162,12 @@ class Cluster:
         self._phone_address = phones
         self.faults = self._build_faults()
         """The fault injector; None unless the scenario allows faults."""
+
+    async def _solve_plan(self, request: PlanRequest) -> RadioPlan:
+        plan = await solve_in_thread(request)
+        if has_failed(plan):
+            self.failures.add(plan.fallback)
+        return plan
 
     def _build_faults(self) -> "EmbeddedFaults | None":
         if not self.scenario.faults.allowed:
@@ -341,7 +352,7 @@ class Cluster:
             self._start_allocator(index, policy, "compete" if self.policy is None else "grants")
 
     def _start_allocator(self, index: int, policy: LivePolicy | SolePolicy, role: Role) -> "asyncio.Task[None]":
-        engine = ThreadEngine(policy, floor_bps=self.setup.genesis.market.floor_bps)
+        engine = ThreadEngine(policy, floor_bps=self.setup.genesis.market.floor_bps, on_failure=self.failures.add)
         solve_ms = self.setup.genesis.market.solve_ms
         spans = self._open_tracing("allocator", str(index))
 
@@ -349,7 +360,16 @@ class Cluster:
             if worker is self._first_allocator:
                 self._on_answer(answer)
 
-        worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, observe=observe, tracing=spans, role=role)
+        worker = AllocatorWorker(
+            self._bus,
+            index,
+            engine,
+            solve_ms=solve_ms,
+            observe=observe,
+            tracing=spans,
+            role=role,
+            describe=engine.describe,
+        )
         self._first_allocator = self._first_allocator or worker
         background = BackgroundTasks()
         self._cleanup.push_async_callback(background.stop)
@@ -366,7 +386,7 @@ class Cluster:
         metrics, jobs = Metrics(worker.status.policy, worker.status.node), Jobs(self.folder / "jobs")
         self._on_answer = metrics.observe
         planner = Planner(self._bus, solve_in_child, own=self.scenario.fleet.allocation)
-        app = create_app(lambda: worker.status, metrics, planner, jobs)
+        app = create_app(lambda: worker.status, metrics, planner, jobs, [*self.urls.values()])
         add_guards(app, read_access("127.0.0.1"))
         await jobs.open()
         self._cleanup.push_async_callback(jobs.close)

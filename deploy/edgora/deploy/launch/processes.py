@@ -309,7 +309,10 @@ def start_services(
     if allocator_listener is not None:
         descriptor, allocator_ports[0] = allocator_listener.fileno(), allocator_listener.getsockname()[1]
     jobs_folder = folder / "jobs" if accept_jobs else None
-    allocators = allocator_children(setup.scenario, redis_url, allocator_ports, jobs=jobs_folder, listener=descriptor)
+    urls = [endpoint.network_url for endpoint in setup.endpoints]
+    allocators = allocator_children(
+        setup.scenario, redis_url, allocator_ports, jobs=jobs_folder, listener=descriptor, nodes=urls
+    )
     for i, child in enumerate(allocators):
         parts[f"allocator {i}"] = _single_process(child)
     return Services(chain_url, f"http://127.0.0.1:{allocator_ports[0]}", parts, backing)

@@ -195,11 +195,12 @@ def allocator_children(
     host: str = "127.0.0.1",
     jobs: Path | None = None,
     listener: int | None = None,
+    nodes: Sequence[str] = (),
 ) -> list[Child]:
     """Return one allocator process per node, with that server's policy. Each allocator also makes plans for UEs.
 
     If `jobs` is given, the first allocator accepts jobs (long computations) and keeps them in that folder.
-    `listener` is the descriptor of a socket that listens on its port already.
+    `listener` is the descriptor of a socket that listens on its port already. `nodes` are URLs to ask for decisions.
     """
     inherited = () if listener is None else (listener,)
     params = scenario.market_params()
@@ -217,6 +218,7 @@ def allocator_children(
                 f"--host={host}",
                 f"--port={ports[i]}",
                 f"--allocation={scenario.fleet.allocation}",
+                *(f"--node-url={url}" for url in nodes),
                 *((f"--jobs={jobs}",) if jobs is not None and i == 0 else ()),
                 *(f"--listen-fd={descriptor}" for descriptor in inherited if i == 0),
             ),

@@ -115,6 +115,10 @@ class Report(msgspec.Struct, kw_only=True):
     """None if the run called no function."""
     outcome: RunOutcome | None = None
     """The run as an experiment records it: missed deadlines, energy, and the rounds that its policy decided."""
+    failures: list[str] = []
+    """The first exceptions that algorithms have raised. The run went on without their answers."""
+    notes: list[str] = []
+    """What limits the figures without being a fault, such as rounds that a policy missed on a busy machine."""
 
     @property
     def good(self) -> bool:

@@ -90,7 +90,7 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     yield not is_simulated, "virtual.thinking virtual.steps virtual.*_ms", "a live run takes the time that it takes"
     yield (
         is_simulated,
-        "ports.* faults.* models chain.kind chain.rpc_url chain.regions",
+        "ports.* faults.* fleet.ongoing_per_minute models chain.kind chain.rpc_url chain.regions",
         "only a live platform has that",
     )
     yield (
@@ -127,7 +127,7 @@ def _of_tasks(scenario: Scenario) -> Iterator[_Rule]:
     fleet, workloads = scenario.fleet, scenario.workloads
     yield (
         workloads,
-        "fleet.tasks fleet.long_tasks fleet.rate_per_s fleet.arrivals fleet.kernels plan.*",
+        "fleet.tasks fleet.long_tasks fleet.rate_per_s fleet.burst fleet.arrivals fleet.kernels plan.*",
         "[[workloads]] replace the fleet's tasks; set workloads.N.arrivals and city.seconds instead",
     )
     yield (

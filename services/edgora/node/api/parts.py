@@ -20,6 +20,7 @@ from edgora.node.api.routes import (
     ledger,
     market,
     operations,
+    papers,
     tasks,
     tx,
 )
@@ -63,6 +64,7 @@ def create_app(
             services.streams,
             rate_limits.txs,
             chain.exits,
+            services.decisions,
         ),
         tasks.progress_router(member, services.progresses),
         market.router(
@@ -78,6 +80,7 @@ def create_app(
         ),
         contract.router(member.genesis, services.proofs),
         work_routes.router(member),
+        papers.router(services.decisions, development=chain.is_development),
         channels.router(member, services.runs),
         ledger.router(member.genesis, member.follower, consensus, services.proofs, member.clock),
         events.router(services.streams),

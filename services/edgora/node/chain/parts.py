@@ -38,6 +38,7 @@ class ChainParts:
     ) -> None:
         development = member.genesis.is_development if settings.development is None else settings.development
         self.chain, self.journal = chain, journal
+        self.is_development = development
         self.faucet_key = keys.faucet if development else None
         """The key that hands out test money and funds the reward pool, on a development chain."""
         self.registration = Registration(member, chain, document_hash, settings.code_hash)

@@ -60,18 +60,20 @@ async def supervise(duty: Duty) -> None:
         await asyncio.sleep(backoff_s)
 
 
-async def consume(duty: Duty, bus: Bus, topic: str, node: int, on_message: Callable[[bytes], None]) -> None:
+async def consume(
+    duty: Duty, bus: Bus, topic: str, node: int, on_message: Callable[[bytes], None], group: str = BUS_GROUP
+) -> None:
     """Call `on_message` with every message of `topic`, until cancelled. Report an unreachable bus in `duty.says`.
 
     `node` is this node's number, which serves as its consumer name on the bus.
     """
     while True:
         try:
-            deliveries = await bus.take(topic, BUS_GROUP, str(node), limit=BUS_BATCH_SIZE, wait_ms=BUS_WAIT_MS)
+            deliveries = await bus.take(topic, group, str(node), limit=BUS_BATCH_SIZE, wait_ms=BUS_WAIT_MS)
             for delivery in deliveries:
                 on_message(delivery.data)
             if deliveries:
-                await bus.ack(topic, BUS_GROUP, [delivery.id for delivery in deliveries])
+                await bus.ack(topic, group, [delivery.id for delivery in deliveries])
         except Unavailable as error:
             duty.says = f"the bus is unreachable: {error.detail}"
             await asyncio.sleep(BUS_RETRY_S)

@@ -9,6 +9,7 @@ from edgora.node.duties.absences import AbsenceDuty
 from edgora.node.duties.adverts import Adverts
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.cleanup import Cleanup
+from edgora.node.duties.decisions import DecisionLog
 from edgora.node.duties.duty import Duty
 from edgora.node.duties.forwards import Forwards
 from edgora.node.duties.mining import MiningDuty
@@ -56,6 +57,7 @@ class MarketParts:
         self.duties: list[Duty] = [
             self.adverts,
             self.rounds,
+            DecisionLog(member, bus),
             AbsenceDuty(member, consensus),
             Reach(member, data.directory, data.peer_api),
             Silences(member, data.peers),

@@ -6,6 +6,7 @@ from edgora.node.chain.parts import ChainParts
 from edgora.node.data.deliveries import Deliveries
 from edgora.node.data.parts import DataParts
 from edgora.node.data.uploads import Uploads
+from edgora.node.duties.decisions import DecisionLog
 from edgora.node.duties.duty import Duty
 from edgora.node.host.settings import LimitSettings
 from edgora.node.limits.load_shedding import LoadShedder
@@ -49,6 +50,7 @@ class Services:
         self.proofs = Proofs(follower)
         self.runs = runs
         self.builds = next((duty for duty in duties if isinstance(duty, Builds)), None)
+        self.decisions = next(duty for duty in duties if isinstance(duty, DecisionLog))
         self.gateway = Gateway(member.genesis, follower, consensus, tx_limits)
         data.peer_answers.file_head = chain.facts.look
         heads = HeadRequests(member, chain.facts, data.peers)

@@ -95,7 +95,7 @@ class Queries:
             state=resources.state_name(state),
             sentence=self.sentence(record),
             reasons=[resources.reason(reason) for reason in self._reasons(record)],
-            choice=None if record.choice is None else resources.choice(record.choice),
+            choice=None if record.choice is None else resources.choice(record.choice, record.offer),
             since_ms=since_ms_by_state.get(state, default_since_ms),
             height=self._follower.height,
             time_ms=self._follower.header_time_ms,

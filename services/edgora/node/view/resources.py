@@ -20,7 +20,7 @@ from edgora.wire.encoding.codec import encode, from_u96, to_u96
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import Header, Kind, Receipt, SignedTx, Tx
 from edgora.wire.market.events import Choice
-from edgora.wire.market.transactions import Reason, RoundInstance, TaskState, VoucherPart
+from edgora.wire.market.transactions import AnyOffer, OfferFlag, Reason, RoundInstance, TaskState, VoucherPart
 from edgora.wire.rest import offer_body, offer_of
 
 __all__ = [
@@ -188,8 +188,19 @@ def reason(found: Reason, words: str | None = None) -> rest.ReasonBody:
     return build(rest.ReasonBody, found, sentence=words or reason_sentence(found))
 
 
-def choice(record: Choice) -> rest.Choice:
-    alternatives = [build(rest.Alternative, option) for option in record.alternatives]
+def choice(record: Choice, offer: AnyOffer | None = None) -> rest.Choice:
+    """Convert a round's choice. The ledger has one reason for all that excludes a server; `offer` may tell which."""
+    words = {}
+    if offer is not None and offer.flags & OfferFlag.AT_SOURCE:
+        words["EXCLUDED"] = f"the task may run only on server {offer.source}"
+    alternatives = [
+        rest.Alternative(
+            server=option.server,
+            value=jsonable(option.value),
+            reason=reason(option.reason, words.get(option.reason.code)),
+        )
+        for option in record.alternatives
+    ]
     return build(rest.Choice, record, task=record.offer_id, alternatives=alternatives)
 
 

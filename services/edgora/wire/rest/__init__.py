@@ -92,6 +92,12 @@ work.py: the race for the right to publish a batch
 
     GET    /v1/work                       WorkPage; newest first
 
+papers.py: what the papers' algorithms have decided
+
+    GET    /v1/papers                     PaperPage
+    GET    /v1/papers/{paper}/decisions   DecisionPage; newest first
+    POST   /v1/dev/decisions              FleetReport (204; development chains only)
+
 joining.py: what a new seller needs
 
     GET    /v1/joining                    Joining
@@ -156,6 +162,18 @@ from edgora.wire.rest.market import (
     SkippedRound,
 )
 from edgora.wire.rest.offers import limits_body, offer_body, offer_of, request_json, terms_body, terms_of
+from edgora.wire.rest.papers import (
+    MAX_REPORTED,
+    Credit,
+    Credits,
+    Decision,
+    DecisionPage,
+    FleetReport,
+    FollowedChoice,
+    Paper,
+    PaperPage,
+    Placement,
+)
 from edgora.wire.rest.platform import (
     Account,
     Advert,
@@ -224,6 +242,7 @@ from edgora.wire.rest.tolerance import Tolerance, tolerance_of
 from edgora.wire.rest.work import Grant, GrantsProposal, Miner, WorkPage, WorkRound
 
 __all__ = [
+    "MAX_REPORTED",
     "Account",
     "Advert",
     "Allocation",
@@ -240,6 +259,10 @@ __all__ = [
     "Choice",
     "ConsensusParams",
     "Contract",
+    "Credit",
+    "Credits",
+    "Decision",
+    "DecisionPage",
     "EpochInfo",
     "Event",
     "EvidenceItem",
@@ -248,6 +271,8 @@ __all__ = [
     "ExitOrder",
     "FaucetOrder",
     "FaucetReceipt",
+    "FleetReport",
+    "FollowedChoice",
     "Grant",
     "GrantsProposal",
     "Header",
@@ -282,7 +307,10 @@ __all__ = [
     "OfferFile",
     "OwnModel",
     "Pair",
+    "Paper",
+    "PaperPage",
     "PaperPart",
+    "Placement",
     "Position",
     "PositionList",
     "PositionReport",

@@ -11,6 +11,7 @@ from typing import Literal
 
 from edgora.wire.rest.ledger import Proof
 from edgora.wire.rest.market import Choice
+from edgora.wire.rest.papers import Credits
 from edgora.wire.rest.platform import Account
 from edgora.wire.rest.shapes import (
     STRICT,
@@ -205,6 +206,8 @@ class Why:
     since_ms: int | None
     height: int
     time_ms: int
+    decided_by: Credits | None = None
+    """Null while the task is UNORDERED."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

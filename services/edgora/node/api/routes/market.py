@@ -30,7 +30,7 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import NotFound
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.market import transactions as market
-from edgora.wire.market.events import ProposalAccepted, ProposalRefused
+from edgora.wire.market.events import Choice, ProposalAccepted, ProposalRefused
 from edgora.wire.market.state_records import server_key, terms_key
 from edgora.wire.market.terms import Terms
 from edgora.wire.market.transactions import MAX_RUN_MS, TaskState
@@ -221,8 +221,14 @@ def router(
                 )
                 for item in skipped.get(instance.round, ())
             ],
-            choices=[resources.choice(choice) for choice in closed.choices] if closed else [],
+            choices=[choice_resource(choice, with_instance=with_instance) for choice in closed.choices]
+            if closed
+            else [],
         )
+
+    def choice_resource(choice: Choice, *, with_instance: bool) -> rest.Choice:
+        task = archive.tasks.get(choice.offer_id) if with_instance else None  # a list would read thousands of tasks
+        return resources.choice(choice, None if task is None else task.offer)
 
     @routes.get("/allocations")
     async def list_allocations(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.AllocationPage:

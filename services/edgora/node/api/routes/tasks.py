@@ -1,5 +1,6 @@
 """Routes with which a user's device submits and follows its tasks and manages its account."""
 
+from dataclasses import replace
 from typing import Annotated
 
 from fastapi import APIRouter, Header, Query, Request, Response
@@ -19,7 +20,9 @@ from edgora.node.api.routes.parameters import (
     TimeoutMs,
 )
 from edgora.node.chain.exits import ExitRelay
+from edgora.node.duties.decisions import DecisionLog
 from edgora.node.limits.rate_limits import TokenBuckets
+from edgora.node.serving.credits import credits_of
 from edgora.node.serving.progress import Progresses
 from edgora.node.serving.stream import EventStreams
 from edgora.node.serving.submissions import Submissions
@@ -53,6 +56,7 @@ def router(
     streams: EventStreams,
     tx_limit: TokenBuckets,
     exits: ExitRelay,
+    decisions: DecisionLog | None = None,
 ) -> APIRouter:
     """Build the task and account routes. `tx_limit` is the rate limit on transactions per client address."""
     routes = APIRouter(prefix="/v1", tags=["tasks"])
@@ -116,8 +120,12 @@ def router(
 
     @routes.get("/tasks/{id}/why", responses=errors(404))
     async def get_why(id: Hash) -> rest.Why:
-        """Why the task is waiting or how it ended, and why it was assigned to its server."""
-        return await submissions.why(id)
+        """Why the task is waiting or how it ended, why it got its server, and who chose its server, share and clock."""
+        why = await submissions.why(id)
+        task = archive.tasks.get(resources.unhex(id, "id"))
+        if task is None or decisions is None:
+            return why
+        return replace(why, decided_by=credits_of(task, archive, decisions))
 
     @routes.get("/tasks/{id}/events", responses=EVENT_STREAM | errors(404), response_class=Response)
     async def get_task_events(

@@ -1,0 +1,54 @@
+"""Routes for the decisions of the papers' algorithms on this platform."""
+
+from typing import Annotated
+
+from fastapi import APIRouter, Path
+
+from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.lists import known_query, page_if_asked
+from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Limit, OptionalLimit
+from edgora.node.duties.decisions import DecisionLog
+from edgora.node.view.queries import page
+from edgora.wire import rest
+from edgora.wire.errors import NotFound
+
+__all__ = ["PaperName", "router"]
+
+PaperName = Annotated[str, Path(pattern=r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}$", description="such as tcr")]
+
+
+def router(log: DecisionLog, *, development: bool) -> APIRouter:
+    routes = APIRouter(prefix="/v1", tags=["market"])
+
+    def papers_at_work() -> list[rest.Paper]:
+        newest = {name: next(log.in_effect(name), None) for name in log.papers()}
+        return [rest.Paper(name=name, newest=entry[1]) for name, entry in newest.items() if entry is not None]
+
+    @routes.get("/papers", dependencies=known_query())
+    async def list_papers(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.PaperPage:
+        """The papers whose algorithms have decided something since this node started, each with its newest decision."""
+        papers = papers_at_work()
+        items, next_cursor = page_if_asked(papers, papers.index, cursor, limit)
+        return rest.PaperPage(items=items, cursor=next_cursor)
+
+    @routes.get("/papers/{paper}/decisions", responses=errors(404), dependencies=known_query())
+    async def list_decisions(
+        paper: PaperName, cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT
+    ) -> rest.DecisionPage:
+        """A paper's recent decisions, newest first, each with its measure beside that of the paper's baseline."""
+        if paper not in log.papers():
+            names = ", ".join(known.name for known in papers_at_work()) or "none so far"
+            raise NotFound(f"no decision of {paper} is known here", field="path.paper", fix=f"papers at work: {names}")
+        items, next_cursor = page(log.in_effect(paper), cursor, limit)
+        return rest.DecisionPage(items=items, cursor=next_cursor)
+
+    @routes.post("/dev/decisions", status_code=204, responses=errors(404, 413), tags=["operations"])
+    async def tell_decisions(report: rest.FleetReport) -> None:
+        """Report what a fleet's devices have decided, and which plans their tasks followed. On development chains only."""
+        if not development:
+            raise NotFound(
+                "this is not a development chain", fix="nothing needs the devices' decisions: leave them out"
+            )
+        log.add_report(report)
+
+    return routes

@@ -1,0 +1,104 @@
+"""Keeps the newest decisions of the papers' algorithms, as allocators and fleets tell them (`rest.Decision`).
+
+They are advice to readers, and change nothing on the ledger. They are kept in memory only.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Iterator
+from heapq import merge
+from itertools import count
+
+import msgspec
+
+from edgora.node.duties.duty import consume
+from edgora.node.limits.bounded_map import BoundedMap
+from edgora.node.view.member import Member
+from edgora.ports.bus import DECISIONS_TOPIC, Bus
+from edgora.wire import rest
+from edgora.wire.errors import Refused
+
+__all__ = ["DecisionLog"]
+
+_log = logging.getLogger("edgora.duty.decisions")
+MAX_PAPERS = 16
+MAX_DECISIONS = 200
+"""The decisions that are kept of each paper."""
+MAX_TASKS = 8_192
+"""The tasks for which a fleet's word is kept."""
+_decoder = msgspec.json.Decoder(rest.Decision)
+
+
+class DecisionLog:
+    """The `Duty` that reads decisions from the bus. Each has a number that rises in the order of arrival."""
+
+    name = "decisions"
+
+    def __init__(self, member: Member, bus: Bus) -> None:
+        self._member, self._bus = member, bus
+        self.says = "no algorithm has told of a decision yet"
+        self._by_paper = BoundedMap[str, deque[tuple[int, rest.Decision]]](MAX_PAPERS)
+        self._numbers = count(1)
+        self.followed = BoundedMap[str, rest.FollowedChoice](MAX_TASKS)
+        """By task id: what a fleet says that the task followed."""
+
+    async def run(self) -> None:
+        index = self._member.index
+        await consume(self, self._bus, DECISIONS_TOPIC, index, self._on_message, group=f"node{index}")
+
+    def _on_message(self, data: bytes) -> None:
+        try:
+            decision = _decoder.decode(data)
+        except (msgspec.DecodeError, UnicodeDecodeError):
+            _log.warning("a decision does not decode", extra={"octets": len(data)})
+            return
+        servers = {placement.server for placement in decision.placements} - {None}
+        # Anybody may try the planner with invented servers.
+        if decision.kind != "plan" or any(server.id in servers for server in self._member.market.servers()):
+            self._keep(decision)
+
+    def add_report(self, report: rest.FleetReport) -> None:
+        """Keep what a fleet reports. Raises Refused for a kind of decision that no device makes."""
+        for position, decision in enumerate(report.decisions):
+            if decision.kind != "slot":
+                field = f"decisions[{position}].kind"
+                raise Refused(
+                    f"{field} is {decision.kind!r}, and devices decide only slots", field=field, fix="leave it out"
+                )
+        for decision in report.decisions:
+            self._keep(decision)
+        for choice in report.tasks:
+            self.followed[choice.task] = choice
+
+    def _keep(self, decision: rest.Decision) -> None:
+        kept = self._by_paper.setdefault(decision.paper, deque(maxlen=MAX_DECISIONS))
+        if all(decision != other for _, other in kept):  # the bus and a fleet may both repeat themselves
+            kept.append((next(self._numbers), decision))
+        self.says = f"{decision.algorithm} has decided {decision.kind} {decision.number}"
+
+    def papers(self) -> list[str]:
+        return sorted(self._by_paper)
+
+    def in_effect(self, paper: str) -> Iterator[tuple[int, rest.Decision]]:
+        """Yield the paper's decisions that took effect, with their numbers, newest first."""
+        return (entry for entry in reversed(self._by_paper.get(paper, ())) if self._took_effect(entry[1]))
+
+    def newest_first(self) -> Iterator[rest.Decision]:
+        """Yield all that is kept, also proposals that lost and fallbacks."""
+        entries = merge(*map(reversed, self._by_paper.values()), key=lambda entry: -entry[0])
+        return (decision for _, decision in entries)
+
+    def _took_effect(self, decision: rest.Decision) -> bool:
+        """A proposal did so only if the ledger names its policy and its validator as the winner."""
+        archive, author = self._member.follower.archive, (decision.algorithm, decision.proposer)
+        if decision.kind == "round":
+            record = archive.rounds.get(decision.number)
+            return (
+                record is not None
+                and record.closed is not None
+                and (record.closed.policy, record.closed.winner) == author
+            )
+        if decision.kind == "grants":
+            race = archive.work_rounds.get(decision.number)
+            return race is not None and (race.opened.policy, race.opened.proposer) == author
+        return not decision.is_fallback
