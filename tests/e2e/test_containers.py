@@ -24,11 +24,13 @@ from e2e.stack import (
     ONE_SHOTS,
     PATIENCE_MS,
     PLATFORM,
+    ROOT,
     SERVICES,
     VOLUMES,
     Stack,
     disguises,
     docker_client,
+    run,
     run_container,
     told,
     volumes_tell,
@@ -273,6 +275,10 @@ async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Sta
         credits = [(await http.get(f"{allocator}/tasks/{task}/why")).json()["decided_by"] for task in placed]
         authors = {(c["server"]["paper"], c["share"]["paper"]) for c in credits if c["server"]}
         assert authors & {("mta", "tcr"), ("mta", "dpe")}
+
+    script = re.search(r"## All five at once.*?```sh(.*?)```", (ROOT / "docs/papers.md").read_text(), re.DOTALL)[1]
+    said = await asyncio.to_thread(run, "sh", "-ec", script.replace("8100", str(stack.ports[0])))
+    assert b'"decided_by":{"server":{' in said.stdout
 
     async def city_was_paid() -> bool:
         return b"SETTLED" in await asyncio.to_thread(stack.container("city").logs)

@@ -5,6 +5,7 @@
 // its TASK), the forwarding (from the source's advertised uplink) and the result's return to the UE. A pose is a task's
 // state at one instant. It is a pure function of the marks, so pausing and stepping back need no other state.
 
+import { isBound } from "../market/terms.js";
 import { isRequestFailure } from "../platform.js";
 import { END_PHASES, PHASE_BY_STATE, TASK_STATES } from "./phases.js";
 
@@ -220,15 +221,13 @@ export class CityModel {
   }
 }
 
-const AT_SOURCE = 16; // the flag of an offer that names its server, as under a binding plan
-
 // Each handler is called with the CityModel as `this`.
 const EVENT_HANDLERS = {
   TaskOpened(event) {
     if (this.tracks.has(event.task)) return;
     const track = new Track(event.task, event.data.offer);
     track.markOpened(event.time_ms);
-    track.isBound = Boolean(event.data.offer.flags & AT_SOURCE);
+    track.isBound = isBound(event.data.offer);
     this.tracks.set(event.task, track);
   },
   TaskAssigned(event, track) {

@@ -17,3 +17,8 @@ export const coresText = (cores) => (cores ? String(cores / 1000) : "paced");
 
 // A class of native runs is named by its model's digest and a mark, of which the beginnings are enough to read.
 export const runtimeName = (runtime) => (runtime ? runtime.replace(/([0-9a-f]{6})[0-9a-f]{10,}/g, "$1") : "classic");
+
+const AT_SOURCE = 16;
+
+// Whether the offer names its server, as under a binding plan.
+export const isBound = (offer) => Boolean(offer.flags & AT_SOURCE);

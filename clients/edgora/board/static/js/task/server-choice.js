@@ -4,7 +4,7 @@
 // pair's value are computed here from the round's instance, with the same integer formulas that the replicas use.
 
 import { formatDuration, formatFinePrice, h, link, money, table } from "../dom.js";
-import { fineAsk, finePrice } from "../market/terms.js";
+import { fineAsk, finePrice, isBound } from "../market/terms.js";
 
 const ceilDiv = (numerator, denominator) => (numerator + denominator - 1n) / denominator;
 
@@ -25,6 +25,18 @@ function verdictText(round) {
   if (!round?.verdict) return "";
   const winner = round.winner_validator === null ? "Built-in greedy" : `${round.winner} of server ${round.winner_validator}`;
   return `${winner} won the round: ${round.verdict.sentence}.`;
+}
+
+// The round of a task that only one server may run decides nothing.
+function chosenText(task, why, round) {
+  const credit = why?.decided_by?.server;
+  return isBound(task.offer) && credit ? `${credit.sentence}.` : verdictText(round);
+}
+
+// List what algorithms have decided beside the server: the share of the work, and the clock.
+function drawCredits(why) {
+  const credits = [why?.decided_by?.share, why?.decided_by?.clock].filter((credit) => credit?.algorithm);
+  return credits.length ? h("ul", { id: "credits" }, credits.map((credit) => h("li", {}, `${credit.sentence}.`))) : null;
 }
 
 // `why` is the answer of /v1/tasks/{id}/why. It and `round` may be null.
@@ -48,12 +60,13 @@ export function drawServerChoice({ task, why, round }) {
     ];
   };
   const rows = [];
-  if (choice.server !== null) rows.push(row(choice.server, pairMetrics(choice.server)?.value ?? null, verdictText(round), true));
+  if (choice.server !== null) rows.push(row(choice.server, pairMetrics(choice.server)?.value ?? null, chosenText(task, why, round), true));
   for (const alternative of choice.alternatives) rows.push(row(alternative.server, alternative.value, `${alternative.reason.sentence}.`, false));
   return h("div", {},
     table(`Pairs of this task in round ${task.round ?? round?.round ?? ""}`,
       ["Server", { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Time T", class: "num" }, { text: "Worth W", class: "num" }, "Why, or what made it worse"],
       rows, { id: "alternatives" }),
+    drawCredits(why),
     h("p", { class: "muted" }, "W is what the pair is worth to the market: fuel limit times (price - ask), less what forwarding costs. A server asks its price; the plan with the most W in all wins the round."),
     task.round === null ? null : h("p", {}, link(`#/round/${task.round}`, `All of round ${task.round}: its proposals, and how each compares with greedy`)));
 }
