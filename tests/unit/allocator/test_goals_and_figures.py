@@ -17,8 +17,9 @@ from edgora.allocator.goals import Measured, growth, run_goals
 from edgora.allocator.goals.growth import Point, _exponent, measure_growth
 from edgora.allocator.papers import GrowthBenchmark
 from edgora.allocator.reproduce import Comparison, Reproduction, Setting, items, reproduce
-from edgora.allocator.reproduce.item import Document
+from edgora.allocator.reproduce.item import Document, plot_lines, spread
 from edgora.allocator.reproduce.page import page
+from edgora.allocator.reproduce.verdict import is_ahead, judge
 from edgora.cli import app
 from edgora.wire.errors import NotFound
 
@@ -70,6 +71,8 @@ def made(setting: Setting, note) -> Reproduction:
         paragraph="It holds.",
         figure=drawn,
         printed=[Comparison("at x = 1", "0.1", "0.1")],
+        claim="y rises.",
+        verdict="in part: only at first",
     )
 
 
@@ -91,6 +94,8 @@ def test_an_item_leaves_four_files_and_the_page_is_made_of_them(tmp_path: Path) 
     assert read.quick
     text = page(tmp_path / "new")
     assert "## mta.fig2: A figure" in text
+    first_table = next(block for block in text.split("\n\n") if block.startswith("|"))
+    assert first_table.splitlines()[2:] == ["| [mta.fig2](#mtafig2-a-figure) | y rises. | in part: only at first |"]
     assert "It holds." in text
     assert "| at x = 1 | 0.1 | 0.1 |" in text
     assert "Not among the committed results: " in text
@@ -108,6 +113,27 @@ def test_the_command_writes_and_tells(tmp_path: Path) -> None:
     told = CliRunner().invoke(app, ["reproduce", "mta.fig2", "--out", str(blocked)])
     assert told.exit_code == 2
     assert "--out" in told.stderr
+
+
+def test_one_seed_has_no_interval() -> None:
+    assert (spread([5.0]).text, spread([5.0, 5.0]).text) == ("5.00", "5.00 ± 0.00")
+
+
+def test_categories_are_not_joined_by_lines() -> None:
+    points = [(title, "mean", (x, 1.0)) for title, xs in (("named", "ab"), ("numbered", (1, 2))) for x in xs]
+    assert [axis.lines[0].get_linestyle() for axis in plot_lines(points, "", "").axes] == ["None", "-"]
+
+
+def test_a_lead_counts_only_beyond_its_paired_interval() -> None:
+    others = [10.0, 50.0, 90.0, 30.0, 70.0]
+    assert is_ahead([11.0, 51.2, 90.9, 31.1, 71.0], others)  # small beside the differences between seeds
+    assert not is_ahead([19.0, 45.0, 95.0, 28.0, 72.0], others)  # a higher mean
+    assert not is_ahead(others, others)
+
+
+def test_a_verdict_names_the_parts_that_fail() -> None:
+    verdicts = [judge({"slow": a, "wrong": b}) for a, b in ((True, True), (True, False), (False, False))]
+    assert verdicts == ["yes", "in part: wrong", "no: slow; wrong"]
 
 
 def test_a_growth_exponent_is_the_slope_of_the_logarithms() -> None:

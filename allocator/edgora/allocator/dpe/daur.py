@@ -22,15 +22,14 @@ Symbols: phi is a user's offloaded share, p its transmit power and fu its own CP
 
 import time
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
-import msgspec
 import numpy as np
 
 from edgora.allocator.conic.program import ProgramError
 from edgora.allocator.dpe import association, fractional
 from edgora.allocator.dpe.association import AssociationResult, StepOptions
-from edgora.allocator.dpe.model import Decision, Model
+from edgora.allocator.dpe.model import Decision, Gamma, Model, cpu_split
 from edgora.allocator.formats.arrays import Count, Floats
 from edgora.allocator.solvers import Found, Search, Status
 
@@ -39,15 +38,12 @@ __all__ = ["Aauco", "Daur", "cpu_split"]
 _MIN_IMPROVEMENT = 1e-4
 """The outer loop stops when DPE improves by at most this fraction."""
 
-OpenFraction = Annotated[float, msgspec.Meta(gt=0, lt=1)]
-Gamma = Literal["gamma0", "half"] | OpenFraction
-
 
 class _Options(StepOptions, frozen=True):
     """The options and helpers that DAUR and AAUCO share."""
 
-    gamma: Gamma = "gamma0"
-    """The fraction of a server's CPU for data, not blocks: `gamma0` (minimises delay), `half`, or a number."""
+    gamma: Gamma = "half"
+    """The fraction of a server's CPU for data, not blocks: `half`, `gamma0` (minimises delay), or a number."""
 
     default_limit_s: ClassVar[float | None] = None
 
@@ -185,14 +181,3 @@ class Daur(_Options, frozen=True):
                 break
             previous_dpe = log.best_dpe
         return "done"
-
-
-def cpu_split(model: Model, gamma: Gamma) -> Floats:
-    """Convert the option `gamma` into the CPU split of each server (M,)."""
-    match gamma:
-        case "gamma0":
-            return model.gamma0
-        case "half":
-            return np.full(model.instance.M, 0.5)
-        case float():
-            return np.full(model.instance.M, gamma)

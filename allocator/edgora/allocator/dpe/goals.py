@@ -165,8 +165,9 @@ def _daur() -> Iterator[Measured]:
         goal = f"G6 {size[0]}x{size[1]}"
         _solve("daur", draw(98, {"N": size[0], "M": size[1]}))  # compiles, on a seed that no goal uses
         instances = _instances(size, 10)
-        daur, best = ([_solve(solver, inst) for inst in instances] for solver in ("daur", "priced"))
-        yield _at_most(goal, "mean gap of daur, 10 instances", mean(_gaps(instances, daur, best)), "%", max_gap)
+        daur = [_solve("daur", inst, settings={"gamma": "gamma0"}) for inst in instances]
+        gap = mean(_gaps(instances, daur, [_solve("priced", inst) for inst in instances]))
+        yield _at_most(goal, "mean gap of daur with gamma0, 10 instances", gap, "%", max_gap)
         yield _at_most(goal, "mean CPU time of daur, compiled before", _mean_cpu_s(daur), "s", limit_s)
     # The full lift relaxes with one semidefinite matrix for all users. The default, blocks, has one per user.
     instance = draw(0)
@@ -192,7 +193,7 @@ _DAUR_OPTIONS: Sequence[Mapping[str, object]] = (
     ),
     {"weights": "whatif"},
     {"weights": "literal"},
-    {"gamma": "half"},
+    {"gamma": "gamma0"},
 )
 
 
@@ -206,14 +207,15 @@ _REFERENCE = (
     (1, {"N": 10, "M": 2}, (83.06359512, 82.27008696, 86.85712416)),
     (2, {"N": 8, "M": 3, "c_mixed": True}, (30.95550218, 29.63510459, 31.58581598)),
 )
-"""Reference cases: the seed, the draw settings, and the DPE of RUCAA, GUCAA and GUCRO."""
+"""Reference cases: the seed, the draw settings, and the DPE of RUCAA, GUCAA and GUCRO with `resources=exact`."""
 
 
 def _baselines() -> Iterator[Measured]:
     """G7: the baselines reproduce their known values."""
+    options: Mapping[str, Mapping[str, object]] = {"rucaa": {}, "gucaa": {}, "gucro": {"resources": "exact"}}
     deviation = max(
-        abs(_solve(solver, draw(seed, settings)).objective - value) / value
+        abs(_solve(solver, draw(seed, settings), settings=options[solver]).objective - value) / value
         for seed, settings, values in _REFERENCE
-        for solver, value in zip(("rucaa", "gucaa", "gucro"), values, strict=True)
+        for solver, value in zip(options, values, strict=True)
     )
     yield _at_most("G7", "furthest baseline from its known value, relative", deviation, "", 1e-8)

@@ -16,13 +16,18 @@ module's formulas and its audit, the check of the constraints, never from a solv
 import math
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Annotated, Literal
 
+import msgspec
 import numpy as np
 
 from edgora.allocator.decisions import audit_constraints, balanced_association, sharer_counts, slack_to_limit
 from edgora.allocator.formats.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, StrictStruct
 
-__all__ = ["TOLERANCE", "Audit", "Decision", "DrawSettings", "Instance", "Model", "Terms"]
+__all__ = ["TOLERANCE", "Audit", "Decision", "DrawSettings", "Gamma", "Instance", "Model", "Terms", "cpu_split"]
+
+Gamma = Literal["gamma0", "half"] | Annotated[float, msgspec.Meta(gt=0, lt=1)]
+"""The option that sets the fraction of a server's CPU for data, not blocks. `gamma0` minimises delay."""
 
 
 class DrawSettings(StrictStruct, frozen=True, omit_defaults=True):
@@ -334,6 +339,17 @@ class Model:
     def gucaa(self) -> Ints:
         """Return the greedy baseline's association: each user in turn takes the least loaded server (dpe.md 3)."""
         return balanced_association(self.instance.gain)
+
+
+def cpu_split(model: Model, gamma: Gamma) -> Floats:
+    """Convert the option `gamma` into the CPU split of each server (M,)."""
+    match gamma:
+        case "gamma0":
+            return model.gamma0
+        case "half":
+            return np.full(model.instance.M, 0.5)
+        case float():
+            return np.full(model.instance.M, gamma)
 
 
 def _best_clock(w_t: float, w_e: float, kappa: Floats) -> Floats:

@@ -16,14 +16,15 @@ The code calls such a value `worth`. An association, `assoc`, gives each user's 
 """
 
 import dataclasses
+import math
 from typing import ClassVar, Literal
 
 import numpy as np
 
 from edgora.allocator.dpe.continuous import Groups, optimise_resources, solve_groups
-from edgora.allocator.dpe.model import Decision, Model
+from edgora.allocator.dpe.model import Decision, Gamma, Model, cpu_split
 from edgora.allocator.dpe.pairs import Pairs
-from edgora.allocator.formats.arrays import Floats, Ints, StrictStruct
+from edgora.allocator.formats.arrays import Floats, Ints, StrictStruct, Switch
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.wire.errors import Refused
 
@@ -33,30 +34,39 @@ __all__ = ["MAX_USERS", "Exact", "Gucaa", "Gucro", "Rucaa"]
 class Rucaa(SolverOptions, frozen=True):
     """Assign each user to a uniformly random server.
 
-    Users offload half of their data, and servers split their CPU equally between processing it and building a
-    block. All other resources are shared equally or are at their caps.
+    Users offload half of their data. All resources are shared equally or are at their caps.
     """
+
+    gamma: Gamma = "half"
+    """The fraction of a server's CPU for data, not blocks, as in DAUR."""
 
     def solve(self, model: Model, search: Search) -> Found:
         inst = model.instance
         assoc = np.random.default_rng([inst.seed or 0, search.seed]).integers(0, inst.M, inst.N)
-        return Found(_equal_shares(model, assoc))
+        return Found(_equal_shares(model, assoc, self.gamma))
 
 
 class Gucaa(SolverOptions, frozen=True):
     """Assign each user in turn to the server with the fewest users so far. Resources are as in RUCAA."""
 
+    gamma: Gamma = "half"
+
     def solve(self, model: Model, search: Search) -> Found:  # noqa: ARG002 - needs no seed and no deadline
-        return Found(_equal_shares(model, model.gucaa()))
+        return Found(_equal_shares(model, model.gucaa(), self.gamma))
 
 
 class Gucro(StrictStruct, frozen=True):
-    """Keep GUCAA's association, offload as much as allowed, and optimise the resources."""
+    """Keep GUCAA's association, and optimise the resources."""
 
-    resources: Literal["exact", "fp"] = "exact"
-    """`exact` finds the optimum for this association (dpe.md F5). `fp` runs fractional programming."""
+    resources: Literal["exact", "fp"] = "fp"
+    """`fp` runs DAUR's resource step, as the paper does, and keeps GUCAA's offloaded shares and CPU split.
+
+    `exact` finds the optimum for this association, in the shares and the split too (dpe.md F5).
+    """
     solver: Literal["clarabel", "scs", "mosek"] = "clarabel"
     """The convex solver for `resources=fp`."""
+    gamma: Gamma = "half"
+    """The CPU split for `resources=fp`."""
 
     # The two attributes of `SolverOptions`. They are not inherited, because `libraries` depends on the options here.
     default_limit_s: ClassVar[float | None] = None
@@ -65,6 +75,9 @@ class Gucro(StrictStruct, frozen=True):
         if self.resources == "exact" and self.solver != "clarabel":
             detail = f"solver is {self.solver}, but resources=exact has no convex program to solve"
             raise Refused(detail, field="solver", fix="--set resources=fp")
+        if self.resources == "exact" and self.gamma != "half":
+            detail = f"gamma is {self.gamma}, but resources=exact chooses the split itself"
+            raise Refused(detail, field="gamma", fix="--set resources=fp")
 
     @property
     def libraries(self) -> tuple[str, ...]:
@@ -77,16 +90,16 @@ class Gucro(StrictStruct, frozen=True):
             return Found(solved.decision, info={"kkt_residual": solved.residual, "newton_steps": solved.steps})
         from edgora.allocator.dpe import fractional  # only this needs a convex solver
 
-        start = dataclasses.replace(model.equal_shares(assoc, model.instance.phi_max, model.gamma0), fu=model.best_fu)
+        start = dataclasses.replace(_equal_shares(model, assoc, self.gamma), fu=model.best_fu)
         step = fractional.allocate(model, start, solver=self.solver, tolerance=None, over=search.should_stop)
         info = {"server_parts": step.server_parts, "solves": [solve.record() for solve in step.solves]}
         return Found(step.decision, status=search.status(), info=info)
 
 
-def _equal_shares(model: Model, assoc: Ints) -> Decision:
+def _equal_shares(model: Model, assoc: Ints, gamma: Gamma) -> Decision:
     """Return a decision with equal resource shares and an offloaded share of 1/2, clipped to its range."""
     inst = model.instance
-    return model.equal_shares(assoc, float(np.clip(0.5, inst.phi_min, inst.phi_max)), gamma=0.5)
+    return model.equal_shares(assoc, float(np.clip(0.5, inst.phi_min, inst.phi_max)), cpu_split(model, gamma))
 
 
 MAX_USERS = 12
@@ -98,17 +111,24 @@ _CHUNK_GROUPS = 2048
 class Exact(SolverOptions, frozen=True):
     """Solve every set of users on every server, then choose the best partition."""
 
+    even_loads: Switch = 0
+    """1 allows a server at most ceil(N/M) users, as DAUR's association step does. The result then has no bound."""
+
     def solve(self, model: Model, search: Search) -> Found:
         inst = model.instance
         if inst.N > MAX_USERS:
             raise Refused(f"N is {inst.N}: exact takes at most {MAX_USERS} users; use priced", field="N")
         pairs = Pairs.of(model)
         greedy = optimise_resources(model, model.gucaa(), pairs)
-        # GUCRO's decision is the fallback, in case the search is interrupted.
+        # The greedy association is the fallback, in case the search is interrupted.
         search.keep(Found(greedy.decision, status="interrupted"), model.dpe(greedy.decision))
         sets = np.arange(1, 1 << inst.N)  # the non-empty sets of users, as bit masks
         member = ((sets[:, None] >> np.arange(inst.N)) & 1) == 1  # whether each set holds each user
-        values = np.zeros((inst.M, 1 << inst.N))
+        if self.even_loads:
+            allowed = member.sum(axis=1) <= math.ceil(inst.N / inst.M)
+            sets, member = sets[allowed], member[allowed]
+        values = np.full((inst.M, 1 << inst.N), -np.inf)
+        values[:, 0] = 0.0  # an idle server
         max_gap = 0.0  # between a group's value and its certificate, a proven upper bound on that value
         for m in range(inst.M):
             for offset in range(0, len(sets), _CHUNK_GROUPS):
@@ -125,7 +145,7 @@ class Exact(SolverOptions, frozen=True):
         # A partition has at most min(M, N) groups, and each is at most `max_gap` below its certificate.
         bound = model.user_part + max(best.bound, best.worth + min(inst.M, inst.N) * max_gap)
         info = {"groups": inst.M * len(sets), "certificate": max_gap, "residual": best.residual}
-        found = Found(best.decision, bound, "optimal", info)
+        found = Found(best.decision, info=info) if self.even_loads else Found(best.decision, bound, "optimal", info)
         search.keep(found, model.dpe(best.decision))
         return found
 

@@ -8,8 +8,7 @@ and the channel state g. With action a, reward r, next state s', learning rate a
     Q(s,a) <- Q(s,a) + alpha [r + gamma max Q(s',.) - Q(s,a)]
 
 As in the paper, the state omits the server's background load level; `level=true` adds it. All streams of all miners
-share one table, and r is the miner's reward divided by its number of streams M (privacy.md 3). In 10,000 slots each of
-the 4,092 cells is visited about 2.4 times on average.
+share one table, and r is the miner's reward divided by its number of streams M (privacy.md 3).
 
 RL-privacy, the paper's reference [29], adds two things. First, it learns the value U of the post-decision state, in
 which the remaining buffer D0' is known but the next slot has not been drawn:
@@ -22,8 +21,7 @@ The target for Q is then r + gamma U(D0',g). Second, both tables are pretrained 
 CMDP (constrained MDP), the paper's reference [28], minimises the average cost subject to a floor on the average privacy
 P. It is Q-learning with the reward multiplier * P - cost. The Lagrange multiplier rises after each slot below the floor
 and falls after each slot above it. For one miner with one stream, a linear program (`min_cost_policy`) replaces
-learning. The floor is meant to be 0.88 of the privacy of DRLO, the paper's deep learner (privacy.md 3). Its default is
-0.88 of the privacy of the policy that DRLO approximates: the optimal discounted policy of a single miner.
+learning. The paper gives no floor. Its default is 0.88 of the privacy of a single miner's optimal discounted policy.
 
 Array shapes use B for independent systems that are simulated together, and N for the miners of each.
 """
@@ -145,7 +143,7 @@ class RlPrivacy(QLearner, frozen=True):
 
 
 FLOOR_SHARE = 0.88
-"""CMDP's privacy floor as a fraction of DRLO's privacy (privacy.md 3)."""
+"""CMDP's privacy floor as a fraction of the optimal policy's privacy (privacy.md 3)."""
 
 
 class _CmdpAgent(QAgent):

@@ -65,11 +65,24 @@ class LiveFigure(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             text += f", by the model {_format_range(self._means(self.columns.index(self.model)))}"
         if not self.simulated:
             return text
-        pairs = list(combinations(means, 2))
-        agreeing = sum(a < b if self.simulated == "rises" else a > b for a, b in pairs)
-        if agreeing == len(pairs):
+        agreeing, pairs = self._agreement()
+        if agreeing == pairs:
             return f"{text}; {self.simulated}, as simulated"
-        return f"{text}; in the simulation it {self.simulated}, and {agreeing} of {len(pairs)} pairs of live rows agree"
+        return f"{text}; in the simulation it {self.simulated}, and {agreeing} of {pairs} pairs of live rows agree"
+
+    def trend_sentence(self) -> str:
+        """Say whether the last column follows the simulated trend. Return "" if the simulation has none."""
+        if not self.simulated:
+            return ""
+        agreeing, pairs = self._agreement()
+        if agreeing == pairs:
+            return f"The last column {self.simulated} from row to row, as in the simulation."
+        return f"In the simulation the last column {self.simulated} from row to row; here {agreeing} of {pairs} pairs of rows do so."
+
+    def _agreement(self) -> tuple[int, int]:
+        """Return how many pairs of rows follow the simulated trend in the last column, and how many pairs there are."""
+        pairs = list(combinations(self._means(column=-1), 2))
+        return sum(a < b if self.simulated == "rises" else a > b for a, b in pairs), len(pairs)
 
     def _means(self, column: int) -> list[float]:
         return [value.mean for row in self.rows if (value := row.values[column]) is not None]

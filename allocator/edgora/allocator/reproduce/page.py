@@ -1,6 +1,6 @@
 """Generates docs/reproductions.md from the committed results: `python -m edgora.allocator.reproduce.page [--check]`.
 
-This module computes no results. An item is one table or figure of a paper. Its title, method, paragraph and comparison
+This module computes no results. An item is one table or figure of a paper. Its claim, verdict, text and comparison
 with the paper come from ITEM.json, its plot from ITEM.png, and its live measurements from ITEM.live.json.
 """
 
@@ -19,18 +19,30 @@ __all__ = ["main", "page"]
 RESULTS = Path("allocator/experiments/results")
 PAGE = Path("docs/reproductions.md")
 
-_OPENING = """# The papers' figures, made again
+_OPENING = """# The papers' figures, reproduced
 
-Made by `python -m edgora.allocator.reproduce.page` from the files of `{results}`, which `edgora reproduce all --out {results}`
-writes. The papers' figures are theirs, on their machines; ours are measured. `edgora reproduce ITEM --quick` makes any of
-them with fewer seeds in seconds.
+This table says what each figure of [the five papers](papers.md) claims, and whether we reproduce it. A verdict of "in part" names
+what does not hold.
 
-`edgora reproduce ITEM --live` measures the same quantity on tasks of a platform that runs, where it has one. The platform has
-four servers, real programs and a chain, all in one process, so its figures say what such a platform does, not what the
-paper's network would. Times are wall time, whatever else the machine did.
-
-| figure | shows | live |
+| figure | the paper's claim | do we reproduce it? |
 |---|---|---|
+{index}
+
+An algorithm and its baselines get the same inputs, and the same choice wherever the paper is silent. If a paper can be read in several
+ways, we try each reading, and a claim must hold under all of them. A method is *clearly* ahead if the 95 % confidence interval of its
+lead excludes zero. "±" and error bars give such intervals. [Each paper's page](papers.md#sources-and-claims) has the details. Our copies
+of tcr and dpe had lost their equations, so our results do not refute those two papers.
+
+Some figures also have *live* measurements, taken on real tasks. These run on four servers and a chain in one process, so they show what
+such a platform does, not what the paper's network would. Their times are wall times on a shared machine.
+
+```sh
+edgora reproduce tcr.fig6 --out DIR            # measures one figure; name a paper, or all, for more
+edgora reproduce tcr.fig6 --out DIR --quick    # takes seconds, with too few seeds for a verdict
+edgora reproduce tcr.fig6 --out DIR --live     # measures it on real tasks
+python -m edgora.allocator.reproduce.page      # writes this page from {results}
+```
+
 """
 
 
@@ -45,12 +57,13 @@ def page(results: Path) -> str:
             continue
         result = msgspec.json.decode(path.read_bytes(), type=Document)
         live = msgspec.json.decode(live_path.read_bytes(), type=LiveFigure) if live_path.exists() else None
-        summary = "not measured yet" if live is None else live.summary()
-        index.append(f"| [{item}](#{_anchor(result)}) | {result.title} | {summary} |")
+        # A result of an earlier release has neither claim nor verdict.
+        cells = (f"[{item}](#{_anchor(result)})", result.claim or result.title, result.verdict or "not judged")
+        index.append(f"| {' | '.join(cells)} |")
         sections.append(_section(result, live))
     if missing:
         sections.append(f"Not among the committed results: {', '.join(missing)}.\n")
-    return _OPENING.format(results=RESULTS.as_posix()) + "\n".join([*index, "", *sections])
+    return _OPENING.format(index="\n".join(index), results=RESULTS.as_posix()) + "\n".join(sections)
 
 
 def _heading(document: Document) -> str:
@@ -64,14 +77,16 @@ def _anchor(document: Document) -> str:
 
 def _section(document: Document, live: LiveFigure | None) -> str:
     stem = f"../{RESULTS.as_posix()}/{document.item}"
+    effort = f"This took {_seconds(document.cpu_s)} of CPU time on {document.machine}."
     lines = [
         f"## {_heading(document)}",
         "",
+        *([f"**Claim:** {document.claim} **Reproduced:** {document.verdict}.", ""] if document.claim else []),
         f"![{document.title}]({stem}.png)",
         "",
         document.paragraph,
         "",
-        f"{document.how} {document.cpu_s:g} s CPU on {document.machine}. [Data]({stem}.csv), [drawing]({stem}.svg).",
+        f"{document.how} {effort} [Data]({stem}.csv), [drawing]({stem}.svg).",
         "",
     ]
     if document.printed:  # the numbers that the paper prints
@@ -86,15 +101,24 @@ def _section(document: Document, live: LiveFigure | None) -> str:
 def _live_section(live: LiveFigure) -> list[str]:
     """Return the Markdown lines for an item's live measurements: a description of the runs, then the table."""
     runs = len(live.rows) * len(live.seeds)
-    description = f"Live: {runs} runs of `{live.scenario}` took {live.wall_s:,.0f} s on {live.machine}. {live.differs}"
+    sentences = (
+        f"**Live.** We ran the scenario `{live.scenario}` {runs} times, in {_seconds(live.wall_s)} on {live.machine}.",
+        live.differs,
+        live.trend_sentence(),
+        *(f"A run reported a problem: {problem}." for problem in live.problems),
+    )
     return [
-        description + "".join(f" Not as it must be: {problem}." for problem in live.problems),
+        " ".join(filter(None, sentences)),
         "",
         f"| {' | '.join([live.across, *live.columns])} |",
         "|---" * (1 + len(live.columns)) + "|",
         *(f"| {' | '.join([row.at, *map(_cell, row.values)])} |" for row in live.rows),
         "",
     ]
+
+
+def _seconds(value: float) -> str:
+    return f"{value:,.0f} s" if value >= 1.0 else "less than 1 s"
 
 
 def _cell(value: Statistic | None) -> str:

@@ -1,12 +1,15 @@
 """RUCAA, GUCAA and GUCRO: the figures of dpe.md 3, and what holds for any instance."""
 
 import dataclasses
+from itertools import permutations
 
 import numpy as np
 import pytest
 
 from edgora.allocator import solve
 from edgora.allocator.dpe import Instance, draw
+from edgora.allocator.dpe.continuous import optimise_resources
+from edgora.allocator.dpe.instance import make_instance
 from edgora.allocator.dpe.solvers import Gucaa, Gucro, Rucaa
 from edgora.allocator.solvers import Search
 from edgora.wire.errors import Refused
@@ -22,7 +25,7 @@ GENERATED = [
 def test_the_generated_vectors(seed, settings, rucaa, gucaa, gucro):
     instance = draw(seed, settings)
     for solver, expected in (("rucaa", rucaa), ("gucaa", gucaa), ("gucro", gucro)):
-        solution = solve("dpe", solver, instance)
+        solution = solve("dpe", solver, instance, settings={"resources": "exact"} if solver == "gucro" else {})
         assert solution.objective == pytest.approx(expected, rel=1e-8), solver
         assert solution.bound is None
 
@@ -31,7 +34,7 @@ def test_the_means_over_twenty_networks():
     models = [draw(seed).model for seed in range(20)]
     means = [
         np.mean([model.dpe(solver.solve(model, Search()).plan) for model in models])
-        for solver in (Rucaa(), Gucaa(), Gucro())
+        for solver in (Rucaa(), Gucaa(), Gucro(resources="exact"))
     ]
     assert [round(float(mean), 2) for mean in means] == [81.22, 82.15, 86.70]
 
@@ -78,13 +81,32 @@ def test_half_moves_into_the_range_of_phi(settings):
 
 def test_the_resource_program_comes_close_to_the_optimum_and_never_above():
     for seed in range(4):
-        model = draw(seed, {"N": 12, "M": 3}).model
-        best = model.dpe(Gucro().solve(model, Search()).plan)
-        found = Gucro(resources="fp").solve(model, Search())
+        model = draw(seed, {"N": 12, "M": 3, "phi_min": 1.0}).model
+        best = model.dpe(Gucro(resources="exact").solve(model, Search()).plan)
+        found = Gucro(gamma="gamma0").solve(model, Search())
         value = model.dpe(found.plan)
         assert model.audit(found.plan).feasible
         assert 0.995 * best <= value <= best * (1 + 1e-9)
         assert {"status", "iterations", "primal_residual", "dual_residual", "cpu_s"} <= found.info["solves"][0].keys()
+
+
+@pytest.mark.parametrize("options", [{}, {"gamma": "gamma0"}])
+def test_daur_and_its_baselines_split_the_clock_alike(options):
+    instance = draw(0, {"N": 4})
+    split = instance.model.gamma0[0] if options else 0.5
+    for solver in ("rucaa", "gucaa", "aauco", "gucro", "daur"):
+        assert solve("dpe", solver, instance, settings=options).gamma == pytest.approx([split] * 4), solver
+
+
+def test_the_optimum_with_even_loads_is_the_best_of_the_even_associations():
+    gain = np.tile([1e-10, 1e-19], (4, 1))  # the second server is out of reach
+    instance = make_instance(gain, [4e6, 6e6, 8e6, 9e6], t_chain=4.0)
+    free, even = (solve("dpe", "exact", instance, settings={"even_loads": flag}) for flag in (0, 1))
+    assert np.bincount(free.assoc).max() > 2
+    model = instance.model
+    values = [model.dpe(optimise_resources(model, np.array(a)).decision) for a in set(permutations((0, 0, 1, 1)))]
+    assert even.objective == pytest.approx(max(values), rel=1e-9)
+    assert even.bound is None
 
 
 def test_options_are_strict():
@@ -92,7 +114,8 @@ def test_options_are_strict():
         ({"resources": "average"}, "resources"),
         ({"solver": "sdpt3"}, "solver"),
         ({"x": 1}, "x"),
-        ({"solver": "scs"}, "solver"),
+        ({"resources": "exact", "solver": "scs"}, "solver"),
+        ({"resources": "exact", "gamma": 0.3}, "gamma"),
     ):
         with pytest.raises(Refused) as refused:
             solve("dpe", "gucro", draw(0), settings=settings)

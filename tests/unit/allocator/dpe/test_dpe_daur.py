@@ -72,7 +72,7 @@ def test_both_lifts_are_the_same_relaxation():
 def test_the_relaxation_bounds_every_association_and_share():
     model = draw(5, {"N": 4}).model
     e, start = model.instance, Daur().start(model)
-    shares = nominal_shares(model, start.p, cpu_split(model, "gamma0"))
+    shares = nominal_shares(model, start.p, cpu_split(model, "half"))
     value = gains(model, start.assoc, start.phi, shares, "user")
     corners = np.array(list(itertools.product((0.0, 1.0), repeat=e.N)))
     reached = []
@@ -91,7 +91,7 @@ def test_alpha_and_beta_by_user_by_pair_and_as_printed():
     """A7: `user` takes the present pair's multipliers; `whatif` makes the present share worth nothing on every pair."""
     model = draw(1, {"N": 5, "M": 3}).model
     e, start = model.instance, Daur().start(model)
-    shares = nominal_shares(model, start.p, cpu_split(model, "gamma0"))
+    shares = nominal_shares(model, start.p, cpu_split(model, "half"))
     by = {how: gains(model, start.assoc, start.phi, shares, how) for how in ("user", "whatif", "literal")}
     here = np.arange(e.N), start.assoc
     for value in by.values():
@@ -102,7 +102,7 @@ def test_alpha_and_beta_by_user_by_pair_and_as_printed():
     assert (by["literal"].k0[others] == 0.0).all()
     assert (by["literal"].k[others] > by["whatif"].k[others]).all()
     for n, m in zip(*np.nonzero(others), strict=True):
-        at = model.equal_shares(np.where(np.arange(e.N) == n, m, start.assoc), 0.5, model.gamma0)
+        at = model.equal_shares(np.where(np.arange(e.N) == n, m, start.assoc), 0.5, 0.5)
         moved = Decision(at.assoc, at.phi, at.gamma, shares.b[0, at.assoc], at.p, at.fu, shares.fs[0, at.assoc])
         stayed = Decision(
             start.assoc, start.phi, start.gamma, shares.b[0, start.assoc], start.p, start.fu, shares.fs[0, start.assoc]
@@ -143,7 +143,7 @@ def test_every_rounding_and_rank_mode(rounding, rank):
     [
         {"weights": "whatif"},
         {"weights": "literal"},
-        {"gamma": "half"},
+        {"gamma": "gamma0"},
         {"gamma": 0.3},
         {"order": "fp_first"},
         {"rlt": 1},
@@ -159,8 +159,8 @@ def test_every_other_option(options):
     assert solution.info["status"] == "done"
 
 
-def test_after_the_penalty_the_rounding_does_not_matter_without_it_rank1_is_worse_than_hungarian():
-    """Against the paper's figure 2; gamma = 1/2, everything offloaded, average resources (dpe.md 3)."""
+def test_after_the_penalty_the_rounding_does_not_matter_without_it_the_cap_on_loads_does():
+    """Hungarian rounding caps a server's load, and rank-1 does not. Everything is offloaded, at average resources."""
     worth = dict.fromkeys(itertools.product(("drop", "keep"), ROUNDINGS), 0.0)
     for seed in range(10):
         model = draw(seed).model

@@ -48,8 +48,7 @@ def test_the_chain_names_code_that_exists():
 def test_the_methods_of_fig5_are_the_solvers_own_values():
     made = fig5(QUICK, silent)
     assert made.columns == COLUMNS
-    rows = {(seed, method): value for item, _, method, seed, value, *_ in made.rows if item == "fig5c"}
-    assert len(rows) == 2 * len(METHODS)
+    rows = {(seed, method): value for _, x, method, seed, value, *_ in made.rows if x == "half, share free"}
     for seed in range(2):
         instance = draw(seed)
         for method in METHODS:

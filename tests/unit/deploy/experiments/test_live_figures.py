@@ -100,10 +100,12 @@ def test_every_committed_figure_was_measured_or_says_why_not(item: str) -> None:
 
 
 def test_the_page_has_each_figure_with_its_live_side() -> None:
-    rows = re.findall(r"^\| \[([\w.]+)\]\(#.*?\) \| .* \| (.*) \|$", page(RESULTS), re.MULTILINE)
-    assert [item for item, _ in rows] == all_items()
-    for item, told in rows:
-        assert told == msgspec.json.decode((RESULTS / f"{item}.live.json").read_bytes(), type=LiveFigure).summary()
+    sections = re.findall(r"^## ([\w.]+):(.*?)(?=^## |\Z)", page(RESULTS), re.MULTILINE | re.DOTALL)
+    assert [item for item, _ in sections] == all_items()
+    for item, text in sections:
+        live = msgspec.json.decode((RESULTS / f"{item}.live.json").read_bytes(), type=LiveFigure)
+        assert ("**Live.**" in text) == bool(live.rows)
+        assert all(f"\n| {row.at} |" in text for row in live.rows)
 
 
 def test_a_setting_can_be_of_one_server() -> None:

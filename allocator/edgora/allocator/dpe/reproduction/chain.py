@@ -91,23 +91,24 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the di
         axis.text((a.x + b.x) / 2, a.y + 0.01, label, ha="center", va="bottom", fontsize=8, color="#37474f")
     return Reproduction(
         title="The chain of problems",
-        how="Drawn from the names of the code that solves each problem.",
+        claim="A chain of transformations turns the problem into convex programs.",
+        verdict="yes: our DAUR follows this chain",
+        how="The diagram is drawn from the names of the functions that solve each problem.",
         columns=("item", "stage", "problem", "code"),
         rows=[("fig4", s.name, s.problem.replace("\n", " "), " ".join(s.names)) for s in STAGES],
         paragraph=(
-            "The chain is the paper's, with three differences that the code had to decide. The user terms leave P3: "
-            "alpha of a user with nothing left would be 1/0, and they are worth the same for every share. The "
-            "association comes first, as in the paper's experiments and against its Algorithm 1: optimal resources "
-            "give pairs that are not connected nothing, so an association step after them is void unless all pairs "
-            "return to nominal shares. And the lift is one block a user instead of one matrix: the same relaxation, "
-            "and closer to rank one under the penalty."
+            "Each box is one of the paper's problems, with the code that solves it. We made three choices. We leave the "
+            "users' own computing out of problem P3, because no decision there changes its value. We assign users to "
+            "servers before we divide resources, as the paper's experiments do, although its description of the "
+            "algorithm starts with the resources. And we relax each user in a small matrix of its own, which gives the "
+            "same value as the paper's one large matrix."
         ),
         figure=drawing,
         printed=(  # what the paper prints, next to what the code does
             Comparison(
                 "first step of a round",
-                "resources (Algorithm 1), association (Fig. 6, Table II)",
-                "association; `order=fp_first` has the other",
+                "resources in section V-F, association in figure 6",
+                "association; `order=fp_first` starts with the resources",
             ),
         ),
     )

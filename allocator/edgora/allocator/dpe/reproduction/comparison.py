@@ -11,6 +11,7 @@ step; RUCAA, GUCAA and GUCRO are baselines. A network is a drawn instance, by de
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -18,7 +19,20 @@ import numpy as np
 from edgora.allocator.conic.program import Step
 from edgora.allocator.dpe import Model, draw, fractional
 from edgora.allocator.dpe.association import relaxation
-from edgora.allocator.dpe.reproduction.methods import COLUMNS, LABELS, METHODS, PAPER, compare, rows, run, warm
+from edgora.allocator.dpe.reproduction.methods import (
+    COLUMNS,
+    LABELS,
+    METHODS,
+    PAPER,
+    SPLITS,
+    Run,
+    compare,
+    compare_papers,
+    rows,
+    run,
+    run_optimum,
+    warm,
+)
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.reproduce.item import (
     Comparison,
@@ -27,59 +41,103 @@ from edgora.allocator.reproduce.item import (
     Reproduction,
     Rows,
     Setting,
-    Spread,
     convergence_index,
     plot_lines,
     spread,
 )
+from edgora.allocator.reproduce.verdict import is_ahead, judge, lead, listed
 
 __all__ = ["fig5", "fig6", "fig7"]
+
+
+_SHARES: Mapping[str, Mapping[str, object]] = {"share free": {}, "all offload everything": {"phi_min": 1.0}}
+"""The two readings of the offloaded share, as draw settings."""
+
+
+def _dpes(networks: Sequence[Mapping[str, Run]], name: str) -> list[float]:
+    return [runs[name].dpe for runs in networks]
+
+
+def _is_first(networks: Sequence[Mapping[str, Run]]) -> bool:
+    """Whether DAUR is ahead of each of its baselines."""
+    return all(is_ahead(_dpes(networks, "daur"), _dpes(networks, name)) for name in PAPER if name != "daur")
 
 
 def fig5(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)  # compiles the programs for 10 users and 2 servers, so that no timed run has to
     note("dpe.fig5 (a)(b): iterations of the solver")
-    qcqp, resources = solver_traces(draw(0).model)
+    traces = solver_traces(draw(0).model)
     table: Rows = []
     points: Points = []
-    for part, name, steps in (("a", "qcqp", qcqp), ("b", "fp", resources)):
+    for part, name, steps in zip("ab", ("association", "resource"), traces, strict=True):
         for k, step in enumerate(steps):
             table.append((f"fig5{part}", k, name, 0, step.primal, None, None))
             if k > 1:  # the first iterates are far from the optimum and would distort the axis
-                points += [(f"objective of {name}", side, (k, getattr(step, side))) for side in ("primal", "dual")]
-    runs = []
-    for seed in setting.seeds(20):
-        note(f"dpe.fig5 (c): network {seed}")
-        runs.append(compare(draw(seed).model))
-        table += rows("fig5c", "10x2", seed, runs[-1])
+                panel = f"objective of the {name} step, by iteration"
+                points += [(panel, side, (k, getattr(step, side))) for side in ("primal", "dual")]
+    converged = [convergence_index([step.primal for step in steps]) for steps in traces]
 
-    converged = [convergence_index([s.primal for s in steps]) for steps in (qcqp, resources)]
-    means = {name: spread([by_method[name].dpe for by_method in runs]) for name in METHODS}
-    for name, mean in means.items():
-        points.append(("DPE, Mbit per unit cost", "here", (name, mean.mean, mean.half)))
-    points += [("DPE, Mbit per unit cost", "printed, one network", (name, value, 0.0)) for name, value in PAPER.items()]
-    within = sum(means[m].low <= PAPER[m] <= means[m].high for m in PAPER)
-    gap = float(np.mean([by_method["daur"].percent_below(by_method["optimum"]) for by_method in runs]))
+    seeds = setting.seeds(20)
+    readings: dict[str, list[dict[str, Run]]] = {}
+    gaps: dict[str, list[float]] = {}  # DAUR's server part below each optimum, in percent
+    for share, changes in _SHARES.items():
+        note(f"dpe.fig5 (c): {share}")
+        for seed in seeds:
+            model = draw(seed, changes).model
+            optima = {} if changes else {"optimum": run_optimum(model), "even": run("exact", model, even_loads=1)}
+            for gamma, split in SPLITS.items():
+                runs = compare_papers(model, gamma) | optima
+                readings.setdefault(f"{split}, {share}", []).append(runs)
+                table += rows("fig5c", f"{gamma}, {share}", seed, runs)
+                for name, best in optima.items():
+                    gaps.setdefault(f"{gamma} {name}", []).append(runs["daur"].percent_below(best))
+    default = next(iter(readings.values()))
+    printed = [
+        Comparison(
+            LABELS[m], f"{PAPER[m]:.2f}" if m in PAPER else "not given", spread(_dpes(default, m)).text_with_range
+        )
+        for m in METHODS
+    ]
+    for label, networks in readings.items():
+        means = {name: spread(_dpes(networks, name)) for name in PAPER}
+        points += [("DPE, Mbit per unit cost", label, (name, mean.mean, mean.half)) for name, mean in means.items()]
+        order = sorted(PAPER, key=lambda name: -means[name].mean)
+        second = next(name for name in order if name != "daur")
+        ahead = lead(_dpes(networks, "daur"), _dpes(networks, second), ".2f")
+        ours = f"{', '.join(LABELS[name] for name in order)}; {ahead.text} %"
+        printed.append(Comparison(f"order, and DAUR's lead: {label}", "DAUR, GUCRO, AAUCO, RUCAA, GUCAA; +3.6 %", ours))
+    points += [("DPE, Mbit per unit cost", "printed", (name, value, 0.0)) for name, value in PAPER.items()]
+    first = sum(map(_is_first, readings.values()))
+    second = sum(is_ahead(_dpes(networks, "gucro"), _dpes(networks, "aauco")) for networks in readings.values())
+    gap = {key: f"{np.mean(values):.1f} %" for key, values in gaps.items()}
     return Reproduction(
-        title="Convergence, and the methods compared",
-        how=f"(a)(b) Clarabel's log on network 0: the first relaxation, the first resource program; (c) {len(runs)} "
-        "networks 10 x 2, 95 % intervals, range in brackets.",
+        title="Convergence, and the five methods compared",
+        claim="Both steps of DAUR converge within 8 iterations. DAUR is the best of five methods, and GUCRO is second.",
+        verdict=judge(
+            {
+                f"a step needs {max(converged)} iterations": max(converged) <= 8,
+                f"DAUR is first under {first} of {len(readings)} readings": first == len(readings),
+                f"GUCRO is second under {second} of {len(readings)} readings": second == len(readings),
+            }
+        ),
+        how=f"The methods solve the same {len(seeds)} random networks of 10 users and 2 servers. The paper has one "
+        "network. Brackets give the range over our networks. The iterations are those of the solver Clarabel on network 0.",
         columns=COLUMNS,
         rows=table,
         paragraph=(
-            f"(a)(b) hold: both programs are within 1 % of their end after {converged[0]} and {converged[1]} "
-            f"interior-point iterations (the paper: flat after 8), and close to full accuracy after {len(qcqp) - 1} "
-            f"and {len(resources) - 1}. (c) holds in part. RUCAA and GUCAA are last and DAUR is first, but here AAUCO "
-            f"({means['aauco'].mean:.2f}) is above GUCRO ({means['gucro'].mean:.2f}), the paper has it below: with "
-            "gamma at its delay-optimal split and phi free, a good association is worth more than good resources. The "
-            f"printed figures are of one unnamed network; {within} of 5 lie within what our {len(runs)} networks span. "
-            f"DAUR's server part is on average {gap:.2f} % below the optimum, which the paper does not have."
+            "DPE, the data processing efficiency, counts the bits processed for a unit of delay and energy. DAUR "
+            "alternates two steps: one assigns users to servers, and one divides the servers' resources. AAUCO runs "
+            "only the first step and GUCRO only the second. RUCAA and GUCAA optimise nothing. The steps come within "
+            f"1 % of their result after {listed(converged)} iterations. Our copy of the paper does not show how a server "
+            "splits its clock between data and blocks, or how much the baselines offload. So we try two answers to "
+            f"each, always the same for all methods. DAUR is clearly first under {first} of these {len(readings)} "
+            f"readings, and GUCRO beats AAUCO under {second}. With the clock split in half, the servers' part of DPE is "
+            f"{gap['half optimum']} below the optimum under DAUR, and with the other split {gap['gamma0 optimum']}. Our "
+            "DAUR must load the servers evenly. Against the best plan that does so too, the gaps are "
+            f"{gap['half even']} and {gap['gamma0 even']}."
         ),
         figure=plot_lines(points, "", ""),
-        printed=[
-            Comparison(LABELS[m], f"{PAPER[m]:.2f}" if m in PAPER else "not given", means[m].text_with_range)
-            for m in METHODS
-        ],
+        printed=printed,
     )
 
 
@@ -95,7 +153,6 @@ def solver_traces(model: Model) -> tuple[Sequence[Step], Sequence[Step]]:
 
 def fig6(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
-    run("gucro", draw(0).model, resources="fp")  # warm-up
     curves: dict[str, list[Floats]] = {name: [] for name in ("daur", "gucro", "rucaa", "gucaa", "aauco")}
     optima: list[float] = []
     table: Rows = []
@@ -106,7 +163,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         optima.append(runs["optimum"].dpe)
         association, resources = runs["daur"].steps[:2]
         curves["daur"].append(progress_curve(model, resources, association["cpu_s"], association["dpe"]))
-        curves["gucro"].append(progress_curve(model, run("gucro", model, resources="fp").found.info))
+        curves["gucro"].append(progress_curve(model, runs["gucro"].found.info))
         for name in ("rucaa", "gucaa", "aauco"):  # these methods yield a single point
             curves[name].append(np.array([[runs[name].cpu_s, runs[name].dpe]]))
         for name, series in curves.items():
@@ -128,20 +185,28 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         for name, curve in by_method.items()
         for cpu_s, dpe in curve
     )
+    final = {name: [curve[-1, 1] for curve in series] for name, series in curves.items()}
+    gain = daur[-1, 1] - daur[0, 1]
     return Reproduction(
-        title="DPE against time, convex program by convex program",
-        how=f"{len(optima)} networks 10 x 2; first outer round of DAUR; a point is one association step or one resource "
-        "solve; CPU time, programs compiled before.",
+        title="DPE against running time",
+        claim="DAUR passes all baselines within a second, and its resource step brings most of its gain.",
+        verdict=judge(
+            {
+                "DAUR is not first": all(is_ahead(final["daur"], final[name]) for name in final if name != "daur"),
+                f"DAUR takes {daur[-1, 0]:.1f} s": daur[-1, 0] < 1.0,
+                "the association step brings most of the gain": gain > aauco - means["gucaa"][0, 1],
+            }
+        ),
+        how=f"{len(optima)} random networks of 10 users and 2 servers, with the clock split in half. The curves show "
+        "DAUR's first round, with a point after each convex program. Times are CPU time, without compiling the programs.",
         columns=COLUMNS,
         rows=table,
         paragraph=(
-            f"The shape holds, the heights do not. One association step takes {1e3 * aauco_s:.0f} ms and reaches "
-            f"{aauco:.2f} (the paper: 0.19 s, 83.25); the first solve of the resources then gains "
-            f"{daur[1, 1] - daur[0, 1]:.2f}, the later ones of the round {daur[-1, 1] - daur[1, 1]:.2f} together. The "
-            "paper's four rounds from 83.25 to 87.87 count convex programs, one QCQP and three FP. Its gain of 4.6 "
-            "from the resources alone does not appear on any of our networks: AAUCO starts higher here. GUCRO with the "
-            f"resource step goes from {gucro[0, 1]:.2f} to {gucro[-1, 1]:.2f}. RUCAA and GUCAA take "
-            f"{1e3 * baseline_s:.2f} ms."
+            f"DAUR starts from the plan of GUCAA, whose DPE is {means['gucaa'][0, 1]:.2f}. Its association step, which "
+            f"also chooses how much each user offloads, takes {1e3 * aauco_s:.0f} ms and reaches {aauco:.2f}. Its "
+            f"resource step then adds {gain:.2f}, where the paper's adds 4.6. Our equal shares run every device at full "
+            "power and speed, which is already close to the best. The paper's equal shares may differ, so this does "
+            "not refute its result."
         ),
         figure=plot_lines(points, "CPU time, ms", "DPE, Mbit per unit cost"),
         printed=(
@@ -200,15 +265,15 @@ def _scaled(name: str, unit: float, values: Sequence[float]) -> dict[str, dict[s
 
 
 SWEEPS = (
-    Sweep("a", "bandwidth B, MHz", _scaled("B", 1e6, (1, 2, 4, 6, 8, 10)), {"1": "83.35", "10": "87.87"}),
-    Sweep("b", "server clock F, GHz", _scaled("fs_max", 1e9, (2, 5, 10, 15, 20)), {"2": "78.99", "20": "87.87"}),
+    Sweep("a", "bandwidth, MHz", _scaled("B", 1e6, (1, 2, 4, 6, 8, 10)), {"1": "83.35", "10": "87.87"}),
+    Sweep("b", "server clock, GHz", _scaled("fs_max", 1e9, (2, 5, 10, 15, 20)), {"2": "78.99", "20": "87.87"}),
     Sweep("c", "user clock, GHz", _scaled("fu_max", 1e9, (0.1, 0.25, 0.5, 0.75, 1)), {"0.1": "26.29", "1": "87.87"}),
-    Sweep("d", "power P, W", _scaled("p_max", 1.0, (0.02, 0.05, 0.1, 0.15, 0.2)), {"0.02": "85.52", "0.2": "87.87"}),
+    Sweep("d", "power, W", _scaled("p_max", 1.0, (0.02, 0.05, 0.1, 0.15, 0.2)), {"0.02": "85.52", "0.2": "87.87"}),
     Sweep(
         "e",
-        "weight of delay w_t (w_e = 1 - w_t)",
+        "weight of delay",
         {f"{k / 10:g}": {"w_t": k / 10, "w_e": 1 - k / 10} for k in range(1, 10)},
-        {"0.2": "203.99", "0.5": "87.87", "0.6": "81.38 (weights lost)"},  # the paper omits the weights of 81.38
+        {"0.2": "203.99", "0.5": "87.87", "0.6": "81.38, at unknown weights"},  # the paper omits the weights of 81.38
     ),
     Sweep(
         "f",
@@ -218,72 +283,60 @@ SWEEPS = (
     ),
 )
 
-QUICK_TICKS = ("1", "10", "2", "20", "0.1", "0.02", "0.2", "0.5", "low", "mixed")
-"""The tick labels that a quick run computes."""
+QUICK_TICKS = {"a": ("1", "10"), "b": ("2", "20"), "c": ("0.1", "1"), "d": ("0.02", "0.2"), "e": ("0.2", "0.5")}
+"""The tick labels that a quick run computes, by panel."""
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
+    seeds = setting.seeds(10, quick=1)
     table: Rows = []
     printed: list[Comparison] = []
     points: Points = []
-    means: dict[tuple[str, str], dict[str, Spread]] = {}
+    daur: dict[str, list[float]] = {}  # DAUR's mean DPE at each tick, by panel
+    firsts: dict[str, list[bool]] = {gamma: [] for gamma in SPLITS}  # whether DAUR is first, at each point
     for part, label, changes, paper in SWEEPS:
         panel = f"({part}) {label}"
-        for tick in changes:
-            if setting.quick and tick not in QUICK_TICKS:
-                continue
+        for tick in QUICK_TICKS.get(part, ("low", "high")) if setting.quick else changes:
             note(f"dpe.fig7 {panel} {tick}")
-            networks = []
-            for seed in setting.seeds(20):
-                networks.append(compare(draw(seed, changes[tick]).model))
-                table += rows(f"fig7{part}", tick, seed, networks[-1])
-            spreads = means[part, tick] = {name: spread([runs[name].dpe for runs in networks]) for name in METHODS}
-            points += [(panel, name, (tick, dpe.mean, dpe.half)) for name, dpe in spreads.items()]
+            models = [draw(seed, changes[tick]).model for seed in seeds]
+            networks = [compare(model) for model in models]
+            for gamma, results in (("half", networks), ("gamma0", [compare_papers(m, "gamma0") for m in models])):
+                firsts[gamma].append(_is_first(results))
+                for seed, runs in zip(seeds, results, strict=True):
+                    table += rows(f"fig7{part} {gamma}", tick, seed, runs)
+            spreads = {name: spread(_dpes(networks, name)) for name in METHODS}
+            daur.setdefault(part, []).append(spreads["daur"].mean)
+            x = tick if tick.isalpha() else float(tick)
+            points += [(panel, name, (x, dpe.mean, dpe.half)) for name, dpe in spreads.items()]
             if tick in paper:
-                points.append((panel, "printed", (tick, float(paper[tick].split()[0]), 0.0)))
-                measured = f"DAUR {spreads['daur'].text}, optimum {spreads['optimum'].text_with_range}"
-                printed.append(Comparison(f"({part}) {tick}", paper[tick], measured))
+                printed.append(Comparison(f"DAUR, {label}: {tick}", paper[tick], spreads["daur"].text_with_range))
+    # DPE should fall along (e) and rise along the others. The last preference, "mixed", has no place in that order.
+    ordered = daur | {"e": daur["e"][::-1], "f": daur["f"][:3]}
+    trends = sum(all(a < b for a, b in pairwise(values)) for values in ordered.values())
+    count = len(firsts["half"])
+    half, other = (sum(firsts[gamma]) for gamma in SPLITS)
     return Reproduction(
         title="DPE against the resources, the weights and the preference",
-        how=f"{len(setting.seeds(20))} networks 10 x 2 a point, 95 % intervals, range of the optimum in brackets; "
-        "stars: printed.",
+        claim="DPE rises with every resource, and DAUR is the best method at every point.",
+        verdict=judge(
+            {
+                f"{trends} of {len(SWEEPS)} trends are the paper's": trends == len(SWEEPS),
+                f"DAUR is clearly first in {half + other} of {2 * count} cases": half == other == count,
+            }
+        ),
+        how=f"Each point has the same {len(seeds)} random networks of 10 users and 2 servers. The plot and the table "
+        "have the clock split in half, and the data have both splits. Brackets give the range over our networks.",
         columns=COLUMNS,
         rows=table,
-        paragraph=_paragraph(means),
+        paragraph=(
+            "In the paper, DPE rises with bandwidth, with the clocks of servers and users, with transmit power and with "
+            f"the preference, a factor on every bit. It falls as delay gains weight. We find {trends} of these "
+            f"{len(SWEEPS)} trends. DAUR is clearly ahead of all four baselines at {half} of {count} points if servers "
+            f"split their clock in half, and at {other} if they split it for the least delay. The users' clock matters "
+            "most, because the users' own computing makes up about four fifths of DPE. Our copy of the paper has lost "
+            "the weights of panel (e) and the preferences of (f), so we chose values that fit its numbers."
+        ),
         figure=plot_lines(points, "", "DPE"),
         printed=printed,
-    )
-
-
-def _paragraph(means: Mapping[tuple[str, str], Mapping[str, Spread]]) -> str:
-    """Write the verdict of fig7. `means` holds each method's DPE, by (panel letter, tick label)."""
-    ordered = sum(
-        point["rucaa"].mean <= point["aauco"].mean <= point["daur"].mean <= point["optimum"].mean + 1e-9
-        for point in means.values()
-    )
-    outside, compared = [], 0
-    for sweep in SWEEPS:
-        for tick, printed in sweep.printed.items():
-            point = means.get((sweep.letter, tick))
-            # The weights of the paper's value at (e) 0.6 are lost, so it cannot be compared.
-            if point is not None and (sweep.letter, tick) != ("e", "0.6"):
-                compared += 1
-                low, high = point["daur"].low, point["optimum"].high
-                if not low <= float(printed) <= high:
-                    outside.append(f"({sweep.letter}) {tick}: {float(printed):g} against {low:.1f} to {high:.1f}")
-    exceptions = f", and these do not: {'; '.join(outside)}" if outside else ""
-
-    def optimum(part: str, tick: str) -> str:
-        return f"{means[part, tick]['optimum'].mean:.2f}"
-
-    return (
-        "The shapes hold in every panel: DPE rises with bandwidth, server clock, user clock and power, falls with the "
-        "weight of delay, and is proportional to the preference. RUCAA, AAUCO, DAUR and the optimum stand in this "
-        f"order at {ordered} of {len(means)} points. The user clock moves DPE most (optimum {optimum('c', '0.1')} at "
-        "0.1 GHz) for a reason the paper does not give: it alone decides the constant user part, four fifths of DPE. "
-        f"The paper's figures are one unnamed network's; {compared - len(outside)} of its {compared} lie within what "
-        f"our networks span{exceptions}. Whether its network or a constant that its text has lost makes the difference "
-        f"cannot be told. In (e) the weights themselves are lost: 203.99 fits w_t = 0.2 (here {optimum('e', '0.2')}), "
-        "and 81.38 lies between our values at 0.5 and 0.6 and at no point of a sweep."
     )

@@ -19,7 +19,20 @@ from edgora.allocator.goals.measured import cpu_timed
 from edgora.allocator.reproduce.item import Cell
 from edgora.allocator.solvers import Found, Search
 
-__all__ = ["COLUMNS", "LABELS", "METHODS", "PAPER", "Run", "compare", "rows", "run", "run_optimum", "warm"]
+__all__ = [
+    "COLUMNS",
+    "LABELS",
+    "METHODS",
+    "PAPER",
+    "SPLITS",
+    "Run",
+    "compare",
+    "compare_papers",
+    "rows",
+    "run",
+    "run_optimum",
+    "warm",
+]
 
 COLUMNS = ("item", "x", "method", "seed", "dpe", "server_part", "cpu_s")
 """The columns of the CSV tables. `item` names the figure or table, and `x` is the value on the horizontal axis."""
@@ -28,6 +41,8 @@ METHODS = ("rucaa", "gucaa", "aauco", "gucro", "daur", "optimum")
 LABELS: Mapping[str, str] = {name: name if name == "optimum" else name.upper() for name in METHODS}
 PAPER: Mapping[str, float] = {"rucaa": 80.78, "gucaa": 80.38, "aauco": 83.25, "gucro": 84.82, "daur": 87.87}
 """The DPE that the paper reports for one random network of 10 users and 2 servers."""
+SPLITS: Mapping[str, str] = {"half": "clock split in half", "gamma0": "clock split for the least delay"}
+"""The two readings of the paper's Lemma 4, by their value of the option `gamma`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,16 +77,20 @@ def warm(users: int, servers: int) -> None:
     """Compile the convex programs for one size, and trigger all other one-time initialisation."""
     model = draw(0, {"N": users, "M": servers}).model
     run("daur", model, outer=1, dc_rounds=1, fp_iters=1)
-    run("gucro", model)
     run_optimum(model)
 
 
 def compare(model: Model) -> dict[str, Run]:
     """Run every method on one network. The optimum comes from `exact` up to 12 users, and from `priced` above that."""
-    runs = {name: run_optimum(model) if name == "optimum" else run(name, model) for name in METHODS if name != "aauco"}
+    return {**compare_papers(model, "half"), "optimum": run_optimum(model)}
+
+
+def compare_papers(model: Model, gamma: str) -> dict[str, Run]:
+    """Run the paper's five methods on one network, all with the CPU split `gamma`."""
+    runs = {name: run(name, model, gamma=gamma) for name in PAPER if name != "aauco"}
     first = runs["daur"].steps[0]
     aauco = Run(first["dpe"], first["dpe"] - model.user_part, first["cpu_s"], runs["daur"].found)
-    return {name: runs.get(name, aauco) for name in METHODS}
+    return {name: runs.get(name, aauco) for name in PAPER}
 
 
 def run_optimum(model: Model) -> Run:

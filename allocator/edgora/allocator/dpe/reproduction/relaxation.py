@@ -10,13 +10,18 @@ between the data and the block. DPE is a user part, which no association changes
 """
 
 import dataclasses
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from itertools import product
 
 import numpy as np
 
+from edgora.allocator.conic import rounding
+from edgora.allocator.conic.lift import LiftSolution
 from edgora.allocator.dpe import Model, draw
 from edgora.allocator.dpe.association import Rank, Rounding, Shares, StepOptions, associate, nominal_shares, rounded
-from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, run_optimum, warm
+from edgora.allocator.dpe.model import cpu_split
+from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, warm
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.goals.measured import cpu_timed
 from edgora.allocator.reproduce.item import (
@@ -30,11 +35,27 @@ from edgora.allocator.reproduce.item import (
     plot_lines,
     spread,
 )
+from edgora.allocator.reproduce.verdict import is_ahead, judge, lead, listed
 
 __all__ = ["fig2", "fig3"]
 
-ROUNDINGS: tuple[Rounding, ...] = ("hungarian", "random", "secondary", "rank1", "greedy")
-RANK_LABELS: dict[Rank, str] = {"drop": "rank dropped", "keep": "rank penalty"}
+CAPPED: tuple[Rounding, ...] = ("hungarian", "secondary", "greedy")
+"""The roundings that put at most ceil(N/M) users on a server. Without that cap, all three take the largest fraction."""
+_AS_IN_DAUR: tuple[Rounding, ...] = (*CAPPED, "random", "rank1")
+
+
+def _round(how: Rounding, lifted: LiftSolution, rng: np.random.Generator) -> Ints:
+    return rounded(lifted, how, rng)
+
+
+ROUNDINGS: Mapping[str, Callable[[LiftSolution, np.random.Generator], Ints]] = {
+    **{how: partial(_round, how) for how in _AS_IN_DAUR},
+    "rank1, capped": lambda lifted, _: rounding.hungarian(rounding.rank_one(lifted.matrices, *lifted.x.shape)),
+    "largest": lambda lifted, _: rounding.largest(lifted.x),
+}
+RIVALS: Mapping[str, Sequence[str]] = {"rank1, capped": CAPPED, "rank1": ("largest", "random")}
+"""The paper's favourite with and without the cap, and the roundings that obey the same rule."""
+RANK_LABELS: dict[Rank, str] = {"drop": "without the rank penalty", "keep": "with the rank penalty"}
 
 STARTS = 25
 """The number of random starts per network. With 20 networks, that gives 500 runs."""
@@ -43,10 +64,9 @@ STARTS = 25
 def fig2(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)  # keeps one-time compilation out of the CPU times
     networks = setting.seeds(20)
-    starts = 5 if setting.quick else STARTS
-    dpes: dict[tuple[Rank, Rounding], list[float]] = {key: [] for key in product(RANK_LABELS, ROUNDINGS)}
-    cpu_ms: dict[Rounding, list[float]] = {method: [] for method in ROUNDINGS}
-    is_rank_one: list[bool] = []
+    starts = 3 if setting.quick else STARTS
+    dpes = {key: np.zeros((len(networks), starts)) for key in product(RANK_LABELS, ROUNDINGS)}
+    cpu_ms: dict[str, list[float]] = {method: [] for method in ROUNDINGS}
     table: Rows = []
     for seed in networks:
         note(f"dpe.fig2: network {seed}")
@@ -56,66 +76,61 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         half_phi = np.full(model.instance.N, 0.5)
         for start in range(starts):
             initial = random_start(model, assoc, rng)
-            shares = nominal_shares(model, initial.p, model.gamma0)
+            shares = nominal_shares(model, initial.p, initial.gamma)
             for rank in RANK_LABELS:
-                options = StepOptions(rank=rank, rounding="hungarian")
-                step = associate(model, assoc, half_phi, shares, options, rng=rng, at=initial)
-                if rank == "keep":
-                    is_rank_one.append(step.rounds.ended == "rank one")
-                for method in ROUNDINGS:
-                    chosen, cpu_s = cpu_timed(rounded, step.lifted, method, rng)
-                    equal_shares = model.equal_shares(chosen, 0.0, model.gamma0)  # phi = 0 is replaced below
+                step = associate(model, assoc, half_phi, shares, StepOptions(rank=rank), rng=rng, at=initial)
+                for method, round_off in ROUNDINGS.items():
+                    chosen, cpu_s = cpu_timed(round_off, step.lifted, rng)
+                    equal_shares = model.equal_shares(chosen, 0.0, initial.gamma)  # phi = 0 is replaced below
                     value = model.dpe(dataclasses.replace(equal_shares, phi=step.phi, p=initial.p, fu=model.best_fu))
-                    dpes[rank, method].append(value)
+                    dpes[rank, method][seed, start] = value
                     cpu_ms[method].append(1e3 * cpu_s)
                     table.append((f"fig2 {rank}", start, method, seed, value, value - model.user_part, cpu_s))
 
-    means = {key: spread(values) for key, values in dpes.items()}
+    by_network = {key: values.mean(axis=1).tolist() for key, values in dpes.items()}  # starts share their network
     mean_ms = {method: float(np.mean(times)) for method, times in cpu_ms.items()}
-    drop = {method: means["drop", method].mean for method in ROUNDINGS}  # the mean DPE without the penalty
-    best = max(drop, key=drop.__getitem__)
-    runs = len(is_rank_one)
-    rank_ones = sum(is_rank_one)
-    # How far the five roundings differ in each run with the penalty.
-    spans = [max(values) - min(values) for values in zip(*(dpes["keep", method] for method in ROUNDINGS), strict=True)]
-    agreeing = sum(rank_one and span < 1e-9 for rank_one, span in zip(is_rank_one, spans, strict=True))
-    averages = f"Hungarian {means['keep', 'hungarian'].mean:.2f}, rank-1 {means['keep', 'rank1'].mean:.2f}"
-    paragraph = (
-        f"The paper finds its rank-1 rounding best. With the rank dropped it is not: over {runs} runs the Hungarian "
-        f"method reaches {drop['hungarian']:.2f}, greedy {drop['greedy']:.2f}, rank-1 {drop['rank1']:.2f}, random "
-        f"{drop['random']:.2f}, because the leading eigenvector of a block of higher rank forgets that servers fill "
-        f"up. With the penalty the question is void wherever the rounds reach rank one: {rank_ones} of {runs} runs do, "
-        f"and in {agreeing} of them all five roundings agree to the last "
-        f"digit{f' (on average over all runs, {averages})' if rank_ones < runs else ''}. The secondary optimisation "
-        "has the Hungarian method's optimum by construction (x^2 = x makes it the same linear program), and that it is "
-        f"slow does hold: {mean_ms['secondary']:.2f} ms against {mean_ms['hungarian']:.2f} ms."
-    )
-    points = [
-        ("DPE, Mbit per unit cost", RANK_LABELS[rank], (method, m.mean, m.half)) for (rank, method), m in means.items()
-    ]
+    slowest = max(mean_ms, key=mean_ms.__getitem__)
+    printed = []
+    wins = losses = 0
+    for (rank, label), (favourite, rivals) in product(RANK_LABELS.items(), RIVALS.items()):
+        rival = max(rivals, key=lambda name: float(dpes[rank, name].mean()))
+        ours, theirs = by_network[rank, favourite], by_network[rank, rival]
+        wins += is_ahead(ours, theirs)
+        losses += is_ahead(theirs, ours)
+        cap = "with" if favourite != "rank1" else "without"
+        what = f"rank-1 against the best other rounding, {label}, {cap} the cap"
+        printed.append(Comparison(what, "higher", f"{lead(ours, theirs, '.3f').text} % against {rival}"))
+    cases = len(printed)
+    agreeing = int((np.ptp([dpes["keep", method] for method in ROUNDINGS], axis=0) < 1e-9).sum())
+    points: Points = []
+    for (rank, method), values in by_network.items():
+        mean = spread(values)
+        points.append(("DPE, Mbit per unit cost", RANK_LABELS[rank], (method, mean.mean, mean.half)))
     return Reproduction(
-        title="Five roundings of the relaxation",
-        how=f"{runs} runs on 10 x 2: {starts} random starts of b, p, f for each of {len(networks)} networks, one "
-        "association step, valued with average bandwidths and clocks and the start's powers; 95 % intervals.",
+        title="Five ways to round the relaxed solution",
+        claim="Rank-1 approximation is the best of five roundings, and the secondary problem is the slowest.",
+        verdict=judge(
+            {
+                f"rank-1 ties with another rounding in {cases - wins - losses} of {cases} cases, and loses {losses}": wins
+                == cases,
+                f"{slowest} is the slowest": slowest == "secondary",
+            }
+        ),
+        how=f"{len(networks)} random networks of 10 users and 2 servers, with {starts} random starts each. Every run "
+        "takes one association step, and is valued with equal shares of bandwidth and clock.",
         columns=COLUMNS,
         rows=table,
-        paragraph=paragraph,
-        figure=plot_lines([*points, *(("CPU time, ms", "rounding", at) for at in mean_ms.items())], "", ""),
-        printed=(
-            Comparison(
-                "best rounding, rank dropped", "rank-1", f"{best}: {drop[best]:.2f}, rank-1 {drop['rank1']:.2f}"
-            ),
-            Comparison(
-                "best rounding, rank penalty",
-                "rank-1",
-                f"all five agree in {agreeing} of the {rank_ones} runs of {runs} that reach rank one",
-            ),
-            Comparison(
-                "slowest",
-                "secondary optimisation",
-                f"secondary: {mean_ms['secondary'] / mean_ms['hungarian']:.0f} times Hungarian",
-            ),
+        paragraph=(
+            "DAUR first lets a user belong to several servers in part, and then rounds to one server. A penalty on the "
+            "rank of its matrix can push the solution towards whole numbers beforehand. With that penalty, all "
+            f"roundings give the same DPE in {agreeing} of {starts * len(networks)} runs. Three of our roundings cap the "
+            "users of a server at an even share, so we compare all with that cap and all without it. With and without "
+            f"the penalty, that makes {cases} cases. Rank-1 approximation is clearly the best in {wins} of them, and "
+            f"clearly behind in {losses}. Solving a secondary integer problem takes {mean_ms['secondary']:.2f} ms, and the "
+            f"Hungarian method {mean_ms['hungarian']:.2f} ms."
         ),
+        figure=plot_lines([*points, *(("CPU time, ms", "rounding", at) for at in mean_ms.items())], "", ""),
+        printed=[*printed, Comparison("slowest rounding", "secondary", slowest)],
     )
 
 
@@ -134,71 +149,67 @@ def random_start(model: Model, assoc: Ints, rng: np.random.Generator) -> Shares:
     b = split_randomly(inst.B)
     p = inst.p_max * (1.0 - rng.random(inst.N))
     fs = split_randomly(inst.fs_max)
-    return Shares(b, fs, p, model.gamma0)
+    return Shares(b, fs, p, cpu_split(model, "half"))
 
 
 PENALTY_WEIGHTS = (1.0, 5.0, 25.0, 50.0, 100.0, 175.0, 250.0)
 """The penalty weights tau_w that part (a) of fig3 compares."""
-NETWORKS = {(10, 2): 10, (20, 3): 6, (30, 4): 6}
-"""The number of networks in part (b) of fig3, by (users, servers)."""
+_PAPER_WEIGHT = 175.0
 
 
 def fig3(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
-    note("dpe.fig3 (a): rank gap against tau_w")
+    seeds = setting.seeds(10, quick=1)
+    note("dpe.fig3 (a): rank gap against the penalty's weight")
     warm(10, 2)
     gaps: dict[float, list[float]] = {tau: [] for tau in PENALTY_WEIGHTS}
-    for seed in setting.seeds(5):
-        for tau in PENALTY_WEIGHTS:
-            result = run("aauco", draw(seed).model, tau_w=tau)
-            gaps[tau].append(result.steps[0]["rank_gaps"][-1])
-            table.append(("fig3a", tau, "rank_gap", seed, gaps[tau][-1], None, result.cpu_s))
-    losses: dict[str, dict[str, list[float]]] = {}  # percent below the optimum, by size and rank option
+    for seed, tau in product(seeds, PENALTY_WEIGHTS):
+        result = run("aauco", draw(seed).model, tau_w=tau)
+        gaps[tau].append(result.steps[0]["rank_gaps"][-1])
+        table.append(("fig3a", tau, "rank_gap", seed, gaps[tau][-1], None, result.cpu_s))
+    means = {tau: float(np.mean(values)) for tau, values in gaps.items()}
+    points: Points = [("distance from rank one, by the penalty's weight", "mean", at) for at in means.items()]
+    # The curve is flat from the weight on which it stays within 1 % of its whole fall.
+    margin = 0.01 * (max(means.values()) - min(means.values()))
+    flat_from = next(tau for tau in means if all(abs(means[t] - means[250.0]) <= margin for t in means if t >= tau))
+
+    printed = [Comparison("the penalty stops falling at a weight of", f"{_PAPER_WEIGHT:g}", f"{flat_from:g}")]
+    helps, gains = [], []
     for users, servers in SIZES[: 2 if setting.quick else 3]:
         size = f"{users} x {servers}"
         note(f"dpe.fig3 (b): rank kept and dropped at {size}")
         warm(users, servers)
-        losses[size] = {rank: [] for rank in RANK_LABELS}
-        for seed in setting.seeds(NETWORKS[users, servers]):
+        dpes: dict[str, list[float]] = {rank: [] for rank in RANK_LABELS}
+        for seed in seeds:
             model = draw(seed, {"N": users, "M": servers}).model
-            runs: dict[str, Run] = {rank: run("daur", model, rank=rank, gamma="half") for rank in RANK_LABELS}
-            best = run_optimum(model)
-            table += rows("fig3b", f"{users}x{servers}", seed, {**runs, "optimum": best})
-            for rank, result in runs.items():
-                losses[size][rank].append(result.percent_below(best))
-
-    means = [float(np.mean(gaps[tau])) for tau in PENALTY_WEIGHTS]
-    gains = ", ".join(f"{np.mean(loss['drop']) - np.mean(loss['keep']):.1f}" for loss in losses.values())
-    higher_rank = sum(gap > 1e-3 for gap in gaps[175.0])  # at the default weight
-    points: Points = [
-        ("rank gap over the penalty's weight tau_w", "mean", at) for at in zip(PENALTY_WEIGHTS, means, strict=True)
-    ]
-    for size, loss in losses.items():
-        for rank, label in RANK_LABELS.items():
-            lost = spread(loss[rank])
-            points.append(("server part below the optimum, %", label, (size, lost.mean, lost.half)))
+            runs: dict[str, Run] = {rank: run("daur", model, rank=rank) for rank in RANK_LABELS}
+            table += rows("fig3b", f"{users}x{servers}", seed, runs)
+            for name, result in runs.items():
+                dpes[name].append(result.dpe)
+        gain = lead(dpes["keep"], dpes["drop"], ".2f")
+        helps.append(is_ahead(dpes["keep"], dpes["drop"]))
+        gains.append(f"{gain.mean:.1f}")
+        points.append(("DPE gained by the penalty, %", "mean", (size, gain.mean, gain.half)))
+        printed.append(Comparison(f"gain of the penalty, {users} users", "slight", f"{gain.text} % of DPE"))
     return Reproduction(
-        title="The rank-one penalty: its weight, and what it is worth",
-        how=f"(a) {len(gaps[1.0])} networks 10 x 2, one association step from GUCAA; (b) DAUR with gamma = 1/2, "
-        f"{', '.join(str(len(loss['keep'])) for loss in losses.values())} networks by size, 95 % intervals.",
+        title="The penalty that keeps the rank at one",
+        claim="A penalty weight of 175 is enough, and the penalty improves the result slightly.",
+        verdict=judge(
+            {
+                f"the weight must be {flat_from:g}": flat_from <= _PAPER_WEIGHT,
+                f"the gain is clear at {sum(helps)} of {len(helps)} sizes": all(helps),
+            }
+        ),
+        how=f"{len(seeds)} random networks for each point. The weights are tried on one association step with 10 users "
+        "and 2 servers, and the gain is that of a whole run of DAUR, which always rounds by rank-1 approximation.",
         columns=COLUMNS,
         rows=table,
         paragraph=(
-            f"(a) holds in its shape: a weight of 1 leaves a mean rank gap of {means[0]:.2f}, 5 leaves {means[1]:.2f}, "
-            f"and from 25 on nothing changes ({means[2]:.3f}, at 250 {means[-1]:.3f}); the paper's curve is flat "
-            "beyond 175, but so is ours seven times earlier. It is not flat at zero: the rounds stop at critical "
-            f"points of higher rank on {higher_rank} of {len(gaps[175.0])} networks, whatever the weight. (b) does not "
-            f"hold as written: the paper calls the gain of keeping rank one slight, and it is {gains} points of the "
-            "server part, growing with the size (gamma = 1/2, rank-1 rounding). It looks slight only in DPE, where a "
-            "constant user part of four fifths hides it."
+            "A relaxed solution is a real assignment only if its matrix has rank one, and DAUR penalises the distance "
+            f"from that. The mean distance is {means[1.0]:.2f} with a weight of 1, and {means[_PAPER_WEIGHT]:.2f} with "
+            f"the paper's {_PAPER_WEIGHT:g}. It hardly changes beyond a weight of {flat_from:g}; where that happens depends "
+            f"on the unit of DPE. The penalty raises DPE by {listed(gains)} %, from the smallest network to the largest."
         ),
         figure=plot_lines(points, "", ""),
-        printed=(
-            Comparison(
-                "(a) flat beyond tau_w",
-                "175",
-                f"25; mean rank gap {means[0]:.2f}, {means[1]:.2f}, then {means[-1]:.3f}",
-            ),
-            Comparison("(b) gain of keeping rank one", '"slight improvement"', f"{gains} points of the server part"),
-        ),
+        printed=printed,
     )

@@ -12,8 +12,10 @@ import numpy as np
 from edgora.allocator.conic.program import ProgramFailed
 from edgora.allocator.dpe import Model, draw
 from edgora.allocator.dpe.association import gains, nominal_shares, relaxation
-from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, run_optimum, warm
+from edgora.allocator.dpe.model import cpu_split
+from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, warm
 from edgora.allocator.reproduce.item import SIZES, Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
+from edgora.allocator.reproduce.verdict import judge, listed
 
 __all__ = ["table2"]
 
@@ -35,6 +37,7 @@ def summarise_effort(result: Run) -> dict[str, float]:
         for kind in ("association", "resources")
     )
     return {
+        "first": 100.0 * result.steps[1]["dpe"] / result.dpe,  # what the first round reaches, in percent
         "outer": sum(step["step"] == "association" for step in result.steps),
         "sdps": len(sdp_solves),
         "fps": len(fp_solves),
@@ -49,75 +52,66 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     printed: list[Comparison] = []
     points: Points = []
-    # Formatted for the text, one entry per size: the number of networks, DAUR's seconds, and its gap in percent.
-    networks = []
-    times = []
-    gaps = []
-    outer = 0.0  # DAUR's mean number of outer rounds; the text quotes that of the last size
+    seeds = setting.seeds(10)
+    times, firsts, full_times = [], [], []  # one entry per size
     for users, servers in SIZES:
         size = f"{users} x {servers}"
         note(f"dpe.table2: blocks at {size}")
         warm(users, servers)  # keeps compilation out of the times
-        efforts, size_gaps = [], []
-        for seed in setting.seeds(20 if users == 10 else 10):
-            model = draw(seed, {"N": users, "M": servers}).model
-            daur = run("daur", model)
-            best = run_optimum(model)
-            table += rows("table2", f"{users}x{servers}", seed, {"daur": daur, "optimum": best})
+        efforts = []
+        for seed in seeds:
+            daur = run("daur", draw(seed, {"N": users, "M": servers}).model)
+            table += rows("table2", f"{users}x{servers}", seed, {"daur": daur})
             efforts.append(summarise_effort(daur))
-            size_gaps.append(daur.percent_below(best))
-        full, full_s = "not run: quick", None
+        full, full_s = "left out of a quick run", None
         if not setting.quick or users == 10:
             note(f"dpe.table2: full lift at {size}")
             full, full_s = time_full_lift(users, servers)
             table.append(("table2 full", f"{users}x{servers}", "full", 0, None, None, full_s))
+            full_times.append(SCS_LIMIT_S if full_s is None else full_s)
 
         fp_rounds, iterations, sdp_s, fp_s, total_s = PAPER_TABLE[users, servers]
         mean = {field: float(np.mean([summary[field] for summary in efforts])) for field in efforts[0]}
-        outer = mean["outer"]
+        at = f"{users} users, {servers} servers"
         printed += [
+            Comparison(f"{at}: programs in a resource step", str(fp_rounds), f"{mean['fps'] / mean['outer']:.1f}"),
+            Comparison(f"{at}: solver iterations in a relaxation", str(iterations), f"{mean['iterations']:.0f}"),
             Comparison(
-                f"{size}: FP rounds",
-                str(fp_rounds),
-                f"{mean['fps'] / outer:.1f} an outer round, {outer:.1f} outer rounds",
-            ),
-            Comparison(
-                f"{size}: QCQP iterations",
-                str(iterations),
-                f"{mean['iterations']:.0f} a relaxation, {mean['sdps'] / outer:.1f} relaxations an outer round",
-            ),
-            Comparison(
-                f"{size}: QCQP, FP, total",
+                f"{at}: time for association, resources, all",
                 f"{sdp_s:g} s, {fp_s:g} s, {total_s:g} s",
                 f"{mean['sdp_s']:.3f} s, {mean['fp_s']:.3f} s, {mean['cpu_s']:.3f} s",
             ),
-            Comparison(f"{size}: full lift", "as above", full),
+            Comparison(f"{at}: time with one large matrix", f"{total_s:g} s", full),
         ]
         seconds = {
-            "printed (Mosek, their machine)": total_s,
-            "full lift (see table)": full_s,
-            "one block a user": mean["cpu_s"],
+            "the paper (Mosek, their machine)": total_s,
+            "one large matrix (see the table)": full_s,
+            "one small matrix for each user": mean["cpu_s"],
         }
-        points += [("", name, (size, took)) for name, took in seconds.items() if took is not None]
-        networks.append(str(len(efforts)))
+        points += [("", name, (users, took)) for name, took in seconds.items() if took is not None]
         times.append(f"{mean['cpu_s']:.2f}")
-        gaps.append(f"{np.mean(size_gaps):.2f}")
+        firsts.append(mean["first"])
     return Reproduction(
-        title="Iterations and times by size",
-        how=f"Blocks: {', '.join(networks)} networks by size, CPU time, programs compiled before, Clarabel. "
-        "Full lift: network 0 only.",
+        title="Iterations and running times by size",
+        claim="One round of DAUR is enough, and its time grows steeply with the size of the network.",
+        verdict=judge(
+            {
+                f"one round reaches only {min(firsts):.1f} %": min(firsts) >= 99.0,
+                "the time does not grow steeply": full_times[-1] > 3.0 * full_times[0],  # faster than the users
+            }
+        ),
+        how=f"Means over {len(seeds)} random networks of each size, in CPU time, without compiling the programs. The "
+        "large matrix is timed on network 0 only, and for 30 users with SCS, a quicker and less exact solver.",
         columns=COLUMNS,
         rows=table,
         paragraph=(
-            "The paper's times are those of its lift, not of its algorithm. S of order N + N M + 1 makes the QCQP grow "
-            "a thousandfold from 10 to 30 users; one block of order M + 2 a user is the same relaxation with the same "
-            f"value, and whole runs take {', '.join(times)} s, with {outer:.1f} outer rounds instead of one. Our full "
-            f"lift shows the same growth. FP time hardly grows, as printed. DAUR's server part stays {', '.join(gaps)} "
-            "% below the optimum, which our own solver proves in less time than DAUR takes. The paper's falling number "
-            "of FP rounds (3, 2, 1) does not appear: ours rises with the size, to the cap of twelve in part of the "
-            "runs."
+            f"DAUR's first round reaches {min(firsts):.1f} % of its final DPE, at the size where that is least. The "
+            "paper's running times come from relaxing all users in one large matrix, and the table has our times for "
+            "that. One small matrix for each user gives the same value far sooner: a whole run then takes "
+            f"{listed(times)} s for 10, 20 and 30 users. How many programs a resource step solves depends on when it "
+            "stops, and our copy of the paper does not give that threshold."
         ),
-        figure=plot_lines(points, "users x servers", "CPU time, s", yscale="log"),
+        figure=plot_lines(points, "users", "CPU time, s", yscale="log"),
         printed=printed,
     )
 
@@ -129,21 +123,24 @@ def time_full_lift(users: int, servers: int) -> tuple[str, float | None]:
         run("aauco", model, lift="full", rank="drop")  # DAUR's first step, run only to compile the program
         daur = run("daur", model, lift="full")
         relaxations = summarise_effort(daur)["sdps"]
-        return f"whole run {daur.cpu_s:.2f} s, {relaxations} relaxations; DPE {daur.dpe:.2f}", daur.cpu_s
+        return f"{daur.cpu_s:.2f} s for a whole run, with {relaxations} relaxations", daur.cpu_s
     solver = "clarabel" if users == 20 else "scs"
     try:
         value, cpu_s = time_relaxation(model, solver)
     except ProgramFailed as error:
         return f"not run to its end: {error.detail}, after at most {SCS_LIMIT_S:.0f} s", None
     blocks_value, _ = time_relaxation(model, "clarabel", full=False)
-    return f"one relaxation by {solver} {cpu_s:.2f} s, value {value:.4f}; blocks {blocks_value:.4f}", cpu_s
+    return (
+        f"{cpu_s:.1f} s for one relaxation by {solver}; its value is {value:.3f}, with small matrices {blocks_value:.3f}",
+        cpu_s,
+    )
 
 
 def time_relaxation(model: Model, solver: Any, *, full: bool = True) -> tuple[float, float]:
     """Return the value and the CPU seconds of DAUR's first relaxation. SCS runs with a tolerance of 1e-4."""
     inst = model.instance
     program = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "full" if full else "blocks", False)
-    shares = nominal_shares(model, inst.p_max, model.gamma0)
+    shares = nominal_shares(model, inst.p_max, cpu_split(model, "half"))
     # The objective's coefficients at DAUR's start: the greedy association, with half of each user's data offloaded.
     pair_gains = gains(model, model.gucaa(), np.full(inst.N, 0.5), shares, "user")
     limits = (1e-4, SCS_LIMIT_S) if solver == "scs" else ()  # tolerance and time limit

@@ -8,23 +8,27 @@ fig9   delay, energy, trust and TCR against the weights of delay and energy
 
 TCR is the trust-cost ratio. DASHF is the paper's algorithm, and GUCRO, AAUCO, GUCAA and RUCAA are its baselines.
 `priced` is our solver. In the profile `delegate`, each user offloads half of its task or more; `paper` has no minimum.
-PAPER_ORDER is the paper's ranking by TCR, best first. A `Spread` has a mean and `half`, its 95 % interval's half-width.
+PAPER_ORDER is the paper's ranking by TCR, best first.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from itertools import pairwise
+from functools import partial
+from itertools import chain, product
 from operator import attrgetter
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
-from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, Spread, plot_lines
+from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
+from edgora.allocator.reproduce.verdict import is_ahead, judge, lead, listed
 from edgora.allocator.tcr.reproduction.methods import (
     COLUMNS,
     LABELS,
     METHODS,
     PAPER_ORDER,
+    READINGS,
     Run,
+    Settings,
     compare,
     profiles,
     rows,
@@ -56,130 +60,161 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
     nearest = np.linalg.norm(inst.pos_u[:, None] - inst.pos_s, axis=2).argmin(axis=1)
     # The number of users that each method puts on their nearest server.
     near = {name: int((assoc == nearest).sum()) for name, assoc in assocs.items()}
-    loads = {name: ", ".join(map(str, np.bincount(assoc, minlength=inst.M))) for name, assoc in assocs.items()}
+    loads = {name: listed(np.bincount(assoc, minlength=inst.M)) for name, assoc in assocs.items()}
     return Reproduction(
         title="Users and servers of one network, and their links",
-        how="Seed 0, 20 users, 3 servers, `delegate`; links by DASHF and by our solver.",
+        claim="The test network has 20 users and 3 servers on a square of 1000 m.",
+        verdict="yes: we draw networks of the same kind",
+        how="The network of seed 0. Every user offloads at least half of its task.",
         columns=("item", "kind", "index", "x_m", "y_m", "dashf_server", "priced_server"),
         rows=table,
         paragraph=(
-            "The paper's map is one draw of 20 users and 3 servers on a square of 1000 m, without coordinates; ours is "
-            "the draw of seed 0. Places enter through path loss only, and fading can favour a distant server: "
-            f"{near['dashf']} of 20 users of DASHF and {near['priced']} of ours are at their nearest server. DASHF "
-            f"spreads users {loads['dashf']}, since its rounding allows at most seven a server; the better decision "
-            f"has {loads['priced']} and TCR {runs['priced'].tcr:.3f} instead of {runs['dashf'].tcr:.3f}."
+            "The paper gives no coordinates, so we draw our own. Lines join each user to its server, as chosen by the "
+            "paper's algorithm DASHF and by our solver. TCR, the trust-cost ratio, is what both maximise. Fading can "
+            f"favour a distant server, so only {near['dashf']} of the 20 users are at their nearest server under DASHF, "
+            f"and {near['priced']} under our solver. DASHF gives the servers {loads['dashf']} users, because our version "
+            f"of its rounding allows at most seven each. Our solver has no such cap, and gives them {loads['priced']}."
         ),
         figure=plot_lines(points, "metres", "metres"),
-        printed=(Comparison("network", "20 users, 3 servers, 1000 m square", "the same, seed 0 of the generator"),),
+        printed=(Comparison("network", "20 users, 3 servers, 1000 m square", "the same"),),
     )
 
 
-PANELS = {"T": "delay T, s", "E": "energy E, J", "trust": "trust", "cost": "cost C", "tcr": "TCR"}
+PANELS = {"T": "delay, s", "E": "energy, J", "tcr": "TCR"}
+"""The fields of `Run` that fig6 plots."""
+_HELD_AT_HALF = (("profile", "delegate"), ("phi_max", 0.501))  # the range of a share cannot be a single point
 
-Means = Mapping[tuple[str, str], Mapping[str, Spread]]
-"""(profile, field of `Run`) -> a mean for each method."""
+Networks = Sequence[Mapping[str, Run]]
+"""The runs by seed and method."""
+
+
+def _values(networks: Networks, method: str, field: str = "tcr") -> list[float]:
+    return [getattr(runs[method], field) for runs in networks]
+
+
+def _is_first(networks: Networks) -> bool:
+    """Whether DASHF is ahead of each of its baselines."""
+    return all(is_ahead(_values(networks, "dashf"), _values(networks, name)) for name in PAPER_ORDER[1:])
+
+
+def _leader(networks: Networks) -> str:
+    """Return the one of the paper's methods that has the highest mean TCR."""
+    return max(PAPER_ORDER, key=lambda name: sum(_values(networks, name)))
+
+
+def _judge_lead(cases: Sequence[Networks], unit: str) -> tuple[dict[str, bool], str]:
+    """Return the parts of the claim that DASHF is first in every case, for `judge`, and a sentence on them."""
+    highest = sum(_leader(networks) == "dashf" for networks in cases)
+    clear = sum(map(_is_first, cases))
+    single = [_leader([runs]) == "dashf" for networks in cases for runs in networks]
+    parts = {
+        f"DASHF has the highest mean in {highest} of {len(cases)} {unit}": highest == len(cases),
+        f"on {len(cases[0])} networks, DASHF's lead is clear in only {clear} of {len(cases)} {unit}": clear
+        == len(cases),
+    }
+    sentence = (
+        f"DASHF has the highest mean TCR in {highest} of the {len(cases)} {unit}, and wins {sum(single)} of the "
+        f"{len(single)} single runs. Its lead varies much between networks, and is clear in {clear} of the {unit}."
+    )
+    return parts, sentence
 
 
 def fig6(setting: Setting, note: Note) -> Reproduction:
     warm_up()
     table: Rows = []
-    results: dict[str, list[dict[str, Run]]] = {profile: [] for profile in profiles(setting)}
-    for profile, runs in results.items():
+    readings: dict[str, Settings] = {profile: (("profile", profile),) for profile in profiles(setting)}
+    results: dict[str, list[Mapping[str, Run]]] = {}
+    for reading, changes in (readings | ({} if setting.quick else {"half": _HELD_AT_HALF})).items():
         for seed in seeds(setting):
-            note(f"tcr.fig6: {profile}, seed {seed}")
-            settings = (("N", 20), ("M", 3), ("profile", profile))
-            runs.append({**compare(seed, settings), "priced": run_with_bound(seed, settings)})
-            table += rows("fig6", profile, "20x3", seed, runs[-1])
-    means = {
-        (profile, field): {name: spread([getattr(by_method[name], field) for by_method in runs]) for name in METHODS}
-        for profile, runs in results.items()
-        for field in PANELS
-    }
-    upper = [by_method["priced"].found.bound or np.inf for by_method in results["delegate"]]
-    points = [
-        (f"{profile}: {PANELS[field]}", "mean", (name, summary.mean, summary.half))
-        for (profile, field), by_name in means.items()
-        for name, summary in by_name.items()
-    ]
+            note(f"tcr.fig6: {READINGS[reading]}, seed {seed}")
+            settings = (("N", 20), ("M", 3), *changes)
+            runs = compare(seed, settings)
+            if reading == "delegate":
+                runs = {**runs, "priced": run_with_bound(seed, settings)}
+            results.setdefault(reading, []).append(runs)
+            table += rows("fig6", reading, "20x3", seed, runs)
+    points: Points = []
     printed = []
-    for name in METHODS:
-        tcr, T, E, trust = (means["delegate", field][name].text for field in ("tcr", "T", "E", "trust"))
-        paper_text = "order only" if name in PAPER_ORDER else "-"
-        printed.append(Comparison(LABELS[name], paper_text, f"TCR {tcr}; T {T} s, E {E} J, trust {trust}"))
-    printed.append(Comparison("upper bound of TCR", "-", spread(upper).text))
+    for reading, networks in results.items():
+        for (field, label), name in product(PANELS.items(), METHODS):
+            mean = spread(_values(networks, name, field))
+            points.append((f"{label}; {READINGS[reading]}", "mean", (name, mean.mean, mean.half)))
+        tcr = {name: float(np.mean(_values(networks, name))) for name in PAPER_ORDER}
+        order = sorted(tcr, key=lambda name: -tcr[name])
+        second = next(name for name in order if name != "dashf")
+        ahead = lead(_values(networks, "dashf"), _values(networks, second))
+        printed += [
+            Comparison(
+                f"order by TCR, {READINGS[reading]}",
+                ", ".join(LABELS[name] for name in PAPER_ORDER[:3]) + ", then the other two",
+                ", ".join(f"{LABELS[name]} {tcr[name]:.2f}" for name in order),
+            ),
+            Comparison(f"DASHF's lead, {READINGS[reading]}", "no number", f"{ahead.text} % over {LABELS[second]}"),
+        ]
+    default = results["delegate"]
+    parts, sentence = _judge_lead(list(results.values()), "readings")
+    lapses = [
+        READINGS[r] for r, nets in results.items() if not is_ahead(_values(nets, "gucro"), _values(nets, "aauco"))
+    ]
+    joules, delay = ({name: np.mean(_values(default, name, field)) for name in METHODS} for field in ("E", "T"))
+    gap = 100 * np.mean([(runs["priced"].found.bound or np.inf) / runs["priced"].tcr - 1 for runs in default])
+    gain = lead(_values(default, "priced"), _values(default, "dashf")).mean
     return Reproduction(
-        title="What the methods consume, and their trust-cost ratio",
-        how=f"20 x 3, {len(seeds(setting))} seeds, {' and '.join(results)}; means and 95 % intervals; weights 0.5, 0.5.",
+        title="The five methods compared",
+        claim="DASHF has the highest trust-cost ratio of five methods, and GUCRO is second.",
+        verdict=judge({**parts, f"GUCRO is not second with {listed(lapses or ['any reading'])}": not lapses}),
+        how=f"All methods solve the same {len(default)} random networks of 20 users and 3 servers.",
         columns=COLUMNS,
         rows=table,
-        paragraph=_fig6_paragraph(results["delegate"], means, upper),
+        paragraph=(
+            "DASHF alternates two parts: one chooses each user's server and offloaded share, and one divides the "
+            "resources. AAUCO runs only the first part and GUCRO only the second. RUCAA and GUCAA optimise nothing. Our "
+            "copy of the paper does not show whether users must offload a minimum share, so we try "
+            f"{len(results)} readings. {sentence} Without a minimum, our model "
+            "rewards offloading nothing, and only DASHF and AAUCO can choose that. With a minimum of half, DASHF gains "
+            f"by saving energy: it uses {joules['dashf']:.1f} J and {delay['dashf']:.1f} s, where GUCAA uses "
+            f"{joules['gucaa']:.0f} J and {delay['gucaa']:.1f} s. Our solver `priced`, which may load the servers "
+            f"unevenly, is another {gain:.1f} % higher, and within {gap:.2f} % of a proven upper bound."
+        ),
         figure=plot_lines(points, "", ""),
         printed=printed,
     )
-
-
-def _fig6_paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequence[float]) -> str:
-    tcr, joules, delay = (
-        {name: mean.mean for name, mean in means["delegate", field].items()} for field in ("tcr", "E", "T")
-    )
-    holds = all(tcr[a] > tcr[b] for a, b in pairwise(PAPER_ORDER))
-    lost_seeds = [str(seed) for seed, results in enumerate(runs) if results["dashf"].tcr < results["gucro"].tcr]
-    caveat = (
-        f"GUCRO beats DASHF at seed {', '.join(lost_seeds)}"
-        if lost_seeds
-        else "here DASHF wins each, at 10 x 2 seed 4 GUCRO beats it"
-    )
-    gain = 100 * np.mean([results["priced"].tcr / results["dashf"].tcr - 1 for results in runs])
-    gap = 100 * np.mean([limit / results["priced"].tcr - 1 for results, limit in zip(runs, upper, strict=True)])
-    text = (
-        f"The order of TCR {'holds' if holds else 'does not hold'} on the means: "
-        + ", ".join(f"{LABELS[name]} {tcr[name]:.3f}" for name in PAPER_ORDER)
-        + f". It does not hold for every network: {caveat}. Our solver is {gain:.1f} % above DASHF on average and within "
-        f"{gap:.2f} % of a proven bound. What the methods gain is energy: {joules['gucaa']:.0f} J of GUCAA, which runs "
-        f"every clock at its cap, become {joules['dashf']:.1f} J, at a delay of {delay['dashf']:.1f} s instead of "
-        f"{delay['gucaa']:.1f} s. Consumption can therefore not be read off one bar: DASHF is the "
-        f"{'slower' if delay['dashf'] > delay['gucaa'] else 'faster'} of the two. AAUCO's energy stays near GUCAA's, "
-        "since association alone does not lower a clock."
-    )
-    if ("paper", "tcr") in means:
-        tcr = {name: mean.mean for name, mean in means["paper", "tcr"].items()}
-        text += (
-            " In `paper`, the literal reading, offloading is not worth anything (phi falls to its floor) and the "
-            f"ratios are those of idle servers that buy trust: DASHF {tcr['dashf']:.2f}, ours {tcr['priced']:.2f}, "
-            f"AAUCO {tcr['aauco']:.2f} far above GUCRO {tcr['gucro']:.2f}, which keeps phi at 1/2. The paper's order "
-            "needs a least share of offloading, which it does not state."
-        )
-    return text
 
 
 class Sweep(NamedTuple):
     """All runs of one figure."""
 
     setting: Setting
-    runs: Mapping[str, Mapping[float, Sequence[Mapping[str, Run]]]]
+    runs: Mapping[str, Mapping[float, Networks]]
     """The runs by profile, sweep point, seed and method."""
     table: Rows
 
     def mean(self, point: float, method: str, field: str = "tcr", profile: str = "delegate") -> float:
-        return float(np.mean([getattr(results[method], field) for results in self.runs[profile][point]]))
+        return float(np.mean(_values(self.runs[profile][point], method, field)))
 
     def points(self) -> list[float]:
         return list(self.runs["delegate"])
 
-    def order_text(self) -> str:
-        """Return, as text, at how many points the mean TCRs follow the paper's ranking."""
-        holds = sum(all(self.mean(x, a) > self.mean(x, b) for a, b in pairwise(PAPER_ORDER)) for x in self.points())
-        return f"at {holds} of {len(self.points())} points"
+    def change(self, method: str, profile: str = "delegate") -> float:
+        """Return the change of the mean TCR from the first point to the last, in percent."""
+        first, *_, last = (self.mean(x, method, profile=profile) for x in self.points())
+        return 100.0 * (last / first - 1.0)
 
-    def is_rising(self, method: str) -> bool:
-        return all(self.mean(a, method) < self.mean(b, method) for a, b in pairwise(self.points()))
+    def judge_lead(self) -> tuple[dict[str, bool], str]:
+        """Return the parts of the claim that DASHF is first at every point, for `judge`, and a sentence on them."""
+        parts, sentence = _judge_lead([runs for by_x in self.runs.values() for runs in by_x.values()], "cases")
+        return parts, f"We run each point with and without a minimum offloaded share. {sentence}"
 
-    @property
-    def gap_sentence(self) -> str:
-        """A sentence on our solver's proven optimality gap on seed 0. A quick run has no bounds, so it is empty."""
-        ours = [runs[0]["priced"] for runs in self.runs["delegate"].values()]
-        gaps = [result.found.bound / result.tcr - 1.0 for result in ours if result.found.bound is not None]
-        return f" On seed 0 our values are proven to within {100 * max(gaps):.2f} % at every point." if gaps else ""
+    def changes(self, paper: Mapping[str, str]) -> list[Comparison]:
+        """Compare each method's change over the sweep with what the paper says of it."""
+        return [
+            Comparison(
+                f"{LABELS[name]}, first to last point",
+                said,
+                "; ".join(f"{self.change(name, profile):+.0f} % with {READINGS[profile]}" for profile in self.runs),
+            )
+            for name, said in paper.items()
+        ]
 
     def curves(
         self, panel: str, value: Callable[[Run], float], methods: Sequence[str] = METHODS, profile: str = "delegate"
@@ -194,30 +229,16 @@ class Sweep(NamedTuple):
 
     def plot(self, label: str) -> object:
         """Plot TCR against the swept setting, with one panel per profile."""
-        points = [point for profile in self.runs for point in self.curves(profile, attrgetter("tcr"), profile=profile)]
-        return plot_lines(points, label, "TCR", yscale="log")
+        curves = (self.curves(READINGS[profile], attrgetter("tcr"), profile=profile) for profile in self.runs)
+        return plot_lines(chain.from_iterable(curves), label, "TCR", yscale="log")
 
-    def tcr_text(self, method: str) -> str:
-        """Return, as text, the mean TCR of `method` at a few of the points."""
-        points = self.points()
-        chosen = points if len(points) <= 5 else points[:: max(1, len(points) // 3)]
-        return ", ".join(f"{x:g}: {self.mean(x, method):.3g}" for x in chosen)
-
-    def reproduction(self, title: str, paragraph: str, drawing: object, printed: Sequence[Comparison]) -> Reproduction:
-        """Build the `Reproduction` of this sweep."""
-        return Reproduction(
-            title=title,
-            how=f"20 x 3, {len(seeds(self.setting))} seeds, the same at every point, {' and '.join(self.runs)}; means "
-            "and 95 % intervals; the upper bound (CSV) is of seed 0 of `delegate`.",
-            columns=COLUMNS,
-            rows=self.table,
-            paragraph=paragraph + self.gap_sentence,
-            figure=drawing,
-            printed=printed,
-        )
+    def reproduction(self, **fields: Any) -> Reproduction:
+        """Build the `Reproduction` of this sweep from its other fields."""
+        how = f"Each point has the same {len(seeds(self.setting))} random networks of 20 users and 3 servers."
+        return Reproduction(how=how, columns=COLUMNS, rows=self.table, **fields)
 
 
-def run_sweep(item: str, points: Mapping[float, tuple[tuple[str, object], ...]], setting: Setting, note: Note) -> Sweep:
+def run_sweep(item: str, points: Mapping[float, Settings], setting: Setting, note: Note) -> Sweep:
     """Run all methods at each point. `points` maps a value on the x axis to the draw settings that it changes."""
     warm_up()
     by_profile: dict[str, dict[float, list[Mapping[str, Run]]]] = {profile: {} for profile in profiles(setting)}
@@ -239,51 +260,46 @@ def run_sweep(item: str, points: Mapping[float, tuple[tuple[str, object], ...]],
 def fig7(setting: Setting, note: Note) -> Reproduction:
     values = (10, 40, 100) if setting.quick else range(10, 101, 10)
     result = run_sweep("fig7", {float(x): (("B", x * 1e6),) for x in values}, setting, note)
-    first, second, *_, last = result.points()
-    ours = {x: result.mean(x, "priced") for x in (first, second, last)}
-    share = (ours[second] - ours[first]) / (ours[last] - ours[first])
-    rising = ", ".join(LABELS[name] for name in METHODS if result.is_rising(name)) or "none"
-    text = (
-        f"Rises: {rising} at every step. The paper's order stands {result.order_text()}. The gain saturates: of what our "
-        f"solver gains from {first:g} to {last:g} MHz, {100 * share:.0f} % comes by {second:g} MHz, for bandwidth "
-        "shortens the transfers only, and the share of it that counts as trust is a share, whatever the total. Ours: "
-        f"{result.tcr_text('priced')}; DASHF: {result.tcr_text('dashf')}."
+    parts, sentence = result.judge_lead()
+    return result.reproduction(
+        title="TCR against bandwidth",
+        claim="DASHF has the highest trust-cost ratio at every bandwidth from 10 to 100 MHz.",
+        verdict=judge(parts),
+        paragraph=(
+            f"{sentence} With a minimum share, ten times the bandwidth raises DASHF's TCR by only "
+            f"{result.change('dashf'):.0f} %, through shorter transfers. Trust depends on a user's fraction of the "
+            "bandwidth, so more total bandwidth does not raise it. Without a minimum share DASHF sends almost nothing, "
+            "so bandwidth hardly matters."
+        ),
+        figure=result.plot("bandwidth of a server, MHz"),
+        printed=result.changes(dict.fromkeys(PAPER_ORDER, "no number")),
     )
-    if "paper" in result.runs:
-        text += (
-            " In `paper` bandwidth hardly matters to DASHF and ours "
-            f"({result.mean(first, 'priced', profile='paper'):.2f} and "
-            f"{result.mean(last, 'priced', profile='paper'):.2f}): nothing is sent."
-        )
-    printed = [
-        Comparison("shape", "all rise with B", f"rise at every step: {rising}"),
-        Comparison("order", "DASHF, GUCRO, AAUCO, GUCAA, RUCAA", result.order_text()),
-    ]
-    return result.reproduction("TCR against bandwidth", text, result.plot("bandwidth of a server, MHz"), printed)
 
 
 def fig8(setting: Setting, note: Note) -> Reproduction:
     values = (20, 80, 200) if setting.quick else range(20, 201, 20)
     result = run_sweep("fig8", {float(x): (("fs_max", x * 1e9),) for x in values}, setting, note)
-    points = result.points()
-    first, *_, last = points
-    change = {name: 100 * (result.mean(last, name) / result.mean(first, name) - 1.0) for name in METHODS}
+    parts, sentence = result.judge_lead()
     fixed_clocks = ("rucaa", "gucaa", "aauco")
-    holds = max(change[name] for name in fixed_clocks) < -50.0 and abs(change["gucro"]) < 20.0
-    text = (
-        f"{'Holds' if holds else 'Does not hold'}: from {first:g} to {last:g} GHz "
-        + ", ".join(f"{LABELS[name]} changes by {percent:+.0f} %" for name, percent in change.items())
-        + ". Who shares clocks equally must run them, and energy grows with their square; who optimises leaves them "
-        "idle and loses only trust, since the same cycles are a smaller share of a larger clock. Flat is relative: "
-        f"GUCRO has {result.tcr_text('gucro')}, ours {result.tcr_text('priced')}, GUCAA {result.tcr_text('gucaa')}."
+    for profile in result.runs:
+        falls = max(result.change(name, profile) for name in fixed_clocks) < 0.0
+        parts[f"TCR does not fall with {READINGS[profile]}"] = falls
+        parts[f"GUCRO is not flat with {READINGS[profile]}"] = abs(result.change("gucro", profile)) < 20.0
+    return result.reproduction(
+        title="TCR against the servers' clocks",
+        claim="Faster servers lower the trust-cost ratio, GUCRO hardly changes, and DASHF stays best.",
+        verdict=judge(parts),
+        paragraph=(
+            f"{sentence} RUCAA, GUCAA and AAUCO run the servers at full speed, and the energy of a cycle grows with the "
+            f"square of the clock. From 20 to 200 GHz, GUCAA's TCR therefore changes by {result.change('gucaa'):+.0f} %. "
+            "GUCRO and DASHF leave the extra speed unused. They lose only some trust, because the same speed is a "
+            f"smaller fraction of a faster server: GUCRO's TCR changes by {result.change('gucro'):+.0f} %."
+        ),
+        figure=result.plot("clock of a server, GHz"),
+        printed=result.changes(
+            {"dashf": "stays best", "gucro": "little change"} | dict.fromkeys(fixed_clocks, "falls")
+        ),
     )
-    dashf_wins = sum(result.mean(x, "dashf") > result.mean(x, "gucro") for x in points)
-    printed = [
-        Comparison("RUCAA, GUCAA, AAUCO", "fall", ", ".join(f"{change[name]:+.0f} %" for name in fixed_clocks)),
-        Comparison("GUCRO", "flat", f"{change['gucro']:+.1f} %"),
-        Comparison("DASHF", "best", f"{change['dashf']:+.1f} %, above GUCRO at {dashf_wins} of {len(points)} points"),
-    ]
-    return result.reproduction("TCR against server clocks", text, result.plot("clock of a server, GHz"), printed)
 
 
 def repriced_tcr(result: Run) -> float:
@@ -295,40 +311,35 @@ def fig9(setting: Setting, note: Note) -> Reproduction:
     values = (0.1, 0.5, 0.9) if setting.quick else (0.1, 0.3, 0.5, 0.7, 0.9)
     result = run_sweep("fig9", {w: (("w_t", w), ("w_e", round(1.0 - w, 10))) for w in values}, setting, note)
     panels: dict[str, Callable[[Run], float]] = {
-        "delay T, s": attrgetter("T"),
-        "energy E, J": attrgetter("E"),
-        "trust": attrgetter("trust"),
+        "delay, s": attrgetter("T"),
+        "energy, J": attrgetter("E"),
         "TCR at its own weights": attrgetter("tcr"),
-        "TCR re-priced at (0.5, 0.5)": repriced_tcr,
+        "TCR of the same plan at equal weights": repriced_tcr,
     }
     points = [p for label, value in panels.items() for p in result.curves(label, value, ("gucro", "dashf", "priced"))]
-    tcr = {w: result.mean(w, "priced") for w in values}
-    even_tcr = {
-        w: float(np.mean([repriced_tcr(r["priced"]) for r in runs])) for w, runs in result.runs["delegate"].items()
-    }
-    lowest = min(tcr, key=tcr.__getitem__)
-    best = max(even_tcr, key=even_tcr.__getitem__)
-
-    def series(field: str) -> str:
-        return ", ".join(f"{result.mean(w, 'priced', field):.3g}" for w in values)
-
-    def consumption(w: float) -> str:
-        return f"T {result.mean(w, 'priced', 'T'):.1f} s, E {result.mean(w, 'priced', 'E'):.2f} J"
-
-    text = (
-        f"The first half holds: at w_t = {', '.join(f'{w:g}' for w in values)} our solver takes T = {series('T')} s "
-        f"and E = {series('E')} J, so the energy-minded weights save energy and are slow. The second half, that "
-        f"balanced weights have the higher TCR, does not: TCR at its own weights is {series('tcr')}, lowest at w_t = "
-        f"{lowest:g}, because seconds and joules have different units and a weight near 0 on the larger one makes the "
-        f"cost small. Re-priced at (0.5, 0.5) it is {', '.join(f'{even_tcr[w]:.3g}' for w in values)}, highest at "
-        f"{best:g} for the trivial reason that this is what was optimised there."
-    )
-    printed = [
-        Comparison("energy-minded (0.1, 0.9)", "saves energy, slow", consumption(values[0])),
-        Comparison("delay-minded (0.9, 0.1)", "fast", consumption(values[-1])),
-        Comparison(
-            "balanced", "higher TCR", f"lowest at w_t = {lowest:g}: {tcr[lowest]:.2f}; re-priced highest at {best:g}"
+    trades, rises, printed = [], [], []
+    for profile, by_weight in result.runs.items():
+        frugal, even = (partial(_values, by_weight[w], "dashf") for w in (0.1, 0.5))
+        trades.append(is_ahead(frugal("T"), even("T")) and is_ahead(even("E"), frugal("E")))
+        rises.append(is_ahead(even("tcr"), frugal("tcr")))
+        for w, paper in ((0.1, "less energy, more delay, moderate TCR"), (0.5, "higher TCR")):
+            T, E, tcr = (result.mean(w, "dashf", field, profile) for field in ("T", "E", "tcr"))
+            what = f"DASHF at a weight of {w:g} on delay, {READINGS[profile]}"
+            printed.append(Comparison(what, paper, f"{E:.1f} J, {T:.1f} s, TCR {tcr:.2f}"))
+    low, equal = (result.mean(w, "dashf") for w in (0.1, 0.5))
+    return result.reproduction(
+        title="Delay, energy and TCR against their weights",
+        claim="More weight on energy saves energy and costs time, and equal weights give a higher trust-cost ratio.",
+        verdict=judge(
+            {"the weights do not trade energy for time": all(trades), "TCR is not higher at equal weights": all(rises)}
         ),
-    ]
-    title = "Delay, energy and TCR against the weights"
-    return result.reproduction(title, text, plot_lines(points, "w_t = 1 - w_e", ""), printed)
+        paragraph=(
+            "The cost is a weighted sum of delay and energy. The plots show the reading in which users offload at least "
+            f"half. DASHF's TCR is {low:.2f} when delay has a weight of 0.1, and {equal:.2f} at equal weights. Which is "
+            "higher depends on how many joules a second costs. Our copy of the paper has lost the constant that decides "
+            "this, so our result does not refute the paper's. In any case the weights set the unit of cost, so TCRs under "
+            "different weights do not rank plans. The last panel values all plans at equal weights."
+        ),
+        figure=plot_lines(points, "weight of delay", ""),
+        printed=printed,
+    )

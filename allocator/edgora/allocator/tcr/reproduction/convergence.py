@@ -4,8 +4,8 @@ Part 1 chooses servers by a semidefinite relaxation. Part 2 chooses resources by
 Both parts maximise V - y C: trust minus the Dinkelbach parameter y times the cost.
 """
 
-import itertools
 from collections.abc import Sequence
+from itertools import product
 from typing import Any
 
 import numpy as np
@@ -21,6 +21,7 @@ from edgora.allocator.reproduce.item import (
     convergence_index,
     plot_lines,
 )
+from edgora.allocator.reproduce.verdict import judge, listed
 from edgora.allocator.tcr.association import Association, Coefficients, PairResources
 from edgora.allocator.tcr.model import Instance
 from edgora.allocator.tcr.powers import Powers
@@ -34,10 +35,11 @@ PAPER_ITERATIONS = 9
 """The number of iterations within which the paper reports convergence."""
 
 
-def first_round(inst: Instance) -> tuple[list[tuple[float, float]], Sequence[float]]:
+def first_round(inst: Instance) -> tuple[list[tuple[float, float]], list[tuple[float, float]], Sequence[float]]:
     """Run the first outer iteration of DASHF.
 
-    Return the relaxation's primal and dual V - y C at each solver iteration, and part 2's surrogate after each solve.
+    Return the primal and dual objective at each solver iteration of the relaxation, the same of part 2's first
+    surrogate, and the value of each surrogate.
     """
     model = inst.model
     y = model.terms(model.baseline()).tcr
@@ -47,8 +49,10 @@ def first_round(inst: Instance) -> tuple[list[tuple[float, float]], Sequence[flo
     constant = y * inst.params.w_e * float(Coefficients.of(inst, pairs).e0.sum())
     placed = association.place(y, pairs)
     steps = [(step.primal - constant, step.dual - constant) for step in association.program.trace_iterations()]
-    optimised = Powers(inst).optimise(pairs.to_decision(placed.assoc, placed.phi), y, MAX_SOLVES, tol=1e-9)
-    return steps, optimised.surrogate
+    powers, start = Powers(inst), pairs.to_decision(placed.assoc, placed.phi)
+    powers.optimise(start, y, 1, tol=1e-9)  # leaves the first surrogate's parameters in the program
+    first_surrogate = [(step.primal, step.dual) for step in powers.program.trace_iterations()]
+    return steps, first_surrogate, powers.optimise(start, y, MAX_SOLVES, tol=1e-9).surrogate
 
 
 def solves_to_converge(surrogate: Sequence[float]) -> str:
@@ -58,48 +62,54 @@ def solves_to_converge(surrogate: Sequence[float]) -> str:
     return str(int(np.argmax(converged)) + 2) if converged.any() else f"not within {MAX_SOLVES}"
 
 
-def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it takes only seconds, so it has no quick mode
+def fig4(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     points: Points = []
-    iterations = {}
-    settled = []  # the iteration from which part 1 stays within 1 % of its result
-    stop_counts = {}
-    gains = []  # what part 2 still gains after the paper's last iteration
-    for n, m in SIZES:
+    settled: dict[int, list[int]] = {
+        1: [],
+        2: [],
+    }  # by part, the iteration from which it stays within 1 % of its result
+    solves = []
+    for n, m in SIZES[: 1 if setting.quick else 3]:
         size = f"{n} x {m}"
         note(f"tcr.fig4: {size}")
-        part1, part2 = first_round(sized_instance(n, m))
-        table += [("fig4a", f"{n}x{m}", k, *primal_dual) for k, primal_dual in enumerate(part1)]
-        table += [("fig4b", f"{n}x{m}", k, value, None) for k, value in enumerate(part2, 1)]
-        points += [
-            ("part 1: V - yC of the relaxation, by iteration", size, (k, primal)) for k, (primal, _) in enumerate(part1)
-        ]
-        points += [("part 2: surrogate of V - yC, by solve", size, point) for point in enumerate(part2, 1)]
-        iterations[size] = len(part1) - 1
-        stop_counts[size] = solves_to_converge(part2)
-        settled.append(str(convergence_index([primal for primal, _ in part1])))
-        gains.append(f"{part2[-1] - part2[PAPER_ITERATIONS - 1]:.2f}")
+        *traces, surrogates = first_round(sized_instance(n, m))
+        for part, trace in enumerate(traces, 1):
+            table += [(f"part {part}", f"{n}x{m}", k, *primal_dual) for k, primal_dual in enumerate(trace)]
+            primal = [value for value, _ in trace]
+            # The first iterates are far from the optimum and would distort the axis.
+            points += [(f"part {part}: objective by iteration", size, point) for point in enumerate(primal[2:], 2)]
+            settled[part].append(convergence_index(primal))
+        table += [("part 2 repeated", f"{n}x{m}", k, value, None) for k, value in enumerate(surrogates, 1)]
+        points += [("part 2 repeated: objective by program", size, point) for point in enumerate(surrogates, 1)]
+        solves.append(solves_to_converge(surrogates))
+    limits = {1: 15, 2: PAPER_ITERATIONS}
     return Reproduction(
         title="How the two parts of DASHF converge",
-        how="Seed 0 of three sizes, `delegate`, first round, y of GUCAA; part 1: Clarabel's log; part 2: surrogate "
-        "after each solve.",
+        claim="The solver converges within 15 iterations in part 1, and within nine in part 2.",
+        verdict=judge(
+            {
+                f"part {part} needs up to {max(ks)} with our solver": max(ks) <= limits[part]
+                for part, ks in settled.items()
+            }
+        ),
+        how="The first round of DASHF on the network of seed 0, with 10, 20 and 30 users who offload at least half.",
         columns=("item", "size", "iteration", "primal", "dual"),
         rows=table,
         paragraph=(
-            "Part 1 holds but for the last digits: the semidefinite program takes "
-            f"{', '.join(map(str, iterations.values()))} interior-point iterations, and is within 1 % after "
-            f"{', '.join(settled)}; the paper shows at most 15, with another solver. Part 2 rises in every solve, as "
-            "promised, but is not converged within the nine that the paper shows: the surrogate changes by less than "
-            f"1e-4 after {', '.join(f'{end} solves at {size}' for size, end in stop_counts.items())}, and has "
-            f"{', '.join(gains)} to gain after the ninth. Each solve only moves to the next tangent point, so the "
-            "steps shrink geometrically; nothing in the paper's update makes nine enough."
+            "Part 1 of DASHF assigns users to servers, and part 2 divides the resources. Each hands a convex program to "
+            "a solver, and the paper plots that solver's estimates of the objective. It uses Mosek, and we use "
+            f"Clarabel. Part 1 comes within 1 % of its result after {listed(settled[1])} iterations, by size, and part 2 "
+            f"after {listed(settled[2])}. Part 2 also repeats its program until the result settles. If the paper's nine "
+            "iterations count those repetitions instead, we need more: the last panel shows them, and the table counts them."
         ),
         figure=plot_lines(points, "", ""),
         printed=(
-            Comparison("part 1, iterations", "within 15", ", ".join(f"{size}: {k}" for size, k in iterations.items())),
-            Comparison(
-                "part 2, solves", "within nine", ", ".join(f"{size}: {end}" for size, end in stop_counts.items())
+            *(
+                Comparison(f"part {part}, solver iterations", f"within {limits[part]}", listed(ks))
+                for part, ks in settled.items()
             ),
+            Comparison("part 2, programs until the change is below 0.01 %", "no number", listed(solves)),
         ),
     )
 
@@ -107,42 +117,28 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
 def fig5(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     points: Points = []
-    counts: dict[str, list[int]] = {}
-    converged = 0
-    ratios = []  # the TCR after three rounds, as a share of the run's best
-    fell = []  # the runs in which TCR fell from one round to the next
-    for n, m in SIZES:
+    rounds, settled = [], []  # for each run, its rounds, and the one from which it stays within 1 % of its result
+    for (n, m), seed in product(SIZES, seeds(setting)):
         size = f"{n} x {m}"
-        counts[size] = []
-        for seed in seeds(setting):
-            note(f"tcr.fig5: {size}, seed {seed}")
-            info: Any = run("dashf", sized_instance(n, m, seed)).found.info
-            values = [record["tcr"] for record in info["rounds"]]
-            converged += info["converged"]
-            counts[size].append(len(values))
-            ratios.append(values[:3][-1] / max(values))  # the third round, or the last if there are fewer
-            if any(b < a for a, b in itertools.pairwise(values)):
-                fell.append(f"{size} seed {seed}")
-            table += [("fig5", f"{n}x{m}", seed, k, value) for k, value in enumerate(values, 1)]
-            points += [(size, f"seed {seed}", point) for point in enumerate(values, 1)]
-    rounds = [k for size_counts in counts.values() for k in size_counts]
-    runs = len(rounds)
-    within = sum(k <= PAPER_ITERATIONS for k in rounds)
-    drops = f"it fell in {len(fell)} of {runs} runs ({'; '.join(fell)})" if fell else f"it fell in none of {runs} runs"
+        note(f"tcr.fig5: {size}, seed {seed}")
+        info: Any = run("dashf", sized_instance(n, m, seed)).found.info
+        values = [record["tcr"] for record in info["rounds"]]
+        rounds.append(len(values))
+        settled.append(convergence_index(values) + 1)
+        table += [("fig5", f"{n}x{m}", seed, k, value) for k, value in enumerate(values, 1)]
+        points += [(f"{n} users, {m} servers", f"seed {seed}", point) for point in enumerate(values, 1)]
     return Reproduction(
         title="DASHF round by round",
-        how=f"Three sizes, {len(seeds(setting))} seeds each, `delegate`, whatif=mixed; TCR of each outer round.",
+        claim="DASHF converges within nine rounds.",
+        verdict=judge({f"it needs up to {max(settled)} rounds": max(settled) <= PAPER_ITERATIONS}),
+        how=f"{len(seeds(setting))} random networks of each size, whose users offload at least half.",
         columns=("item", "size", "seed", "round", "tcr"),
         rows=table,
         paragraph=(
-            f"Holds for most runs: {within} of {runs} end within the paper's nine rounds, {runs - converged} run into "
-            "the cap of ten; rounds are "
-            + "; ".join(f"{size}: {', '.join(map(str, size_counts))}" for size, size_counts in counts.items())
-            + f". Three rounds reach {100 * np.mean(ratios):.2f} % of the final value on average. The rise from round to "
-            f"round is not a theorem, since rounding knows nothing of the objective: here {drops}; with "
-            "`whatif=nominal` it falls at 30 x 4 seed 0 from 3.0335 to 3.0122. That the loop settles does not mean "
-            "that it settles well: see fig6."
+            f"A round of DASHF runs both of its parts once. All {len(rounds)} runs are within 1 % of their final TCR "
+            f"from round {max(settled)} on. Our DASHF goes on until a round changes TCR by less than 0.01 %, or for ten "
+            f"rounds, and so takes {min(rounds)} to {max(rounds)} rounds."
         ),
-        figure=plot_lines(points, "outer round", "TCR"),
-        printed=(Comparison("rounds until flat", "within nine", f"{min(rounds)} to {max(rounds)}"),),
+        figure=plot_lines(points, "round", "TCR"),
+        printed=(Comparison("rounds until within 1 %", "at most nine", f"{min(settled)} to {max(settled)}"),),
     )

@@ -21,7 +21,9 @@ __all__ = [
     "METHODS",
     "PAPER_ORDER",
     "PROFILES",
+    "READINGS",
     "Run",
+    "Settings",
     "compare",
     "instance",
     "profiles",
@@ -42,6 +44,12 @@ LABELS: Mapping[str, str] = {name: "priced (ours)" if name == "priced" else name
 PAPER_ORDER = ("dashf", "gucro", "aauco", "gucaa", "rucaa")
 """The paper's ranking of the methods by TCR, best first."""
 PROFILES = ("delegate", "paper")  # variants of the model: a user offloads at least half of its task, or any share
+READINGS: Mapping[str, str] = {
+    "delegate": "at least half offloaded",
+    "paper": "no minimum share",
+    "half": "share held at half",
+}
+"""How the figures name each reading of the offloaded share: the two profiles, and one that only fig6 has."""
 Settings = tuple[tuple[str, object], ...]  # the settings of `draw` as (name, value) pairs, which a cache can hash
 
 

@@ -6,12 +6,10 @@ Clarabel and SCS are the conic solvers. In the instance profile `delegate`, each
 
 import statistics
 
-import numpy as np
-
 from edgora.allocator.conic.lift import Kind
 from edgora.allocator.conic.program import ProgramFailed, Solver
-from edgora.allocator.goals.growth import log_log_slope
 from edgora.allocator.reproduce.item import SIZES, Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
+from edgora.allocator.reproduce.verdict import judge, listed
 from edgora.allocator.tcr.association import Association, Coefficients, PairResources
 from edgora.allocator.tcr.reproduction.methods import COLUMNS, rows, run, seeds, sized_instance, warm_up
 
@@ -29,57 +27,53 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     printed: list[Comparison] = []  # the times printed in the paper, next to ours
     points: Points = []
-    cpu: dict[str, dict[tuple[int, int], float]] = {"dashf": {}, "priced": {}}
-    full: dict[str, str] = {}  # a description of the full lift's run, by size
-    gains = []  # by how much `priced` beats DASHF in the objective, the trust-cost ratio (TCR)
+    times: dict[str, list[float]] = {"dashf": [], "priced": []}  # median CPU seconds, by size
+    full_times = []
     for n, m in SIZES:
-        size = f"{n} x {m}"
         runs = []
         for seed in seeds(setting):
-            note(f"tcr.table2: {size}, seed {seed}")
-            runs.append({name: run(name, sized_instance(n, m, seed)) for name in cpu})
-            gains.append(runs[-1]["priced"].tcr / runs[-1]["dashf"].tcr - 1)
+            note(f"tcr.table2: {n} x {m}, seed {seed}")
+            runs.append({name: run(name, sized_instance(n, m, seed)) for name in times})
             table += rows("table2", "delegate", f"{n}x{m}", seed, runs[-1])
-        full[size], full_s = "not run: quick", None
+        for name, by_size in times.items():
+            by_size.append(statistics.median(by_method[name].cpu_s for by_method in runs))
+        full, full_s = "left out of a quick run", None
         if not setting.quick or n == 10:
-            note(f"tcr.table2: full lift at {size}")
-            full[size], full_s = time_full_lift((n, m))
+            note(f"tcr.table2: full lift at {n} x {m}")
+            full, full_s = time_full_lift((n, m))
+            full_times.append(SCS_LIMIT_S if full_s is None else full_s)
             # The row is for seed 0. Of the measured columns, only cpu_s is filled.
             table.append(("table2 full", "delegate", f"{n}x{m}", "full", 0, *(None,) * 6, full_s, None))
-        timings = []
-        for name, by_size in cpu.items():
-            by_size[n, m] = statistics.median(by_method[name].cpu_s for by_method in runs)
-            wall_s = statistics.median(by_method[name].wall_s for by_method in runs)
-            timings.append(f"{name} {by_size[n, m]:.2f} s CPU ({wall_s:.2f} s wall)")
-        printed.append(Comparison(size, f"{PAPER_TIMES_S[n, m]:g} s", f"{', '.join(timings)}; full lift: {full[size]}"))
+        at, paper = f"{n} users, {m} servers", f"{PAPER_TIMES_S[n, m]:g} s"
+        printed += [
+            Comparison(f"{at}: DASHF", paper, f"{times['dashf'][-1]:.2f} s"),
+            Comparison(f"{at}: with one large matrix", paper, full),
+        ]
         seconds = {
-            "printed (MOSEK, their machine)": PAPER_TIMES_S[n, m],
-            "full lift (see table)": full_s,
-            "DASHF, one block a user": cpu["dashf"][n, m],
-            "priced (ours)": cpu["priced"][n, m],
+            "the paper (Mosek, their machine)": PAPER_TIMES_S[n, m],
+            "one large matrix (see the table)": full_s,
+            "one small matrix for each user": times["dashf"][-1],
+            "priced (ours)": times["priced"][-1],
         }
-        points += [("", name, (size, time_s)) for name, time_s in seconds.items() if time_s is not None]
-    times = {name: ", ".join(f"{time_s:.2f}" for time_s in by_size.values()) for name, by_size in cpu.items()}
-    growth = {
-        name: f"{log_log_slope([(n, time_s) for (n, _), time_s in by_size.items()]):.1f}"
-        for name, by_size in {**cpu, "paper": PAPER_TIMES_S}.items()
-    }
-    our_growth = f"dashf {growth['dashf']}, priced {growth['priced']}"
+        points += [("", name, (n, time_s)) for name, time_s in seconds.items() if time_s is not None]
+    text = {name: listed(f"{time_s:.2f}" for time_s in by_size) for name, by_size in times.items()}
     return Reproduction(
-        title="Time by size",
-        how=f"{len(seeds(setting))} seeds a size, `delegate`, medians, one thread, Clarabel. Full lift: seed 0 only.",
+        title="Running times by size",
+        claim="DASHF's time grows steeply, from 3 s for 10 users to 1,600 s for 30.",
+        verdict=judge(
+            {"the time does not grow steeply": full_times[-1] > 3.0 * full_times[0]}
+        ),  # faster than the users
+        how=f"Medians of the CPU time over {len(seeds(setting))} random networks of each size, whose users offload at "
+        "least half. The large matrix is timed on network 0 only, and for 30 users with SCS, a quicker and less exact solver.",
         columns=COLUMNS,
         rows=table,
         paragraph=(
-            "The printed times are those of the lift, not of the algorithm. One matrix of order N + N M + 1 over all "
-            f"users makes them grow with the power {growth['paper']} of the users; one block of order M + 2 a user is "
-            f"the same relaxation with the same value, and the whole of DASHF then takes {times['dashf']} s and grows "
-            f"with the power {growth['dashf']}. The full lift explodes here as it did there: "
-            f"{'; '.join(f'{size}: {text}' for size, text in full.items())}. Our solver takes {times['priced']} s and "
-            f"ends {100 * np.mean(gains):.1f} % above DASHF."
+            "The paper's running times come from relaxing all users in one large matrix, and the table has our times "
+            "for that. One small matrix for each user gives the same value far sooner: a whole run of DASHF then takes "
+            f"{text['dashf']} s for 10, 20 and 30 users. Our own solver takes {text['priced']} s."
         ),
-        figure=plot_lines(points, "users x servers", "seconds (ours: CPU)", yscale="log"),
-        printed=[*printed, Comparison("growth exponent of users", growth["paper"], our_growth)],
+        figure=plot_lines(points, "users", "seconds", yscale="log"),
+        printed=printed,
     )
 
 
@@ -92,14 +86,17 @@ def time_full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
     inst = sized_instance(*size)
     if users == 10:
         result = run("dashf", inst, lift="full")
-        return f"whole run {result.cpu_s:.2f} s, TCR {result.tcr:.4f}", result.cpu_s
+        return f"{result.cpu_s:.2f} s for a whole run", result.cpu_s
     solver: Solver = "clarabel" if users == 20 else "scs"
     try:
         value, cpu_s = time_relaxation(size, "full", solver)
     except ProgramFailed as error:
         return f"not run to its end: {error.detail} (at most {SCS_LIMIT_S:.0f} s)", None
     blocks_value, _ = time_relaxation(size, "blocks", "clarabel")
-    return f"one relaxation by {solver} {cpu_s:.1f} s, value {value:.4f} (blocks {blocks_value:.4f})", cpu_s
+    return (
+        f"{cpu_s:.1f} s for one relaxation by {solver}; its value is {value:.2f}, with small matrices {blocks_value:.2f}",
+        cpu_s,
+    )
 
 
 def time_relaxation(size: tuple[int, int], lift: Kind, solver: Solver) -> tuple[float, float]:
