@@ -29,7 +29,7 @@ from edgora.allocator.allocd.app import Metrics, create_app
 from edgora.allocator.allocd.engine import ProcessEngine
 from edgora.allocator.allocd.jobs import Jobs, Limits
 from edgora.allocator.allocd.jobs.routes import create_jobs_app
-from edgora.allocator.allocd.planner import Planner, solve_in_child
+from edgora.allocator.allocd.planner import Planner, PlanProcess
 from edgora.allocator.allocd.rest.guards import add_guards, read_access
 from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker, Role
 from edgora.node.host.process import stop_on_signal
@@ -133,12 +133,14 @@ async def serve(settings: argparse.Namespace) -> None:
         )
         for role, engine in engines.items()
     ]
-    planner = Planner(bus, solve_in_child, own=settings.allocation)
+    plans = PlanProcess()
+    planner = Planner(bus, plans.solve, own=settings.allocation)
     app = create_app(lambda: workers[0].status, metrics, planner, jobs, settings.node_url)
     add_guards(app, access)
     try:
         await _serve_until_signal(settings, app, jobs, *(worker.run() for worker in workers))
     finally:
+        await plans.aclose()
         await bus.close()
         tracing.close()
 

@@ -73,6 +73,10 @@ class ChildProcess:
             if on_message is not None:
                 await on_message(value)
 
+    @property
+    def has_ended(self) -> bool:
+        return self._process.returncode is not None
+
     def close_stdin(self) -> None:
         """Close the child's stdin, so that it exits after the current call. A call can watch stdin to end early."""
         self._calls.close()

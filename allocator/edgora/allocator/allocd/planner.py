@@ -21,7 +21,7 @@ from edgora.ports.bus import DECISIONS_TOPIC, Bus, Share, Shares, shares_topic
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, TooMany, Unavailable
 
-__all__ = ["Planner", "Solve", "solve_in_child", "solve_in_thread"]
+__all__ = ["PlanProcess", "Planner", "Solve", "solve_in_child", "solve_in_thread"]
 
 Solve = Callable[[PlanRequest], Awaitable[RadioPlan]]
 
@@ -34,20 +34,42 @@ async def solve_in_thread(request: PlanRequest) -> RadioPlan:
     return await asyncio.to_thread(solve_plan, request)
 
 
+class PlanProcess:
+    """A child process that makes one plan at a time. It stays for the next, because loading cvxpy takes seconds."""
+
+    def __init__(self) -> None:
+        self._child: ChildProcess | None = None
+
+    async def solve(self, request: PlanRequest) -> RadioPlan:
+        """Return the plan, or the fallback plan if the child dies or times out. Raises Refused."""
+        started = time.monotonic()
+        child, self._child = self._child, None
+        if child is None or child.has_ended:
+            child = await ChildProcess.start("plan")
+        try:
+            async with asyncio.timeout(request.budget_s + GRACE_S):
+                plan = await child.call(solve_plan, request)
+        except TimeoutError:
+            reason = f"{request.policy} had no answer after {request.budget_s + GRACE_S:.0f} s and was ended"
+        except ChildDied as error:
+            reason = f"{request.policy} ended with {error.detail} and no plan"
+        else:
+            self._child = child
+            return plan
+        finally:
+            if self._child is not child:
+                await child.kill()
+        return fallback_plan(request, reason, time.monotonic() - started)
+
+    async def aclose(self) -> None:
+        if self._child is not None:
+            await self._child.kill()
+
+
 async def solve_in_child(request: PlanRequest) -> RadioPlan:
-    """Compute the plan in a child process. Return the fallback plan if the child dies or times out. Raises Refused."""
-    started = time.monotonic()
-    child = await ChildProcess.start("plan")
-    try:
-        async with asyncio.timeout(request.budget_s + GRACE_S):
-            return await child.call(solve_plan, request)
-    except TimeoutError:
-        reason = f"{request.policy} had no answer after {request.budget_s + GRACE_S:.0f} s and was ended"
-    except ChildDied as error:
-        reason = f"{request.policy} ended with {error.detail} and no plan"
-    finally:
-        await child.kill()
-    return fallback_plan(request, reason, time.monotonic() - started)
+    """Compute the plan in a `PlanProcess` of its own. Raises Refused."""
+    async with contextlib.aclosing(PlanProcess()) as process:
+        return await process.solve(request)
 
 
 class Planner:

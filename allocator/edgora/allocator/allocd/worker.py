@@ -73,6 +73,8 @@ _BATCH_SIZE = 16
 """Maximum number of bus entries read at once. All rounds in a batch except the newest are superseded."""
 _WAIT_MS = 1_000
 """How long one read from the bus blocks while waiting for an entry."""
+_GRANTS_GRACE_MS = 1_000
+"""Grants are for the next race, so late ones still count. Only a worker that no round needs can wait for them."""
 _RETRY_S = 0.5
 """Seconds to wait before retrying when the bus is unavailable."""
 
@@ -192,8 +194,9 @@ class AllocatorWorker:
         """Publish the policy's hash power grants for a work round. Does nothing if the engine is busy."""
         if self._engine.busy_ms() is not None:
             return
+        wait_ms = request.budget_ms + (_GRANTS_GRACE_MS if self._role == "grants" else 0)
         try:
-            result = await within(self._engine.solve(request.instance, request.budget_ms), request.budget_ms / 1000.0)
+            result = await within(self._engine.solve(request.instance, request.budget_ms), wait_ms / 1000.0)
         except (TimeoutError, EdgoraError) as error:
             result = Reason("FAILED", f"{self._engine.policy}: {error!r}"[:300], (request.instance.round,))
         if isinstance(result, GrantsPayload):

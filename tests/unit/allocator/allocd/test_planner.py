@@ -1,9 +1,11 @@
 """The planning service: an answer and the servers' shares of it, whatever the policy does."""
 
 import asyncio
+from contextlib import aclosing
 from pathlib import Path
 
 import msgspec
+import psutil
 import pytest
 from fastapi.testclient import TestClient
 
@@ -101,6 +103,10 @@ class Sleeps:
     def propose(self, instance, budget_s):
         time.sleep(600)
 
+class Pid:
+    def propose(self, instance, budget_s):
+        raise OSError(os.getpid())
+
 class Dies:
     def propose(self, instance, budget_s):
         print("nobody reads this as an answer", flush=True)
@@ -127,9 +133,14 @@ async def test_a_policy_that_overruns_is_ended(workplace: Path, monkeypatch: pyt
     assert "had no answer after 1 s and was ended" in plan.fallback
 
 
-async def test_a_policy_that_takes_its_process_along_leaves_a_plan(workplace: Path) -> None:
-    plan = await solve_in_child(request("tcr:own_plans:Dies"))
-    assert "ended with status 3 and no plan" in plan.fallback
+async def test_a_child_stays_for_the_next_plan_unless_a_policy_takes_it_along(workplace: Path) -> None:
+    async with aclosing(planner.PlanProcess()) as process:
+        told = [
+            (await process.solve(request(f"tcr:own_plans:{name}"))).fallback for name in ("Pid", "Pid", "Dies", "Pid")
+        ]
+    assert "ended with status 3 and no plan" in told[2]
+    assert told[0] == told[1] != told[3]
+    assert not psutil.pid_exists(int(told[3].split()[-1]))
 
 
 async def test_a_request_that_is_wrong_in_itself_is_refused_through_the_child() -> None:
