@@ -3,7 +3,7 @@
 A solver is an immutable record of options that creates a `Policy`. A policy observes one slot in any number of copies
 of the environment and decides for all of them. Solving an instance, evaluation and the paper's figures all use the same
 policy objects. Learned policies are loaded from a policy.npz. Weights for `pair-q`, `struct-ddqn` and `qlearning` ship
-with the package, and those of `ddqn` for the default size.
+with the package, and those of `ddqn` for the default size. The files `*-1x4` are for live rounds.
 
 Array shapes use B for copies, U for UEs and M for servers. A pair is one UE and one server.
 
@@ -291,11 +291,12 @@ def table_states(slots: Slots) -> Ints:
     return (reputation * 4 + block) * 3 + speed  # 4 block size bins, 3 speed bins
 
 
-def table_choice(slots: Slots, actions: Ints, *, by_demand: bool = True) -> Choice:
+def table_choice(slots: Slots, actions: Ints, *, by_demand: bool = True, even: bool = False) -> Choice:
     """Convert Q-table actions (B,M) to a choice.
 
     The servers choose in index order. An action selects one fifth of the free UEs, sorted by demand, and the server
-    takes the UE with the highest demand in that fifth. Without `by_demand`, a UE's index stands in for its demand.
+    takes the UE with the highest demand in that fifth. Without `by_demand`, a UE's index stands in for its demand. With `even`,
+    an action selects one of five evenly spaced UEs instead, from the first to the last.
     """
     fifth, level = np.divmod(actions, len(LEVELS))
     demand = slots.d * slots.xi if by_demand else np.indices(slots.d.shape, dtype=np.float64)[1]
@@ -304,7 +305,10 @@ def table_choice(slots: Slots, actions: Ints, *, by_demand: bool = True) -> Choi
     for m in range(min(slots.params.M, slots.params.U)):  # every server takes one, so U - m are free in every copy
         lightest_first = np.argsort(demand, axis=1, kind="stable")
         free_count = slots.params.U - m
-        rank = np.ceil(free_count * (fifth[:, m] + 1) / DEMAND_GROUPS).astype(np.int64) - 1
+        if even:
+            rank = np.rint((free_count - 1) * fifth[:, m] / (DEMAND_GROUPS - 1)).astype(np.int64)
+        else:
+            rank = np.ceil(free_count * (fifth[:, m] + 1) / DEMAND_GROUPS).astype(np.int64) - 1
         assign[:, m] = lightest_first[rows, rank]
         demand[rows, assign[:, m]] = np.inf  # a taken UE sorts after all free ones
     return Choice(assign, np.asarray(LEVELS)[level])
@@ -317,6 +321,7 @@ class TablePolicy:
         self.name = str(header["algo"])
         self._view = View.of(header, users="sorted")
         self.trained_params = _trained_params(header)
+        self._is_even = {"even": True, "fifths": False}[header.get("picks", "fifths")]
         self._table = arrays["table"]
         if self._table.shape != (STATES, ACTIONS) or not np.isfinite(self._table).all():
             raise ValueError(f"table must be {STATES} x {ACTIONS} finite numbers")
@@ -325,7 +330,7 @@ class TablePolicy:
         require_full_obs(self.name, slots.params)
         seen = self._view.see(slots)
         actions = self._table[table_states(seen.slots)].argmax(axis=2)
-        return seen.from_places(table_choice(seen.slots, actions, by_demand=False))
+        return seen.from_places(table_choice(seen.slots, actions, by_demand=False, even=self._is_even))
 
 
 _POLICY_CLASSES: Mapping[str, Callable[[Arrays, Mapping[str, Any], int], LearnedPolicy]] = {

@@ -4,7 +4,7 @@ A table over the joint state would never see a state twice: with 20 UEs it has a
 observes only itself:
 
     state    its reputation (3 bins, split at 0.9 and 1.3), block size (4 equal bins) and speed (3 equal bins)
-    action   one of 5 hash power levels, and one fifth of the list of free UEs; the server takes the last UE of it
+    action   one of 5 hash power levels, and one of 5 evenly spaced places in the list of free UEs
     reward   the slot's utility, or with `reward=server` the server's own part of it, as for the networks
 
 The slot's utility is centred on its mean in the first step. `Slots` holds one time slot of each copy.
@@ -15,6 +15,7 @@ update. So the step size is the same with 32 copies as with one.
 """
 
 from functools import partial
+from typing import Literal
 
 import numpy as np
 
@@ -22,6 +23,7 @@ from edgora.allocator.baas import training
 from edgora.allocator.baas.model import Choice, Slots
 from edgora.allocator.baas.policies import ACTIONS, STATES, require_full_obs, table_choice, table_states
 from edgora.allocator.baas.training import Learner, PaperOptions, Step
+from edgora.allocator.baas.view import Seen
 from edgora.allocator.formats.arrays import Discount, Floats, Share
 from edgora.allocator.learn.network import Arrays
 
@@ -33,6 +35,8 @@ class Arguments(PaperOptions, frozen=True):
     """Learning rate."""
     gamma: Discount = 0.85
     """Discount factor."""
+    picks: Literal["even", "fifths"] = "even"
+    """The 5 places: `even` spans the list. `fifths` has the last UE of each fifth, so it misses the smallest tasks."""
 
 
 class TableQ(Learner):
@@ -42,6 +46,7 @@ class TableQ(Learner):
         require_full_obs(self.algo, self.params)
         options = self.options
         self.header = {"form": "table", "algo": self.algo, "users": options.users, "servers": options.servers}
+        self.header["picks"] = options.picks
         self._table = self.tables["cells"] = np.zeros((STATES, ACTIONS))  # checkpoints save `tables`
         if options.reward == "total":
             self.tables["centre"] = np.zeros(())
@@ -51,11 +56,12 @@ class TableQ(Learner):
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
         """Choose epsilon-greedily. Each server explores independently."""
-        self._seen = self.options.view.see(slots)
+        self._seen: Seen = self.options.view.see(slots)
         self._actions = self._table[table_states(self._seen.slots)].argmax(axis=2)
         explores = rng.random(self._actions.shape) < epsilon
         self._actions[explores] = rng.integers(0, ACTIONS, int(explores.sum()))
-        return self._seen.from_places(table_choice(self._seen.slots, self._actions, by_demand=False))
+        choice = table_choice(self._seen.slots, self._actions, by_demand=False, even=self.options.picks == "even")
+        return self._seen.from_places(choice)
 
     def learn(self, step: Step) -> None:
         """Move every visited cell towards the mean of its TD targets."""

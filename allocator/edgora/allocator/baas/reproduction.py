@@ -28,6 +28,7 @@ _LEARNERS = {scheme: name for scheme, name in PAPER_NAMES.items() if scheme != "
 _RIVALS = {"dqn": "DQN", "qlearning": "Q-learning", "ga": "the genetic algorithm"}
 _ALL_SCHEMES = ("random", *PAPER_NAMES, "exact")
 _LEVELS = {1: "higher than", 0: "level with", -1: "lower than"}
+_SPEEDS = {1: "sooner than", 0: "as soon as", -1: "later than"}
 _TRENDS = {1: "rises", 0: "stays level", -1: "falls"}
 _AXES = {"utility": "utility, token/slot", "ecl": "latency, s/slot"}
 
@@ -74,8 +75,9 @@ class _Sweep:
             for seed in range(self.protocol.seeds)
         ]
 
-    def change(self, column: str, first: float, last: float, scheme: str = "ddqn") -> Spread:
-        return difference(self.values(scheme, column, last), self.values(scheme, column, first))
+    def change(self, column: str, first: float, last: float) -> Spread:
+        """Return how double DQN's value changes from one point to another."""
+        return difference(self.values("ddqn", column, last), self.values("ddqn", column, first))
 
     def leads(self, rivals: Mapping[str, str], column: str = "utility", *points: float) -> dict[str, Spread]:
         """Return double DQN minus each rival, by the rival's printed name."""
@@ -96,10 +98,15 @@ def _paper(**settings: object) -> Params:
     return read_params({"profile": "paper", **settings}, "baas reproduce")
 
 
-def _standing(leads: Mapping[str, Spread]) -> str:
-    """Say where double DQN stands, such as "higher than Q-learning; level with DQN"."""
-    groups = {words: [name for name, lead in leads.items() if sign(lead) == level] for level, words in _LEVELS.items()}
-    return ", ".join(f"{words} {' and '.join(names)}" for words, names in groups.items() if names)
+def _standing(leads: Mapping[str, Spread], phrases: Mapping[int, str] = _LEVELS) -> str:
+    """Say where double DQN stands, such as "higher than Q-learning and level with DQN"."""
+    groups = {words: [name for name, lead in leads.items() if sign(lead) == level] for level, words in phrases.items()}
+    parts = [f"{words} {_listed(names)}" for words, names in groups.items() if names]
+    return ", and ".join(parts) if len(parts) == 2 else _listed(parts)
+
+
+def _listed(words: Sequence[str]) -> str:
+    return " and ".join(filter(None, (", ".join(words[:-1]), words[-1])))
 
 
 def _lead_rows(leads: Mapping[str, Spread], what: str, paper: str = "above 0") -> list[Comparison]:
@@ -110,11 +117,15 @@ def _trend(change: Spread) -> str:
     return _TRENDS[sign(change)]
 
 
+def _final_utility(outcome: Outcome) -> float:
+    """Return the mean utility in the last tenth of the training."""
+    return float(np.mean([utility for _, utility in outcome.curve[-max(len(outcome.curve) // 10, 1) :]]))
+
+
 def _convergence_step(outcome: Outcome, floor: float) -> float:
-    """Return the first logged step with 90 % of the final gain over `floor`. The last tenth of a run is its end."""
+    """Return the first logged step with 90 % of the final gain over `floor`."""
     steps, utilities = np.transpose(outcome.curve)
-    end = utilities[-max(len(steps) // 10, 1) :].mean()
-    return float(steps[np.argmax(utilities >= floor + 0.9 * (end - floor))])
+    return float(steps[np.argmax(utilities >= floor + 0.9 * (_final_utility(outcome) - floor))])
 
 
 def _long_outcomes(protocol: Protocol, item: str, note: Note) -> dict[str, dict[str, list[Outcome]]]:
@@ -140,29 +151,34 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     protocol = Protocol.of(setting, long=True)
     floor = float(np.mean([outcome.utility for outcome in protocol.outcomes("random", _paper())]))
     rows, printed, sentences = [], [], []
-    sooner: dict[str, list[bool]] = {"dqn": [], "qlearning": []}
+    rivals = ("dqn", "qlearning")
+    sooner: list[bool] = []
+    higher: list[bool] = []
     for reading, schemes in _long_outcomes(protocol, "fig4", note).items():
-        steps = {}
+        steps, ends = {}, {}
         for scheme, outcomes in schemes.items():
             for entries in zip(*(outcome.curve for outcome in outcomes), strict=True):
                 utility = spread([value for _, value in entries])
                 rows.append((reading, scheme, entries[0][0], utility.mean, utility.half))
             steps[scheme] = [_convergence_step(outcome, floor) for outcome in outcomes]
-            ours = f"{spread(steps[scheme], (',.0f', ',.0f')).text}; it ends at {utility.text} token"
+            ends[scheme] = [_final_utility(outcome) for outcome in outcomes]
+            ours = f"{spread(steps[scheme], (',.0f', ',.0f')).text}; it ends at {spread(ends[scheme]).text} token"
             printed.append(
                 Comparison(f"{reading}: {_LEARNERS[scheme]} converges at step", _PAPER_CONVERGENCE[scheme], ours)
             )
-        signs = {rival: sign(difference(steps[rival], steps["ddqn"])) for rival in sooner}
-        for rival, level in signs.items():
-            sooner[rival].append(level > 0)
-        words = {1: "sooner than", 0: "as soon as", -1: "later than"}
-        order = " and ".join(f"{words[level]} {_LEARNERS[rival]}" for rival, level in signs.items())
-        sentences.append(f"{_READING_PHRASES[reading]}, double DQN converges {order}.")
-    counts = f"sooner than DQN under {sum(sooner['dqn'])} of {len(READINGS)} readings, than Q-learning under {sum(sooner['qlearning'])}"
+        speed = {_LEARNERS[rival]: difference(steps[rival], steps["ddqn"]) for rival in rivals}
+        level = {_LEARNERS[rival]: difference(ends["ddqn"], ends[rival]) for rival in rivals}
+        sooner += [sign(lead) > 0 for lead in speed.values()]
+        higher += [sign(lead) > 0 for lead in level.values()]
+        sentences.append(
+            f"{_READING_PHRASES[reading]}, double DQN converges {_standing(speed, _SPEEDS)}. It ends {_standing(level)}."
+        )
     return Reproduction(
         title="Convergence: utility over the steps of training",
-        claim="Double DQN converges sooner than DQN and Q-learning.",
-        verdict=verdict([holds for each in sooner.values() for holds in each], counts),
+        claim="Double DQN converges sooner than DQN and Q-learning, and ends higher.",
+        verdict=verdict(
+            sooner + higher, f"of {len(sooner)} comparisons it is sooner in {sum(sooner)} and higher in {sum(higher)}"
+        ),
         how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)}",
         columns=("reading", "scheme", "step", "utility", "half_width_95"),
         rows=rows,
@@ -170,7 +186,8 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         "last. It leaves open what the learners see, so each panel shows one reading, applied to all three. "
         f"{' '.join(sentences)} A learner has converged here when it has 90 % of its final gain over random play, which "
         f"earns {floor:.1f} token. So a learner that gains little can converge early; `baas.training` compares what "
-        "they reach. The curves include the random actions with which the learners explore.",
+        "they reach. The curves include random actions. These are frequent in the first 100 steps, which hides how "
+        "soon a quick learner is ready.",
         figure=plot_lines(
             ((reading, scheme, xy) for reading, scheme, *xy in rows), "steps of training", _AXES["utility"]
         ),
@@ -386,7 +403,8 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         "more users, because the paper's reward favours small tasks. The paper's latency rises. Its figures for double "
         "DQN at 10 and 20 users are close to those of a policy that always serves the largest tasks, which has "
         f"{largest[0]:.1f} and {largest[1]:.1f} s. At 30 users that policy has {largest[2]:.1f} s, and no choice of ten "
-        "tasks takes longer, so we cannot explain the paper's 99 to 146 s.",
+        "tasks takes longer, so we cannot explain the paper's 99 to 146 s. All this assumes that no two servers serve "
+        "the same user, which the paper leaves open.",
         figure=sweep.plot("users N", _AXES["ecl"], ecl=""),
         printed=printed,
     )

@@ -82,7 +82,7 @@ def implied_settings(algo: str) -> Settings:
     if algo in {"pair-q", "struct-ddqn"}:
         return {"idle": True}
     if algo == "qlearning":
-        return {"idle": True, "users": "sorted", "servers": "drawn", "reward": "server"}
+        return {"idle": True, "users": "sorted", "servers": "drawn", "reward": "server", "picks": "fifths"}
     return {"idle": True, "users": "drawn", "servers": "drawn", "reward": "total"}
 
 

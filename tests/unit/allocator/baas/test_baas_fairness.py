@@ -116,6 +116,16 @@ def test_released_weights_score_what_their_card_said(
     assert found.score.mean == pytest.approx(on_its_card, abs=1e-4)
 
 
+@pytest.mark.parametrize(("action", "users"), [(0, slice(0, 10)), (24, slice(10, 20))])
+def test_the_table_can_serve_the_smallest_tasks_and_the_largest(action: int, users: slice, tmp_path: Path) -> None:
+    arrays, header = read(trained("qlearning", tmp_path), "policy")
+    arrays["table"][:, action] = 1e6
+    write(tmp_path / "policy.npz", arrays, header)
+    instance = draw(1, {"profile": "paper"})
+    found = solve("baas", "qlearning", instance, settings={"file": str(tmp_path / "policy.npz")})
+    assert set(found.assign) == set(np.argsort(instance.d[0] * instance.xi[0])[users])
+
+
 def test_an_unknown_order_in_a_policy_file_is_refused(tmp_path: Path) -> None:
     arrays, header = read(RELEASED / "policy_adb6d4e1_qlearning.npz", "policy")
     write(tmp_path / "policy.npz", arrays, {**header, "users": "shuffled"})
