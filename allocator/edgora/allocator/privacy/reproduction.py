@@ -76,12 +76,19 @@ Results = Mapping[tuple[Reading, int, str], Sequence[Costs]]
 """The costs for each training seed, by reading, point of the x axis, and scheme."""
 
 
+_THERE = COST_ONLY._replace(name="cost only, trained in that system")
+"""The reading in which the learners train in the system that is measured. It has only the largest point."""
+
+
 def _measure(trial: Trial, beta: float, systems: Mapping[int, tuple[int, int]]) -> Results:
     """Measure every scheme under every reading. `systems` has the numbers of miners and tasks at each point."""
-    return {
+    results = {
         (reading, x, name): trial.costs(name, Task(reading, beta), *systems[x])
         for reading, x, name in product(READINGS, systems, _SCHEMES)
     }
+    last = max(systems)
+    learners = {(_THERE, last, name): trial.costs_trained_there(name, beta, *systems[last]) for name in ("DRLO", "RLO")}
+    return results | learners | {(_THERE, last, name): results[COST_ONLY, last, name] for name in ("EO", "NO")}
 
 
 def _values(results: Results, reading: Reading, x: int, name: str, measure: str) -> list[float]:
@@ -99,7 +106,7 @@ def _rows(results: Results) -> Rows:
 def _points(results: Results, measures: Mapping[str, str]) -> Points:
     """Return one panel for each reading and measure."""
     points: Points = []
-    for reading, x, name in results:
+    for reading, x, name in (key for key in results if key[0] in READINGS):
         for measure, label in measures.items():
             value = spread(_values(results, reading, x, name, measure))
             points.append((f"{label}; {reading.name}", name, (x, value.mean, value.half)))
@@ -109,16 +116,27 @@ def _points(results: Results, measures: Mapping[str, str]) -> Points:
 def _judge_costs(results: Results, measure: str) -> tuple[str, str]:
     """Return the verdict on "DRLO costs least at every point", and sentences that explain it."""
     xs = sorted({x for _, x, _ in results})
-    parts, sentences = {}, []
-    for reading in READINGS:
-        cost = partial(_values, results, reading, measure=measure)
-        wins = {name: sum(is_ahead(cost(x, name), cost(x, "DRLO")) for x in xs) for name in _SCHEMES[1:]}
-        rivals = [name for name, count in wins.items() if count < len(xs)]
-        parts[f'not always clearly below {listed(rivals or wins)} with "{reading.name}"'] = not rivals
-        counts = listed(f"{name} at {count}" for name, count in wins.items())
-        found = f"{counts} of the {len(xs)} points" if rivals else "all three at every point"
-        sentences.append(f'With the reward "{reading.name}", DRLO costs clearly less than {found}.')
-    return judge(parts), " ".join(sentences)
+
+    def beaten(reading: Reading, x: int) -> list[str]:
+        cost = partial(_values, results, reading, x, measure=measure)
+        return [name for name in _SCHEMES[1:] if is_ahead(cost(name), cost("DRLO"))]
+
+    wins = {reading: sum(len(beaten(reading, x)) == 3 for x in xs) for reading in READINGS}
+    there = beaten(_THERE, xs[-1])
+    rivals = [name for name in _SCHEMES[1:] if name not in there]
+    parts = {
+        "not if it trains on a single task": min(wins.values()) == len(xs),
+        f"trained in the largest system, it is not clearly below {listed(rivals or there)}": not rivals,
+    }
+    counts = listed(f'{count} with the reward "{reading.name}"' for reading, count in wins.items())
+    result = f"not clearly less than {listed(rivals)}" if rivals else "clearly less than all three"
+    sentences = (
+        "The paper does not say in which system its learners train. If they train on a single task, as the plots show, "
+        f"DRLO is clearly the cheapest at this many of the {len(xs)} points: {counts}. Such policies have never met a "
+        "queue, and a reward for privacy makes them accept some cost. If both learners train in the largest system "
+        f"itself, and for cost only, DRLO costs {result}."
+    )
+    return judge(parts), sentences
 
 
 _PAPER_SAVINGS = {0.5: {}, 0.8: {"RLO": "-18.7 %", "EO": "-57 %", "NO": "-65 %"}}
@@ -138,7 +156,7 @@ def _tasks_figure(beta: float, setting: Setting, note: Note) -> Reproduction:
             _PAPER_SAVINGS[beta].get(name, "lower"),
             f"{lead(cost(reading, 12, 'DRLO'), cost(reading, 12, name)).text} %",
         )
-        for reading, name in product(READINGS, _SCHEMES[1:])
+        for reading, name in product((*READINGS, _THERE), _SCHEMES[1:])
     ]
     growth = {name: cost(COST_ONLY, 12, name)[0] / cost(COST_ONLY, 2, name)[0] for name in ("EO", "NO")}
     if beta == 0.5:
@@ -150,14 +168,14 @@ def _tasks_figure(beta: float, setting: Setting, note: Note) -> Reproduction:
         title=f"Energy, latency and cost by the number of tasks, beta {beta:g}",
         claim=f"For one miner with 2 to 12 tasks, DRLO has the lowest cost at beta {beta:g}.",
         verdict=verdict,
-        how=f"{trial.describe()} These are the trainings of figure 4, and those for cost only. Each policy then "
-        f"decides task by task, in the same {trial.runs[0]} simulated runs.",
+        how=f"{trial.describe()} These are the trainings of figure 4, and those for cost only. In the largest system "
+        f"they train for {trial.slots // 2:,} slots. All policies decide task by task, in the same {trial.runs[0]} simulated runs.",
         columns=("reading", "tasks", "algorithm", "seed", *Costs._fields),
         rows=_rows(results),
         paragraph=(
             "The learners DRLO and RLO are compared with sending every task to the server (EO) and sending none (NO). "
-            "The cost is the weighted sum of the tasks' energies and latencies. A learner that is also rewarded for "
-            f"privacy gives up some cost for it, so we train with three rewards. {findings} From 2 to 12 tasks, the "
+            "The cost is the weighted sum of the tasks' energies and latencies. "
+            f"{findings} From 2 to 12 tasks, the "
             f"cost of EO grows {growth['EO']:.0f} times, because tasks also wait for each other."
             + (" We could not reproduce the paper's growth, which is only twofold." if beta == 0.5 else "")
         ),
@@ -198,12 +216,11 @@ def _miners_table(beta: float, setting: Setting, note: Note) -> Reproduction:
     verdict, findings = _judge_costs(results, "table_cost")
     measures = {"power_W": "power, W", "latency_ms": "latency, ms", "table_cost": "cost"}
     printed = []
-    for name, by_size in PAPER_TABLES[beta].items():
-        for miners, paper in zip((5, 10), by_size, strict=True):
-            power, latency, cost = (spread(_values(results, COST_ONLY, miners, name, m)).mean for m in measures)
-            ours = f"{power:.1f} W, {latency:.1f} ms, {cost:.1f}"
-            printed.append(Comparison(f"{name}, {miners} miners: power, latency, cost", paper, ours))
-    for reading in READINGS:
+    for name, (_, paper) in PAPER_TABLES[beta].items():
+        power, latency, cost = (spread(_values(results, _THERE, 10, name, m)).mean for m in measures)
+        ours = f"{power:.1f} W, {latency:.1f} ms, {cost:.1f}"
+        printed.append(Comparison(f"{name} with 10 miners: power, latency, cost", paper, ours))
+    for reading in (*READINGS, _THERE):
         difference = lead(*(_values(results, reading, 10, name, "table_cost") for name in ("DRLO", "RLO")))
         what = f"cost of DRLO against RLO with 10 miners, {reading.name}"
         printed.append(Comparison(what, "-13 %" if beta == 0.5 else "-11 %", f"{difference.text} %"))
@@ -211,14 +228,15 @@ def _miners_table(beta: float, setting: Setting, note: Note) -> Reproduction:
         title=f"Power, latency and cost of several miners, beta {beta:g}",
         claim=f"For 5 and for 10 miners, DRLO has the lowest cost at beta {beta:g}.",
         verdict=verdict,
-        how=f"{trial.describe()} These are the trainings of figures 4 to 6. Each miner has two tasks, and all policies "
+        how=f"{trial.describe()} These are the trainings of figures 4 to 6. With ten miners they train for "
+        f"{trial.slots // 2:,} slots. Each miner has two tasks, and all policies "
         f"meet the same {trial.runs[0]} simulated runs. Power is the energy of all miners in a slot, divided by 47.5 ms.",
         columns=("reading", "miners", "algorithm", "seed", *Costs._fields),
         rows=_rows(results),
         paragraph=(
             "Several miners share one server, so the tasks that they send wait for each other. The cost weights power "
-            f"and latency as the paper's table does. {findings} The table below gives our powers and latencies for the "
-            'reward "cost only". Their size depends on radio rates that the paper does not give, so compare the order '
+            f"and latency as the paper's table does. {findings} The powers and latencies in the table below are from "
+            "that last training. Their size depends on radio rates that the paper does not give, so compare the order "
             "of the schemes. In the paper, EO and NO change with beta. They cannot here, because neither looks at it."
         ),
         figure=plot_lines(_points(results, measures), "miners", ""),
@@ -259,7 +277,9 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Privacy by the size of new data",
         claim="Privacy rises with the amount of data, and DRLO keeps more of it than earlier schemes.",
-        verdict=judge({"privacy does not always rise": all(rises), f"DRLO leads in {won}": all(wins.values())}),
+        verdict=judge(
+            {"privacy does not always rise": all(rises), f"DRLO is clearly more private in {won}": all(wins.values())}
+        ),
         how=f"{trial.describe()} New data vary from half to one and a half times their mean. Policies are evaluated "
         "exactly, at the two sizes for which the paper gives numbers. At 100 kb, DRLO is that of figure 4.",
         columns=("reading", "kb", "algorithm", "seed", "privacy", "cost", "reward"),
@@ -267,7 +287,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         paragraph=(
             "RL-privacy is an earlier scheme that learns a table. We compare it with DRLO at two sizes of data, and "
             f"with both definitions of privacy. From 10 to 100 kb, privacy rises on {sum(rises)} of the {len(rises)} "
-            f"curves. DRLO keeps clearly more privacy in {won}. Both learners maximise privacy minus cost, so the "
+            f"curves. DRLO keeps clearly more privacy in {won}. At 10 kb there is little to decide. Both learners maximise privacy minus cost, so the "
             "better learner need not be the more private one. We leave out the paper's third scheme, CMDP. It keeps "
             "whatever minimum of privacy it is given, and the paper does not say which."
         ),

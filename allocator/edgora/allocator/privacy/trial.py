@@ -1,7 +1,7 @@
 """The trial behind the privacy paper's figures (privacy.md 5): how the learners train, and how policies are measured.
 
-As in the paper, a learner trains once, on one miner with one task, and its policy then decides each task of larger
-systems. A task is a stream of the model. Trainings are cached, because all figures share them.
+A learner trains once, on one miner with one task, and its policy then decides each task of larger systems. It also
+trains in the largest of those itself. A task is a stream of the model. Trainings are cached, because all figures share them.
 """
 
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from edgora.allocator.formats.arrays import Floats, Settings
-from edgora.allocator.learn.problem import Progress, never_stop
+from edgora.allocator.learn.problem import Progress, ignore_progress, never_stop
 from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities, play
 from edgora.allocator.privacy.exact import Averages
 from edgora.allocator.privacy.learning import LEARNING
@@ -95,7 +95,7 @@ class Trial:
 
     @property
     def slots(self) -> int:
-        return 250 if self.setting.quick else 4_000
+        return 200 if self.setting.quick else 4_000
 
     @property
     def runs(self) -> tuple[int, int, int]:
@@ -114,6 +114,14 @@ class Trial:
             return [_measure(fixed, task.system(miners, tasks), self.runs)] * len(self.seeds)
         system = task.system(miners, tasks)
         return [_measure(Table(system, learned.table), system, self.runs) for learned in self.learn(algo, task)]
+
+    def costs_trained_there(self, algo: str, beta: float, miners: int, tasks: int) -> list[Costs]:
+        """Like `costs` for cost only, but the learner trains in this very system. Every task adds a sample per slot."""
+        self.note(f"privacy: {algo}, trained with {miners} miners of {tasks} tasks, beta {beta:g}")
+        task = Task(COST_ONLY, beta)
+        system = task.system(miners, tasks)
+        tables = (_train_there(algo, task, miners, tasks, self.slots // 2, seed, self.setting) for seed in self.seeds)
+        return [_measure(Table(system, table), system, self.runs) for table in tables]
 
     def describe(self) -> str:
         """Return a sentence on the trainings, for `Reproduction.how`."""
@@ -143,6 +151,20 @@ def _train(algo: str, task: Task, slots: int, seed: int, setting: Setting) -> Le
         table = offload_probabilities(load(Path(str(trained.policy)), instance)[0], instance)
     averages = exact_averages(table, instance)
     return Learned(table, averages, curve | {trained.slots: averages.reward})
+
+
+def _train_there(algo: str, task: Task, miners: int, tasks: int, slots: int, seed: int, setting: Setting) -> Floats:
+    """Train in a larger system, and return the policy as a table for one task."""
+    one = task.system()
+    # The model averages latency over a miner's tasks. These weights make its cost the sum of equation 18.
+    total = task.beta + (1.0 - task.beta) * tasks
+    settings = {**task.settings(), "N": miners, "M": tasks, "beta": task.beta / total, "S": one.constants.S * total}
+    settings |= {"slots": slots, "log_every": slots}
+    if algo in LEARNING.torch_algorithms:
+        settings |= setting.deep_library().settings()
+    with TemporaryDirectory() as folder:
+        trained = LEARNING.train(algo, Path(folder), seed, settings, ignore_progress, never_stop)
+        return offload_probabilities(load(Path(str(trained.policy)), one)[0], one)
 
 
 def _measure(policy: Policy, system: Instance, runs: tuple[int, int, int]) -> Costs:
