@@ -26,7 +26,7 @@ from edgora.ue.decisions import DecisionReporter
 from edgora.ue.equipment import Equipment
 from edgora.ue.miner import PUZZLE_KERNEL, MinedSlot, load_baseline, load_miner, mine
 from edgora.ue.paper_activity import summarize_papers
-from edgora.ue.plan import Arrival, Fleet, draw_positions, servers_by_distance
+from edgora.ue.plan import Arrival, Fleet, draw_positions, planning_pause_ms, servers_by_distance
 from edgora.ue.positions import tell_positions
 from edgora.ue.radio import draw_fading, link_rates
 from edgora.ue.records import FleetRun, TaskRecord
@@ -169,9 +169,9 @@ async def run_fleet(
                     for i in _mining_ues(fleet, arrivals)
                 ]
             for number, arrival in enumerate(arrivals):
-                if waves is not None and fleet.burst > 1 and number and arrival.at_ms > arrivals[number - 1].at_ms:
-                    # Plan in the pause between two bursts. A plan begun with a burst would be too late for all of it.
-                    await _wait_for_event(enough, deadline=start + (arrivals[number - 1].at_ms + arrival.at_ms) / 2000)
+                pause_ms = planning_pause_ms(fleet, arrivals[number - 1].at_ms, arrival.at_ms) if number else None
+                if waves is not None and pause_ms is not None:
+                    await _wait_for_event(enough, deadline=start + pause_ms / 1000)
                     waves.replan_if_due(number)
                 stopped = await _wait_for_event(enough, deadline=start + arrival.at_ms / 1000)
                 if stopped:

@@ -25,6 +25,7 @@ __all__ = [
     "Refunds",
     "draw_arrivals",
     "draw_positions",
+    "planning_pause_ms",
     "servers_by_distance",
     "with_duration",
 ]
@@ -228,6 +229,14 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
     for number in puzzles[: fleet.long_tasks]:
         arrivals[number] = arrivals[number]._replace(is_long=True)
     return arrivals
+
+
+def planning_pause_ms(fleet: Fleet, last_ms: float, next_ms: float) -> float | None:
+    """Return when to plan between two arrivals, or None if a plan that is due begins with the second.
+
+    A plan that began with a burst would be too late for all of its tasks.
+    """
+    return (last_ms + next_ms) / 2 if fleet.burst > 1 and next_ms > last_ms else None
 
 
 def _draw_intervals(fleet: Fleet, rng: random.Random) -> Iterator[float]:

@@ -21,6 +21,7 @@ from edgora.deploy.virtual.plans import Plans
 from edgora.deploy.virtual.timeline import Timeline
 from edgora.deploy.virtual.trips import Platform
 from edgora.market.machine import Market
+from edgora.ue.plan import planning_pause_ms
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
 __all__ = ["VirtualRun", "run_virtual", "warn_of_unused_keys"]
@@ -162,4 +163,7 @@ class VirtualRun:
         self._arrived += 1
         self._phones.send(self._errands[self._arrived - 1])
         if self._arrived < len(self._errands):
-            self._timeline.at(self._errands[self._arrived].job.at_ms, self._arrive)
+            next_ms = self._errands[self._arrived].job.at_ms
+            if (pause_ms := planning_pause_ms(self._scenario.fleet, self._timeline.now_ms, next_ms)) is not None:
+                self._timeline.at(pause_ms, self.plans.replan_if_due, self._arrived)
+            self._timeline.at(next_ms, self._arrive)
