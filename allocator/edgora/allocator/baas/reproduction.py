@@ -105,6 +105,11 @@ def _standing(leads: Mapping[str, Spread], phrases: Mapping[int, str] = _LEVELS)
     return ", and ".join(parts) if len(parts) == 2 else _listed(parts)
 
 
+def _count(leads: Mapping[str, Spread], level: int) -> str:
+    """Count the leads that have this sign, such as "1 of 3"."""
+    return f"{sum(sign(lead) == level for lead in leads.values())} of {len(leads)}"
+
+
 def _listed(words: Sequence[str]) -> str:
     return " and ".join(filter(None, (", ".join(words[:-1]), words[-1])))
 
@@ -177,7 +182,8 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         title="Convergence: utility over the steps of training",
         claim="Double DQN converges sooner than DQN and Q-learning, and ends higher.",
         verdict=verdict(
-            sooner + higher, f"of {len(sooner)} comparisons it is sooner in {sum(sooner)} and higher in {sum(higher)}"
+            sooner + higher,
+            f"it is sooner in {sum(sooner)} of {len(sooner)} comparisons, and ends higher in {sum(higher)}",
         ),
         how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)}",
         columns=("reading", "scheme", "step", "utility", "half_width_95"),
@@ -212,19 +218,21 @@ def training(setting: Setting, note: Note) -> Reproduction:
             f"Double DQN is then {_standing(leads[reading])}."
         )
     wins = {name: sum(sign(each[name]) > 0 for each in leads.values()) for name in _RIVALS.values()}
+    widest = max(abs(each["DQN"].mean) for each in leads.values())
     large, small = (spread([outcome.score for outcome in each]).text for each in genetic.values())
     return Reproduction(
         title="The order of the schemes after the paper's 100,000 samples",
         claim="Double DQN earns more than DQN, Q-learning and a genetic algorithm.",
         verdict=verdict(
             [sign(lead) > 0 for each in leads.values() for lead in each.values()],
-            f"of {len(READINGS)} readings it beats Q-learning under {wins['Q-learning']}, DQN under {wins['DQN']}, "
-            f"the genetic algorithm under {wins[_RIVALS['ga']]}",
+            f"it beats Q-learning under {wins['Q-learning']} of {len(READINGS)} readings, DQN under {wins['DQN']}, "
+            f"and a large genetic algorithm under {wins[_RIVALS['ga']]}",
         ),
         how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)}",
         columns=("reading", "scheme", "seed", "score"),
         rows=rows,
-        paragraph=f"A score of 0 is random play, and no policy can exceed 1. {' '.join(sentences)} The genetic algorithm "
+        paragraph=f"A score of 0 is random play, and no policy can exceed 1. {' '.join(sentences)} "
+        f"The two networks never differ by more than {widest:.2f}. The genetic algorithm "
         f"scores {large} when it may evaluate the true utility of 3,050 actions in each slot, and {small} with 20 "
         f"(`{SMALL_GA}`). The paper gives no budget for it. Nor does it say how its network and its table encode an "
         "action for ten servers, so these results rest on our encodings.",
@@ -264,7 +272,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         claim="Utility rises with the number of users, and double DQN earns the most.",
         verdict=verdict(
             [sign(gap) > 0 for gap in (few, many, all_pay, *leads.values())],
-            f"from 10 users on it {_trend(many)}; at 30, double DQN is {_standing(leads)}",
+            f"from 10 users on it {_trend(many)}; double DQN beats {_count(leads, 1)} schemes",
         ),
         how=f"10 servers. {sweep.protocol.describe(_LEARNERS)}",
         columns=SchemeResult._fields,
@@ -272,7 +280,8 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         paragraph="With the paper's constants, a task costs more in latency than it earns, and every server must serve "
         f"one. If only served users pay, double DQN's utility {_trend(few)} from 5 to 10 users, as more servers get a "
         f"task. From 10 to 30 users it {_trend(many)}, as the servers can pick smaller tasks. The paper's equation 11 "
-        f"can also mean that all users pay, served or not. Then utility {_trend(all_pay)} from 5 to 30 users. At 30 "
+        f"can also mean that all users pay, served or not. That changes nothing up to 10 users, and over the whole "
+        f"range utility then {_trend(all_pay)}. At 30 "
         f"users, double DQN is {_standing(leads)}. These trainings are short; `baas.training` has the paper's length.",
         figure=sweep.plot("users U", _AXES["utility"], **_PAYERS),
         printed=[
@@ -319,7 +328,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     points = {b: _paper(b_lo=0.5 * b, b_hi=1.5 * b) for b in (1.0, 10.0)}
     sweep = _Sweep.run("fig7", points, schemes, setting, note)
     with_fees, without = (sweep.change(column, *points) for column in ("utility", "utility_without_fees"))
-    leads = sweep.leads({"ddqn-no-select": "random users", "ddqn-no-alloc": "equal hash power", "dqn": "DQN"})
+    leads = sweep.leads({"ddqn-no-select": "`no-select`", "ddqn-no-alloc": "`no-alloc`", "dqn": "DQN"})
     gains = {1: "gains", 0: "gains nothing", -1: "loses"}
     selection, allocation, _ = (gains[sign(lead)] for lead in leads.values())
     return Reproduction(
@@ -390,15 +399,16 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         title="Latency and running time of the schemes (Table II)",
         claim="Double DQN has the lowest latency and the shortest running time.",
         verdict=verdict(
-            [sign(lead) < 0 for lead in (*latency.values(), *cpu.values())], f"its latency is {_standing(latency)}"
+            [sign(lead) < 0 for lead in (*latency.values(), *cpu.values())],
+            f"it beats {_count(latency, -1)} schemes in latency, and {_count(cpu, -1)} in running time",
         ),
         how=f"10 servers. A running time is the CPU time for {sweep.protocol.steps * COPIES:,} slots: of training for a "
         "learner, and for the genetic algorithm of deciding, extrapolated from the slots that it played. "
         + sweep.protocol.describe(_LEARNERS),
         columns=SchemeResult._fields,
         rows=sweep.rows,
-        paragraph=f"Latency is the sum over the tasks of a slot. With 20 and 30 users, double DQN's latency is "
-        f"{_standing(latency)}. Its running time is {_standing(cpu)}. With 10 users, ten equal servers serve everybody, so "
+        paragraph=f"Latency is the sum over the tasks of a slot. With 20 and 30 users, double DQN is "
+        f"{_standing(latency)} in latency. In running time it is {_standing(cpu)}. With 10 users, ten equal servers serve everybody, so "
         f"the schemes cannot differ as they do in the paper. Our latency {_trend(sweep.change('ecl', 10, 30))} with "
         "more users, because the paper's reward favours small tasks. The paper's latency rises. Its figures for double "
         "DQN at 10 and 20 users are close to those of a policy that always serves the largest tasks, which has "
