@@ -189,7 +189,9 @@ class Run:
 
     def _write_checkpoint(self, save: StateGetter) -> None:
         arrays, state = save()
-        info = {"identity": self._identity, "finished": self.finished, "log": self._log.tell(), "cpu_s": self._cpu_s()}
+        # A resumed run keeps the identity that it began with, so that `implied` applies to it the next time too.
+        identity = self._record.get("identity", self._identity)
+        info = {"identity": identity, "finished": self.finished, "log": self._log.tell(), "cpu_s": self._cpu_s()}
         write(self._out / "checkpoint.npz", arrays, {**state, "run": {**self._record, **info}})
         self._last_save_s = time.process_time()
 
