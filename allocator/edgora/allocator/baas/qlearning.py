@@ -23,7 +23,7 @@ from edgora.allocator.baas import training
 from edgora.allocator.baas.model import Choice, Slots
 from edgora.allocator.baas.policies import ACTIONS, STATES, require_full_obs, table_choice, table_states
 from edgora.allocator.baas.training import Learner, PaperOptions, Step
-from edgora.allocator.baas.view import Seen
+from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import Discount, Floats, Share
 from edgora.allocator.learn.network import Arrays
 
@@ -45,6 +45,7 @@ class TableQ(Learner):
     def start(self) -> None:
         require_full_obs(self.algo, self.params)
         options = self.options
+        self._view: View = options.view
         self.header = {"form": "table", "algo": self.algo, "users": options.users, "servers": options.servers}
         self.header["picks"] = options.picks
         self._table = self.tables["cells"] = np.zeros((STATES, ACTIONS))  # checkpoints save `tables`
@@ -56,7 +57,7 @@ class TableQ(Learner):
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
         """Choose epsilon-greedily. Each server explores independently."""
-        self._seen: Seen = self.options.view.see(slots)
+        self._seen = self._view.see(slots)
         self._actions = self._table[table_states(self._seen.slots)].argmax(axis=2)
         explores = rng.random(self._actions.shape) < epsilon
         self._actions[explores] = rng.integers(0, ACTIONS, int(explores.sum()))
