@@ -26,7 +26,7 @@ def algorithms(city: Scenario) -> set[str]:
         (["fleet.allocation=tcr:gucaa"], {"tcr:dashf", "dpe:daur"}, {"tcr:gucaa"}),
         (["fleet.ues=40"], {"tcr:dashf", "dpe:daur"}, set()),
         (["market.prefer=exact"], {"qlearning", "baas:ddqn"}, set()),
-        (["consortium.nodes=7"], {"baas:ddqn"}, {"baas:qlearning"}),
+        (["consortium.nodes=7"], set(), set()),
     ],
 )
 def test_the_city_runs_each_papers_own_algorithm_unless_a_setting_takes_its_place(settings, gone, added) -> None:

@@ -32,8 +32,6 @@ SERVED_SETTINGS = (
 """For a city that runs for hours: tasks come together, so that they compete, and the machine rests in between."""
 _SERVED_PLANNING = ("fleet.planning.tasks=16", "fleet.planning.every_s=120")
 _FEW_SLOTS = 2
-_DDQN_SERVERS = 4
-"""The one size that the shipped double DQN of baas fits."""
 
 
 def paper_settings(plain: Scenario, settings: Sequence[str], *, is_served: bool = False) -> list[str]:
@@ -58,7 +56,7 @@ def grants_policy(plain: Scenario, settings: Sequence[str]) -> str:
     """Return the policy of baas that one server must have, so that it proposes grants; "" if baas stays out."""
     if plain.is_study or not _is_usable("baas") or _names(settings, "servers", "work", "market.prefer"):
         return ""
-    return "baas:ddqn" if plain.consortium.nodes == _DDQN_SERVERS else "baas:qlearning"
+    return "baas:ddqn"
 
 
 def with_few_slots(city: Scenario) -> Scenario:
