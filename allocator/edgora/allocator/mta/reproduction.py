@@ -91,6 +91,10 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         what = f"{learner}, against greedy and random; 20 servers, 50 tasks, {reading}"
         printed.append(Comparison(what, "+4 to +8 %, and +38 to +49 %", ", and ".join(leads)))
     best = "Q-learning, authors' program"
+    over_greedy, over_random = (
+        sum(is_ahead(p.utilities(_CHECKED, best, x), p.utilities(_CHECKED, name, x)) for p in (a, b) for x in p.points)
+        for name in _BASELINES
+    )
     short = -lead(b.utilities(_CHECKED, best, 50), b.utilities(_CHECKED, "priced", 50)).mean
     table, program = (wins[_CHECKED, parameters] for parameters in _PARAMETERS)
     verdict = f"in part: at {program} of {count} points with the parameters of the authors' program, at {table} with the paper's"
@@ -105,7 +109,9 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
             "Each method assigns tasks to servers, and is valued by what the servers earn from the tasks that fit. The "
             "paper's Table I and the authors' program give the learner different parameters, so we try both. If every "
             "method checks the servers' capacity, Q-learning is clearly ahead of both baselines at "
-            f"{table} of {count} points with Table I, and at {program} with the program's parameters. If the methods "
+            f"{table} of {count} points with Table I, and at {program} with the program's parameters. With those it "
+            f"is ahead of greedy at {over_greedy} points, and at {over_random} ahead of random allocation, which like the "
+            "learner keeps the best of 500 plans. If the methods "
             "check it only as far as the paper describes, the counts are "
             f"{listed(wins[_UNCHECKED, parameters] for parameters in _PARAMETERS)}. With 20 servers and 50 tasks, the "
             f"learner with the program's parameters earns {short:.0f} % less than our solver `priced`. The paper's curves "
@@ -221,7 +227,7 @@ def _sweep(
     note: Note,
 ) -> Panel:
     """Run every method on `instances_at(point)` for each point."""
-    solutions = {}
+    solutions: dict[tuple[str, str, float], Sequence[Any]] = {}
     for point in points:
         note(f"mta: {label} {point:g}")
         instances = instances_at(point)

@@ -125,14 +125,17 @@ def _judge_costs(results: Results, measure: str) -> tuple[str, str]:
     there = beaten(_THERE, xs[-1])
     rivals = [name for name in _SCHEMES[1:] if name not in there]
     parts = {
-        "not if it trains on a single task": min(wins.values()) == len(xs),
+        ("not if it trains on a single task" if rivals else "only if it trains in that system, for cost alone"): min(
+            wins.values()
+        )
+        == len(xs),
         f"trained in the largest system, it is not clearly below {listed(rivals or there)}": not rivals,
     }
-    counts = listed(f'{count} with the reward "{reading.name}"' for reading, count in wins.items())
+    counts = listed(f'{count} of {len(xs)} points with the reward "{reading.name}"' for reading, count in wins.items())
     result = f"not clearly less than {listed(rivals)}" if rivals else "clearly less than all three"
     sentences = (
         "The paper does not say in which system its learners train. If they train on a single task, as the plots show, "
-        f"DRLO is clearly the cheapest at this many of the {len(xs)} points: {counts}. Such policies have never met a "
+        f"DRLO is clearly the cheapest at {counts}. Such policies have never met a "
         "queue, and a reward for privacy makes them accept some cost. If both learners train in the largest system "
         f"itself, and for cost only, DRLO costs {result}."
     )
@@ -221,7 +224,8 @@ def _miners_table(beta: float, setting: Setting, note: Note) -> Reproduction:
         ours = f"{power:.1f} W, {latency:.1f} ms, {cost:.1f}"
         printed.append(Comparison(f"{name} with 10 miners: power, latency, cost", paper, ours))
     for reading in (*READINGS, _THERE):
-        difference = lead(*(_values(results, reading, 10, name, "table_cost") for name in ("DRLO", "RLO")))
+        deep, table = (_values(results, reading, 10, name, "table_cost") for name in ("DRLO", "RLO"))
+        difference = lead(deep, table)
         what = f"cost of DRLO against RLO with 10 miners, {reading.name}"
         printed.append(Comparison(what, "-13 %" if beta == 0.5 else "-11 %", f"{difference.text} %"))
     return Reproduction(

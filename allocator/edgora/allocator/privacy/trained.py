@@ -11,7 +11,8 @@ A file holds arrays and a header. The header has `problem`, `kind`, the system t
                 for M > MAX_JOINT (4), two Q-values per stream.
     residual    The same for M <= 4, but `scale` times the action's immediate reward (`known_rewards`) is added
                 to each output.
-    stream-network  A multi-layer perceptron over `stream_features`, with a Q-value for keeping the stream and one for
+    stream-network
+                A multi-layer perceptron over `stream_features`, with a Q-value for keeping the stream and one for
                 offloading it. It fits any N and M.
     streams     A Q-table (K, fill_count, 2, 1 or 3, 2), indexed by a stream's D1, D0, g, level and action (keep or
                 offload). The level axis has size 1 if the policy ignores the level.

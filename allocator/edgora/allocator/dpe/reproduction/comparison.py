@@ -102,8 +102,8 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         means = {name: spread(_dpes(networks, name)) for name in PAPER}
         points += [("DPE, Mbit per unit cost", label, (name, mean.mean, mean.half)) for name, mean in means.items()]
         order = sorted(PAPER, key=lambda name: -means[name].mean)
-        second = next(name for name in order if name != "daur")
-        ahead = lead(_dpes(networks, "daur"), _dpes(networks, second), ".2f")
+        rival = next(name for name in order if name != "daur")
+        ahead = lead(_dpes(networks, "daur"), _dpes(networks, rival), ".2f")
         ours = f"{', '.join(LABELS[name] for name in order)}; {ahead.text} %"
         printed.append(Comparison(f"order, and DAUR's lead: {label}", "DAUR, GUCRO, AAUCO, RUCAA, GUCAA; +3.6 %", ours))
     points += [("DPE, Mbit per unit cost", "printed", (name, value, 0.0)) for name, value in PAPER.items()]
