@@ -320,7 +320,7 @@ services:
     image: edgora-fleet
     build: { <<: *build, target: fleet }
     command: [fleet, --inside, --scenario=/scenario.toml, "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000", "--allocator=http://allocator:8190"]
-    environment: # empty: the scenario's 40 tasks and no more
+    environment: &fleet-environment # empty: the scenario's 40 tasks and no more
       <<: [*trace, *direct]
       EDGORA_ALLOCATOR_TOKEN: ${EDGORA_ALLOCATOR_TOKEN:-}
       EDGORA_FLEET_MINUTES: ${EDGORA_FLEET_MINUTES:-}
@@ -336,9 +336,7 @@ services:
     <<: *hardened
     image: edgora-fleet
     command: [fleet, --ongoing, --inside, --scenario=/scenario.toml, "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000", "--allocator=http://allocator:8190"]
-    environment:
-      <<: [*trace, *direct]
-      EDGORA_ALLOCATOR_TOKEN: ${EDGORA_ALLOCATOR_TOKEN:-}
+    environment: *fleet-environment # so that it knows how long to wait
     volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro"]
     depends_on:
       fleet: { condition: service_started } # so that the image is there

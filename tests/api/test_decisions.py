@@ -101,7 +101,7 @@ async def test_a_task_that_a_plan_placed_is_credited_to_the_plan(platform):
     share = made.of(ue.address)
     task = await bound_task(platform, ue, share.server)
     before = (await get(platform, f"/v1/tasks/{task}/why"))["decided_by"]
-    assert before["server"] == {"algorithm": None, "paper": None, "sentence": f"its device chose server {share.server}"}
+    assert before["server"]["sentence"] == f"its device chose server {share.server}, by no plan that is known here"
 
     followed = {"task": task, "paper": "dpe", "algorithm": "dpe:priced", "share": 0.75, "server": share.server}
     await plan(platform, ue, "tcr:gucaa")  # too late for this task
@@ -183,6 +183,8 @@ async def test_the_allocator_gives_the_answers_of_the_first_node_that_has_one(pl
     async def network(asked):
         if asked.url.host == "down":
             raise httpx2.ConnectError("refused")
+        if asked.url.host == "new":
+            return httpx2.Response(404, content=(await platform.clients[3].get("/v1/papers/abc/decisions")).content)
         if asked.url.host == "wrong":
             return httpx2.Response(200, text="<script>")
         answer = await platform.clients[3].get(asked.url.raw_path.decode())
@@ -195,7 +197,7 @@ async def test_the_allocator_gives_the_answers_of_the_first_node_that_has_one(pl
     monkeypatch.setattr(
         node_routes, "async_http_client", partial(async_http_client, transport=httpx2.MockTransport(network))
     )
-    good = allocator("http://down", "http://wrong", "http://node")
+    good = allocator("http://down", "http://wrong", "http://new", "http://node")
     for path in ("/papers", "/papers?limit=1", f"/tasks/{task}/why"):
         answer, own = (await good.get(path)).json(), await get(platform, f"/v1{path}", 3)
         assert answer | {"height": 0, "time_ms": 0} == own | {"height": 0, "time_ms": 0}

@@ -7,6 +7,7 @@ import pytest
 
 from e2e import core_dumps
 from e2e.stack import Stack, engine_answers
+from e2e.stalls import UnstalledClock
 
 
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
@@ -35,6 +36,7 @@ def stack(engine: None, request: pytest.FixtureRequest) -> Iterator[Stack]:
     good = False
     try:
         stack.build()
+        stack.clock = UnstalledClock()
         stack.compose("up", "--detach")
         good = True
         yield stack

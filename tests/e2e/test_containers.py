@@ -269,6 +269,10 @@ async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Sta
             return any(r["is_contested"] for r in rounds) and {task["executor"] for task in tasks} >= set(NODES)
 
         await eventually(all_have_decided, 1.0)
+        stack.clock.stop()
+        for paper in own:
+            first = (await items(f"{allocator}/papers/{paper}/decisions?limit=200"))[-1]
+            assert stack.clock.seconds_at(first["time_ms"]) < 180, paper
         parts = (await http.get(f"{stack.urls[0]}/v1/positions")).json()["parts"]
         assert {part["paper"] for part in parts} == {"tcr", "dpe", "privacy"}, "as the page says it"
         placed = [p["task"] for r in await items(f"{allocator}/papers/mta/decisions") for p in r["placements"]]

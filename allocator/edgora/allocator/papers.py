@@ -117,6 +117,8 @@ class Paper:
     """The solver with which the paper compares its algorithm. Live decisions are shown beside this one's."""
     measure: str = "objective"
     """What the value of a fleet's plan, or the reward of a mining slot, is called."""
+    has_grants: bool = False
+    """Whether its `rounds` also grant the hash power of work rounds."""
     rounds_by: Literal["utility", "latency"] = "utility"
     """By what the paper judges a round of tasks."""
 

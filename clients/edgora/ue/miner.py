@@ -159,10 +159,15 @@ def load_miner(mining: Mining) -> Miner:
 
 
 def load_baseline(mining: Mining) -> Miner | None:
-    """Load the baseline of the policy's paper, if it names one. Raises as `load_miner` does."""
-    paper, _ = papers.split_policy_name(mining.policy, _DEFAULT_PAPER)
-    name = papers.paper(paper).baseline
-    return load_miner(msgspec.structs.replace(mining, policy=f"{paper}:{name}")) if name else None
+    """Load the baseline of the policy's paper. It is only shown, so None stands for one that would hold up the run."""
+    miners, _ = _find_miners(mining.policy)
+    name = papers.paper(papers.split_policy_name(mining.policy, _DEFAULT_PAPER)[0]).baseline
+    if not name or (hasattr(miners, "needs_training") and miners.needs_training(name, mining.beta)):
+        return None
+    try:
+        return miners.create_miner(name, mining.beta)
+    except EdgoraError:
+        return None
 
 
 async def mine(

@@ -11,7 +11,17 @@ from edgora.allocator.privacy.evaluation import Simulation
 from edgora.allocator.privacy.model import draw
 from edgora.compute.sandbox import Sandbox
 from edgora.ue.device import Device
-from edgora.ue.miner import BESIDE, PUZZLE_KERNEL, Puzzle, SolvedPuzzle, compare_policies, draw_puzzle, load_miner, mine
+from edgora.ue.miner import (
+    BESIDE,
+    PUZZLE_KERNEL,
+    Puzzle,
+    SolvedPuzzle,
+    compare_policies,
+    draw_puzzle,
+    load_baseline,
+    load_miner,
+    mine,
+)
 from edgora.ue.plan import Mining
 from edgora.wire.errors import NotFound, Unavailable
 from edgora.wire.tasks.inputs import TaskInput
@@ -146,3 +156,8 @@ def test_a_puzzle_has_its_data_and_repeats() -> None:
     assert kb(work) == 150.0
     assert work == draw_puzzle(150.0, 4, 9)
     assert work.plaintext != draw_puzzle(150.0, 4, 10).plaintext
+
+
+def test_the_baseline_is_shown_only_where_it_needs_no_training() -> None:
+    assert load_baseline(Mining(policy="EO")) is not None
+    assert load_baseline(Mining(policy="EO", beta=0.123)) is None

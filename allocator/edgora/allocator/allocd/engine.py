@@ -20,7 +20,7 @@ from edgora.allocator import papers
 from edgora.allocator.allocd.child import ChildDied, ChildProcess
 from edgora.allocator.comparisons import describe_answer
 from edgora.allocator.live import LivePolicy, propose, propose_grants
-from edgora.allocator.policies import is_available, live_policy
+from edgora.allocator.policies import is_available, live_policy, paper_of
 from edgora.allocator.registry import PolicyError
 from edgora.allocator.sole import SolePolicy
 from edgora.wire import rest
@@ -151,9 +151,13 @@ class ThreadEngine:
         return outcome
 
     def _is_meant_for(self, instance: Round) -> bool:
-        """Every policy is asked for grants, but only one with a `PAPER:` prefix can have any."""
-        has_prefix = papers.split_policy_name(self.policy, "")[1] != self.policy
-        return is_available(self._policy) and (has_prefix or isinstance(instance, RoundInstance))
+        """Every policy is asked for grants, but most are not made for that."""
+        if not is_available(self._policy):
+            return False
+        if isinstance(instance, RoundInstance) or instance.params.prefer == self.policy:
+            return True
+        paper = paper_of(self.policy)
+        return paper is not None and paper in papers.names() and papers.paper(paper).has_grants
 
     async def describe(self, instance: Round, answer: Allocation | GrantsPayload, node: int) -> rest.Decision | None:
         """Return `comparisons.describe_answer` of the policy's answer."""

@@ -35,6 +35,7 @@ def node_router(nodes: Sequence[str]) -> APIRouter:
             fix = f"ask a node for /v1{path}, or start `edgora allocators` with --node URL"
             raise NotFound("this allocator knows no node", field="path", fix=fix)
         given = {name: value for name, value in query.items() if value is not None}
+        unknown: NotFound | None = None
         async with async_http_client(timeout=_TIMEOUT_S) as http:
             for url in nodes:
                 try:
@@ -46,9 +47,9 @@ def node_router(nodes: Sequence[str]) -> APIRouter:
                     cause = describe(error, url)
                     continue
                 cause = problem.detail[:_MAX_TEXT]
-                if reply.status_code == 404:
-                    raise NotFound(cause, field="path", fix=problem.fix and problem.fix[:_MAX_TEXT])
-        raise Unavailable(f"no node answers: {cause}")
+                if reply.status_code == 404:  # this node may have restarted, or lag behind
+                    unknown = NotFound(cause, field="path", fix=problem.fix and problem.fix[:_MAX_TEXT])
+        raise unknown or Unavailable(f"no node answers: {cause}")
 
     @router.get("/papers", responses=responses(200, rest.PaperPage, 400, 404, 503), dependencies=known_query())
     async def papers(cursor: Cursor = None, limit: OptionalLimit = None) -> Response:

@@ -14,6 +14,7 @@ PAPER = Paper(
     about="Assign users to servers and hash power to miners, in each time slot.",
     compared=("ddqn", "priced"),
     baseline="qlearning",
+    has_grants=True,
     rounds_by="latency",
     goals="edgora.allocator.baas.goals:measure",
     reproduction="edgora.allocator.baas.reproduction",

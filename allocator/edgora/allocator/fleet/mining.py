@@ -69,3 +69,5 @@ class MinerFactory(Protocol):
     def create_miner(self, policy: str, beta: float) -> Miner:
         """Return a miner with the named policy. `beta` weighs energy against latency. Raises NotFound or Refused."""
         ...
+
+    # An optional method `needs_training(policy, beta)` says whether `create_miner` would train first, for seconds.

@@ -70,6 +70,9 @@ class PrivacyMiners:
         chosen = pretrained or policy_of(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
         return PrivacyMiner(instance, chosen)
 
+    def needs_training(self, policy: str, beta: float) -> bool:
+        return policy in LEARNERS and load_shipped(policy, draw(0, {"beta": beta})) is None
+
 
 def _to_state(observation: SlotObservation) -> State:
     return State(

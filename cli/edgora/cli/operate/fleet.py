@@ -13,7 +13,7 @@ from edgora.cli.operate.operations import retry_until_available
 from edgora.cli.options import GenesisId, NodeUrls, ScenarioFile, ScenarioOverrides, nodes_or_local
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.timeouts import within
-from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
 
@@ -52,7 +52,8 @@ def fleet(
         bool,
         typer.Option(
             "--ongoing",
-            help="Leave the scenario's own tasks to another fleet, and then send fleet.ongoing_per_minute until Ctrl-C.",
+            help="Wait while another fleet with these options sends its tasks. Then send fleet.ongoing_per_minute tasks "
+            "a minute, until Ctrl-C.",
         ),
     ] = False,
 ) -> CommandResult:
@@ -86,13 +87,10 @@ def fleet(
 
     config = load(scenario, settings or [])
     urls = dict(enumerate(nodes_or_local(node)))  # by server number
-    if ongoing and (rate, minutes) != (None, None):
-        fix = "leave them out, and set fleet.ongoing_per_minute"
-        raise Refused("--ongoing takes neither --rate nor --minutes", field="ongoing", fix=fix)
+    own_rate = 60 * config.fleet.rate_per_s if rate is None else rate
+    planned = Load(config) if rate is None and minutes is None else Load.lasting(config, own_rate, minutes)
 
     async def run() -> FleetRun:
-        per_minute = 60 * config.fleet.rate_per_s if rate is None else rate
-        planned = Load(config) if rate is None and minutes is None else Load.lasting(config, per_minute, minutes)
         for note in planned.notes:
             progress.out(note, highlight=False)
         if rate is not None and config.workloads:
@@ -109,7 +107,7 @@ def fleet(
             progress.out("fleet.ongoing_per_minute is 0, so no tasks follow; Ctrl-C ends it", highlight=False)
             await until_interrupted(lambda _: None).wait()
             return last
-        positions, delay_s = await await_servers(), _OWN_RUN_MARGIN_S + Load(config).length_s
+        positions, delay_s = await await_servers(), _OWN_RUN_MARGIN_S + planned.length_s
         enough = until_interrupted(progress.print)
         progress.out(f"{per_minute:g} tasks a minute follow in {delay_s:.0f} s; Ctrl-C ends it", highlight=False)
         with contextlib.suppress(TimeoutError):
@@ -125,16 +123,16 @@ def fleet(
             return await retry_until_available(partial(fetch_positions, client))
 
     async def send(
-        planned: Load,
+        tasks: Load,
         positions: dict[int, tuple[float, float]],
         enough: asyncio.Event | None,
         wallets: list[Wallet] | None = None,
     ) -> FleetRun:
         with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:
             return await run_fleet(
-                planned.fleet,
-                planned.arrivals,
-                planned.scenario.seed,
+                tasks.fleet,
+                tasks.arrivals,
+                tasks.scenario.seed,
                 urls,
                 positions,
                 genesis_id=genesis_id,
@@ -144,7 +142,7 @@ def fleet(
                 wallets=wallets,
                 enough=enough,
                 on_done=partial(client_span, spans),
-                roaming=planned.roaming,
+                roaming=tasks.roaming,
             )
 
     outcome = asyncio.run(run_ongoing() if ongoing else run())

@@ -27,7 +27,7 @@ SERVED_SETTINGS = (
     "fleet.long_tasks=0",
     "fleet.mining.slot_ms=20000",
     "fleet.desired_ms=600",  # some tasks take longer, so reputations differ
-    "market.proposal_ms=1500",  # a round closes with the policy's answer, which a burst may delay
+    "market.proposal_ms=1000",  # a round closes with the policy's answer, which a burst may delay
 )
 """For a city that runs for hours: tasks come together, so that they compete, and the machine rests in between."""
 _SERVED_PLANNING = ("fleet.planning.tasks=16", "fleet.planning.every_s=120")

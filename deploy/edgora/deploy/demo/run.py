@@ -301,12 +301,18 @@ def run_demo(
 
 
 async def serve(
-    scenario: Scenario, keep: Path | None, progress: Console, per_minute: float, lan: str | None = None
+    scenario: Scenario,
+    keep: Path | None,
+    progress: Console,
+    per_minute: float,
+    lan: str | None = None,
+    *,
+    is_study: bool | None = None,
 ) -> FleetRun:
     """Run a scenario and the board, its web page, in this process until Ctrl-C. `per_minute` is the mean task rate.
 
     `lan` is the address at which phones can open the page. "" chooses one automatically, and None disables phone
-    access.
+    access. `is_study` is as for `run_scenario`; a study does not print its tasks' errors.
 
     Raises PolicyError at the end if an algorithm has raised an exception.
     """
@@ -338,7 +344,8 @@ async def serve(
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phone_address:
             print_invitation(cluster.phones_url, interfaces, progress)
-        run = await _load_until(interrupted, cluster, tasks, progress)
+        is_quiet = scenario.is_study if is_study is None else is_study
+        run = await _load_until(interrupted, cluster, tasks, None if is_quiet else progress)
         if cluster.faults is not None:
             cluster.faults.resume_all()
         await gateway.aclose()  # it needs the nodes to end its tasks
@@ -362,8 +369,8 @@ def _on_interrupt() -> asyncio.Event:
     return interrupted
 
 
-async def _load_until(interrupted: asyncio.Event, cluster: Cluster, tasks: Load, progress: Console) -> FleetRun:
-    """Send tasks until `interrupted`. Nobody waits for tasks under way: they cost play money."""
+async def _load_until(interrupted: asyncio.Event, cluster: Cluster, tasks: Load, errors: Console | None) -> FleetRun:
+    """Send tasks until `interrupted`, and print their `errors`. Nobody waits for tasks under way: they cost play money."""
     began = time.monotonic()
     records: dict[int, TaskRecord] = {}
 
@@ -371,8 +378,8 @@ async def _load_until(interrupted: asyncio.Event, cluster: Cluster, tasks: Load,
         if interrupted.is_set():
             return
         records[record.number] = replace(record)  # a copy, because cancelling marks a record as done
-        if record.done and record.error is not None and not cluster.scenario.is_study:
-            progress.print(f"task {record.number}: {record.error}", markup=False, highlight=False)
+        if record.done and record.error is not None and errors is not None:
+            errors.print(f"task {record.number}: {record.error}", markup=False, highlight=False)
 
     sending = asyncio.create_task(_run_load(cluster, tasks, note))
     sending.add_done_callback(lambda _: interrupted.set() if not sending.cancelled() and sending.exception() else None)
@@ -402,4 +409,5 @@ def run_serving(
         runtimes_offered(progress),
         science_offered(progress, is_private=lan is None and not (loaded.chain.kind == "rpc" and loaded.chain.rpc_url)),
     ):
-        return asyncio.run(serve(loaded, keep, progress, per_minute, lan))
+        is_study = load(scenario, settings).is_study  # the papers' policies do not make the city one
+        return asyncio.run(serve(loaded, keep, progress, per_minute, lan, is_study=is_study))

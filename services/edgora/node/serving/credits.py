@@ -38,7 +38,7 @@ def _server_credit(
     if task.offer.flags & OfferFlag.AT_SOURCE:  # the round could only confirm this
         if followed is not None and followed.server == task.executor:
             return _credit(followed, f"{chose} in a plan that binds the task")
-        return _nobodys(f"its device {chose}")
+        return _nobodys(f"its device {chose}, by no plan that is known here")
     record = None if task.round is None else archive.rounds.get(task.round)
     if record is None or record.closed is None:
         return _nobodys(f"round {task.round}, which is no longer known here, {chose}")

@@ -27,6 +27,7 @@ def raises(error):
         ("baas:exact", WARM_UP_ROUND, "KeyError('broken') (in round 0)"),
         ("baas:exact", RACE, "KeyError('broken') (in work round 2)"),
         ("exact", RACE, None),  # it has no grants, and is asked all the same
+        ("mta:exact", RACE, None),
     ],
 )
 async def test_a_competing_policys_exception_is_reported(monkeypatch, policy, instance, told) -> None:
