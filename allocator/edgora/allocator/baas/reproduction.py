@@ -7,7 +7,7 @@ Symbols: U (or N) users, M servers, work per Mbit xi, block size b. A slot is a 
 quantity, the paper's value, and ours.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -15,8 +15,9 @@ import numpy as np
 from matplotlib.figure import Figure
 
 from edgora.allocator.baas.model import Params, read_params
-from edgora.allocator.baas.trial import COPIES, READINGS, SMALL_GA, Outcome, Protocol, difference, sign, verdict
+from edgora.allocator.baas.trial import COPIES, READINGS, SMALL_GA, Outcome, Protocol, difference, sign
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Setting, Spread, plot_lines, spread
+from edgora.allocator.reproduce.verdict import grade
 from edgora.contracts import gas_table
 from edgora.gas.paper_trading import measure_paper_trading
 
@@ -29,6 +30,8 @@ _RIVALS = {"dqn": "DQN", "qlearning": "Q-learning", "ga": "the genetic algorithm
 _ALL_SCHEMES = ("random", *PAPER_NAMES, "exact")
 _LEVELS = {1: "higher than", 0: "level with", -1: "lower than"}
 _SPEEDS = {1: "sooner than", 0: "as soon as", -1: "later than"}
+_LATENCIES = {1: "above that of", 0: "level with that of", -1: "below that of"}
+_TIMES = {1: "slower than", 0: "as fast as", -1: "faster than"}
 _TRENDS = {1: "rises", 0: "stays level", -1: "falls"}
 _AXES = {"utility": "utility, token/slot", "ecl": "latency, s/slot"}
 
@@ -105,9 +108,26 @@ def _standing(leads: Mapping[str, Spread], phrases: Mapping[int, str] = _LEVELS)
     return ", and ".join(parts) if len(parts) == 2 else _listed(parts)
 
 
-def _count(leads: Mapping[str, Spread], level: int) -> str:
-    """Count the leads that have this sign, such as "1 of 3"."""
-    return f"{sum(sign(lead) == level for lead in leads.values())} of {len(leads)}"
+def _wins(leads: Iterable[Spread]) -> list[bool]:
+    return [sign(lead) > 0 for lead in leads]
+
+
+def _extent(wins: Sequence[bool], always: str, mostly_not: str, never: str) -> str:
+    """Choose the phrase that says how many comparisons were won."""
+    if all(wins):
+        return always
+    if 2 * sum(wins) >= len(wins):
+        return f"{always} in only some comparisons"
+    return mostly_not if any(wins) else never
+
+
+def _earnings(leads: Mapping[str, Spread]) -> str:
+    """Say whether double DQN earns the most in a sweep."""
+    return (
+        "double DQN earns the most"
+        if all(_wins(leads.values()))
+        else "double DQN does not earn the most in our short training"
+    )
 
 
 def _listed(words: Sequence[str]) -> str:
@@ -120,6 +140,11 @@ def _lead_rows(leads: Mapping[str, Spread], what: str, paper: str = "above 0") -
 
 def _trend(change: Spread) -> str:
     return _TRENDS[sign(change)]
+
+
+def _rise(plain: Spread, other: Spread, condition: str) -> str:
+    """Say how a value changes under two readings. `condition` names the second."""
+    return f"rises only {condition}" if sign(plain) <= 0 < sign(other) else _trend(min(plain, other, key=sign))
 
 
 def _final_utility(outcome: Outcome) -> float:
@@ -148,6 +173,17 @@ _READING_PHRASES = {
     "as they come": "With the users as they come",
     "reward by server": "With sorted users and a reward for each server",
 }
+_READING_CONDITIONS = {
+    "sorted": "users are sorted",
+    "as they come": "users are unsorted",
+    "reward by server": "each server has its own reward",
+}
+_SMALL_SCORE = 0.025
+"""Scores that differ by less are called about level. This chooses words, and no verdict."""
+_SWEEP_LIMITS = (
+    "The learners see the users sorted by demand; we try no other reading of that here. The genetic algorithm evaluates "
+    "3,050 actions in each slot, where a learner tries one."
+)
 _PAPER_CONVERGENCE = {"ddqn": "about 250", "dqn": "about 400", "qlearning": "the last"}
 
 
@@ -181,11 +217,12 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Convergence: utility over the steps of training",
         claim="Double DQN converges sooner than DQN and Q-learning, and ends higher.",
-        verdict=verdict(
-            sooner + higher,
-            f"it is sooner in {sum(sooner)} of {len(sooner)} comparisons, and ends higher in {sum(higher)}",
+        verdict=grade(
+            [sooner, higher],
+            f"with our encoding of actions, double DQN {_extent(sooner, 'converges sooner', 'mostly converges no sooner', 'converges no sooner')}, "
+            f"and {_extent(higher, 'ends higher', 'mostly ends no higher', 'ends no higher')}",
         ),
-        how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)}",
+        how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)} {protocol.method()}",
         columns=("reading", "scheme", "step", "utility", "half_width_95"),
         rows=rows,
         paragraph="The paper's double DQN converges after about 250 steps, its DQN after about 400, and its Q-learning "
@@ -217,17 +254,13 @@ def training(setting: Setting, note: Note) -> Reproduction:
             f"{_READING_PHRASES[reading]}, double DQN scores {own:.2f} and Q-learning {table:.2f}. "
             f"Double DQN is then {_standing(leads[reading])}."
         )
-    wins = {name: sum(sign(each[name]) > 0 for each in leads.values()) for name in _RIVALS.values()}
+    wins = {name: _wins(each[name] for each in leads.values()) for name in _RIVALS.values()}
     widest = max(abs(each["DQN"].mean) for each in leads.values())
     large, small = (spread([outcome.score for outcome in each]).text for each in genetic.values())
     return Reproduction(
         title="The order of the schemes after the paper's 100,000 samples",
         claim="Double DQN earns more than DQN, Q-learning and a genetic algorithm.",
-        verdict=verdict(
-            [sign(lead) > 0 for each in leads.values() for lead in each.values()],
-            f"it beats Q-learning under {wins['Q-learning']} of {len(READINGS)} readings, DQN under {wins['DQN']}, "
-            f"and a large genetic algorithm under {wins[_RIVALS['ga']]}",
-        ),
+        verdict=grade(wins.values(), f"with our encoding of actions, it {_training_reason(wins, widest)}"),
         how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)}",
         columns=("reading", "scheme", "seed", "score"),
         rows=rows,
@@ -239,6 +272,19 @@ def training(setting: Setting, note: Note) -> Reproduction:
         figure=_plot_scores(rows),
         printed=printed,
     )
+
+
+def _training_reason(wins: Mapping[str, Sequence[bool]], widest: float) -> str:
+    """Say whom double DQN beats. `wins` has its outcome under each reading, and `widest` its largest gap to DQN."""
+    phrases = {}
+    for name, won in wins.items():
+        rival = "a genetic algorithm with our large budget" if name == _RIVALS["ga"] else name
+        only = [_READING_CONDITIONS[reading] for reading, is_won in zip(READINGS, won, strict=True) if is_won]
+        condition = "" if all(won) else f" only if {' or '.join(only)}"
+        phrases[name] = f"beats {rival}{condition}" if only else f"does not beat {rival}"
+    if widest < _SMALL_SCORE and not all(wins["DQN"]):
+        phrases["DQN"] = "is about level with DQN"
+    return _listed(list(phrases.values()))
 
 
 def _plot_scores(rows: Sequence[tuple[str, str, int, float]]) -> Figure:
@@ -270,11 +316,11 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Utility over the number of users",
         claim="Utility rises with the number of users, and double DQN earns the most.",
-        verdict=verdict(
-            [sign(gap) > 0 for gap in (few, many, all_pay, *leads.values())],
-            f"from 10 users on it {_trend(many)}; double DQN beats {_count(leads, 1)} schemes",
+        verdict=grade(
+            [_wins([few]), _wins([many, sweep.change("utility_if_all_pay", 10, 30)]), _wins(leads.values())],
+            f"utility {_trend(few)} up to 10 users and {_trend(many)} from there on; {_earnings(leads)}",
         ),
-        how=f"10 servers. {sweep.protocol.describe(_LEARNERS)}",
+        how=f"10 servers. {_SWEEP_LIMITS} {sweep.protocol.describe(_LEARNERS)}",
         columns=SchemeResult._fields,
         rows=sweep.rows,
         paragraph="With the paper's constants, a task costs more in latency than it earns, and every server must serve "
@@ -302,11 +348,11 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Utility over the demand of tasks",
         claim="Utility rises with the demand of tasks, and double DQN earns the most.",
-        verdict=verdict(
-            [sign(gap) > 0 for gap in (served, all_pay, *leads.values())],
-            f"it {_trend(all_pay)} if all users pay, and {_trend(served)} if only served users do",
+        verdict=grade(
+            [_wins([served, all_pay]), _wins(leads.values())],
+            f"utility {_rise(served, all_pay, 'if unserved users pay too')}, and {_earnings(leads)}",
         ),
-        how=f"20 users and 10 servers. {sweep.protocol.describe(_LEARNERS)}",
+        how=f"20 users and 10 servers. {_SWEEP_LIMITS} {sweep.protocol.describe(_LEARNERS)}",
         columns=SchemeResult._fields,
         rows=sweep.rows,
         paragraph="A Gcycle of work earns 0.15 token and takes 0.2 s, and the paper's equation 11 subtracts seconds from "
@@ -329,17 +375,25 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     sweep = _Sweep.run("fig7", points, schemes, setting, note)
     with_fees, without = (sweep.change(column, *points) for column in ("utility", "utility_without_fees"))
     leads = sweep.leads({"ddqn-no-select": "`no-select`", "ddqn-no-alloc": "`no-alloc`", "dqn": "DQN"})
-    gains = {1: "gains", 0: "gains nothing", -1: "loses"}
-    selection, allocation, _ = (gains[sign(lead)] for lead in leads.values())
+    selects, allocates, _ = _wins(leads.values())
+    selection, allocation = ("gains" if is_gain else "gains nothing" for is_gain in (selects, allocates))
+    optimum, even = (sweep.values(scheme, "utility", 10.0) for scheme in ("exact", "ddqn-no-alloc"))
+    possible = difference(optimum, even)
+    missed = (
+        f" So there is a gain, which our learner misses in {sweep.protocol.steps} steps."
+        if sign(possible) > 0 and not allocates
+        else ""
+    )
     return Reproduction(
         title="Utility over the size of blocks, and the ablations",
         claim="Utility rises with the block size, and choosing both users and hash power earns the most.",
-        verdict=verdict(
-            [sign(gap) > 0 for gap in (with_fees, without, *leads.values())],
-            f"it {_trend(with_fees)} with fees and {_trend(without)} without; choosing users {selection}, "
-            f"choosing hash power {allocation}",
+        verdict=grade(
+            [_wins([with_fees, without]), [selects], [allocates]],
+            f"utility {_rise(without, with_fees, 'with a fee that we add')}; in our short training, double DQN "
+            f"{selection} from choosing users, and {allocation} from choosing hash power",
         ),
-        how="20 users and 10 servers. Each block has between half and one and a half times the mean size. "
+        how="20 users and 10 servers. Each block has between half and one and a half times the mean size. The learners "
+        "see the users sorted by demand; we try no other reading of that here. "
         + sweep.protocol.describe({scheme: PAPER_NAMES[scheme] for scheme in ("dqn", "ddqn")}),
         columns=SchemeResult._fields,
         rows=sweep.rows,
@@ -347,7 +401,10 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         f"and loses large ones more often. Counted by that equation, double DQN's utility {_trend(without)} with the "
         f"block size. We add a fee of one token for each KB, and then it {_trend(with_fees)}. Double DQN {selection} by "
         f"choosing users, compared with serving random ones (`no-select`). It {allocation} by choosing hash power, "
-        "compared with asking the same for all servers (`no-alloc`). Hash power can matter only as far as the servers' "
+        "compared with asking the same for all servers (`no-alloc`). At 10 KB, each slot's optimum earns "
+        f"{np.mean(optimum):.2f} token and `no-alloc` {np.mean(even):.2f}.{missed} At 1 KB, where blocks differ little, "
+        f"the two are {difference(*(sweep.values(name, 'utility', 1.0) for name in ('exact', 'ddqn-no-alloc'))).mean:.2f} apart. "
+        "Hash power can matter only as far as the servers' "
         "blocks differ, and the paper does not say how far they do.",
         figure=sweep.plot(
             "mean block size b, KB", _AXES["utility"], utility="with fees", utility_without_fees="without fees"
@@ -383,6 +440,9 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     # If latency is free, `exact` serves the largest tasks.
     largest = [np.mean([each.ecl for each in sweep.protocol.outcomes("exact", _paper(U=U, k_T=0))]) for U in users]
     latency, cpu = (sweep.leads(_RIVALS, column, 20, 30) for column in ("ecl", "cpu_s"))
+    learners = {name: lead for name, lead in latency.items() if name != _RIVALS["ga"]}
+    faster = [name for name, lead in cpu.items() if sign(lead) > 0]
+    has_latency = {1: "a higher latency than", 0: "the same latency as", -1: "a lower latency than"}
     printed = [
         Comparison(
             f"{PAPER_NAMES[scheme]}: {quantity} at 10 / 20 / 30 users",
@@ -398,17 +458,18 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Latency and running time of the schemes (Table II)",
         claim="Double DQN has the lowest latency and the shortest running time.",
-        verdict=verdict(
-            [sign(lead) < 0 for lead in (*latency.values(), *cpu.values())],
-            f"it beats {_count(latency, -1)} schemes in latency, and {_count(cpu, -1)} in running time",
+        verdict=grade(
+            [[sign(lead) < 0 for lead in leads.values()] for leads in (latency, cpu)],
+            f"in our short training, its latency is {_standing(learners, _LATENCIES)}"
+            + (f", and {_listed(faster)} runs faster" if faster else ""),
         ),
         how=f"10 servers. A running time is the CPU time for {sweep.protocol.steps * COPIES:,} slots: of training for a "
         "learner, and for the genetic algorithm of deciding, extrapolated from the slots that it played. "
-        + sweep.protocol.describe(_LEARNERS),
+        f"{_SWEEP_LIMITS} {sweep.protocol.describe(_LEARNERS)}",
         columns=SchemeResult._fields,
         rows=sweep.rows,
-        paragraph=f"Latency is the sum over the tasks of a slot. With 20 and 30 users, double DQN is "
-        f"{_standing(latency)} in latency. In running time it is {_standing(cpu)}. With 10 users, ten equal servers serve everybody, so "
+        paragraph=f"Latency is the sum over the tasks of a slot. With 20 and 30 users, double DQN has "
+        f"{_standing(latency, has_latency)}. It runs {_standing(cpu, _TIMES)}. With 10 users, ten equal servers serve everybody, so "
         f"the schemes cannot differ as they do in the paper. Our latency {_trend(sweep.change('ecl', 10, 30))} with "
         "more users, because the paper's reward favours small tasks. The paper's latency rises. Its figures for double "
         "DQN at 10 and 20 users are close to those of a policy that always serves the largest tasks, which has "
@@ -471,8 +532,8 @@ def table3(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Gas of a trade (Table III)",
         claim=f"A trade on the chain costs little: {paper_total:,} gas.",
-        verdict=verdict(
-            [plain_total <= paper_total], f"the two functions that it describes take {plain_total:,.0f} gas"
+        verdict=grade(
+            [[plain_total <= paper_total]], f"the two functions that it describes take {plain_total:,.0f} gas"
         ),
         how="Gas is read from the receipts of transactions on a local chain (anvil). As in the paper, a unit of gas "
         "costs 20 gwei, and an ether 195 USD."

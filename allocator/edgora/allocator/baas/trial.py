@@ -22,7 +22,7 @@ from edgora.allocator.learn.libraries import Library
 from edgora.allocator.learn.problem import Progress, never_stop
 from edgora.allocator.reproduce.item import Setting, Spread, spread
 
-__all__ = ["COPIES", "READINGS", "SMALL_GA", "Outcome", "Protocol", "difference", "run", "sign", "verdict"]
+__all__ = ["COPIES", "READINGS", "SMALL_GA", "Outcome", "Protocol", "difference", "run", "sign"]
 
 COPIES = 50
 READINGS: Mapping[str, Mapping[str, str]] = {
@@ -94,14 +94,18 @@ class Protocol:
         return max(rates, key=lambda rate: run(self, full, _TUNING_PARAMS, "sorted", rate, _TUNING_SEED).utility)
 
     def describe(self, schemes: Mapping[str, str]) -> str:
-        """Say how the trial ran. `schemes` maps the learners to their printed names."""
+        """Say what is particular to this trial. `schemes` maps the learners to their printed names."""
         rates = ", ".join(f"{self.rate(scheme):g} for {name}" for scheme, name in schemes.items())
         return (
-            f"Each learner is trained with {self.seeds} seeds, for {self.steps:,} steps of {COPIES} slots each. "
-            f"With each seed, all schemes then play the same {_LAYOUTS * self.slots} new slots. "
-            "Intervals are of 95 %, over the seeds. "
-            f"The learning rates, {'each the best of three' if self.tunes else 'not tuned'}, are {rates}. "
-            f"The networks are trained with {self.library}. "
+            f"Training takes {self.steps:,} steps with {self.seeds} seeds, at rates of {rates}"
+            f"{'' if self.tunes else ', which are not tuned'}. The networks are trained with {self.library}."
+        )
+
+    def method(self) -> str:
+        """Say what all trials have in common."""
+        return (
+            f"In all figures of baas, a step of training plays {COPIES} slots. With each seed, all schemes then play the "
+            f"same {_LAYOUTS * self.slots} new slots. {'Each learning rate is the best of three. ' if self.tunes else ''}"
             "Figures share trainings, and the first that needs one counts its time. "
             "[The method](reference/papers/baas.md#10-how-the-schemes-are-compared) has the rest."
         )
@@ -175,8 +179,3 @@ def difference(first: Sequence[float], second: Sequence[float], digits: int = 2)
 def sign(gap: Spread) -> int:
     """Return 1 or -1 if the interval lies above or below 0, and otherwise 0."""
     return int(np.sign(gap.mean)) if abs(gap.mean) > gap.half + 1e-9 else 0  # 1e-9: equal sums differ by rounding
-
-
-def verdict(holds: Sequence[bool], reason: str) -> str:
-    """Return the verdict on a claim, given whether each of its parts holds."""
-    return f"{'yes' if all(holds) else 'in part' if any(holds) else 'no'}: {reason}"

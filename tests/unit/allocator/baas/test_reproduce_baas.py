@@ -1,11 +1,14 @@
 """The BaaS paper's items: every one runs with --quick, and Table III's arithmetic is the paper's."""
 
 import csv
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 import pytest
 
 from edgora.adapters.chain.anvil_chain import find_anvil
+from edgora.allocator.baas import reproduction
+from edgora.allocator.baas.trial import READINGS, Outcome, Protocol
 from edgora.allocator.reproduce.item import Setting, items, reproduce
 from sizes import sized
 
@@ -36,4 +39,24 @@ def test_every_item_runs_quickly(item: str, tmp_path: Path) -> None:
     assert {file.name for file in tmp_path.iterdir()} == set(made.files)
     assert made.printed
     assert made.claim
-    assert made.verdict.partition(":")[0] in {"yes", "no", "in part"}
+
+
+@pytest.mark.parametrize(
+    ("beaten", "expected"),
+    [
+        ({"dqn": READINGS, "qlearning": READINGS, "ga": READINGS}, "yes"),
+        ({"dqn": READINGS, "qlearning": ["sorted"]}, "in part"),
+        ({"dqn": ["sorted", "as they come"], "qlearning": ["reward by server"], "ga": ["sorted"]}, "no"),
+    ],
+)
+def test_a_rival_is_beaten_only_if_under_every_reading(
+    beaten: Mapping[str, Collection[str]], expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def outcomes(_protocol: Protocol, scheme: str, _params: object, reading: str = "sorted") -> list[Outcome]:
+        own = 0.5 if reading in beaten.get("ga", ()) else 0.3
+        score = {"ddqn": own, "ga": 0.4}.get(scheme, own - 0.1 if reading in beaten.get(scheme, ()) else own + 0.1)
+        return [Outcome(0.0, 0.0, 0.0, score + 0.01 * seed, 0.0, 0.0, ()) for seed in range(2)]
+
+    monkeypatch.setattr(Protocol, "outcomes", outcomes)
+    made = reproduction.training(Setting(quick=True, library="numpy"), lambda _: None)
+    assert made.verdict.partition(":")[0] == expected
