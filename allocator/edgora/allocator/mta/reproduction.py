@@ -15,7 +15,7 @@ from edgora.allocator import solve
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.mta import Instance, draw, nested
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines, spread
-from edgora.allocator.reproduce.verdict import is_ahead, judge, lead, listed
+from edgora.allocator.reproduce.verdict import grade, is_ahead, judge, lead, listed
 
 __all__ = ["fig2", "fig3", "fig4"]
 
@@ -31,6 +31,7 @@ _METHODS: Mapping[str, Mapping[str, Method]] = {
     _CHECKED: {
         **{f"Q-learning, {name}": ("qlearning", options) for name, options in _PARAMETERS.items()},
         "greedy": ("greedy", {}),
+        "random": ("random", {}),
         "random, best of 500": ("qlearning", {"epsilon": 0.0}),  # a learner that never exploits
         # The budget takes about 0.1 s at 20 x 50 and, unlike a time limit, is reproducible.
         "priced": ("priced", {"rounds": 20_000}),
@@ -38,11 +39,13 @@ _METHODS: Mapping[str, Mapping[str, Method]] = {
     _UNCHECKED: {
         **{f"Q-learning, {name}": ("qlearning-paper", options) for name, options in _PARAMETERS.items()},
         "greedy": ("greedy-naive", {}),
+        "random": ("random-naive", {}),
         "random, best of 500": ("qlearning-paper", {"epsilon": 0.0}),
     },
 }
 """The methods by reading. Unchecked, the learners have only the partial check of the paper's Algorithm 2."""
-_BASELINES = ("greedy", "random, best of 500")
+_BASELINES = {"greedy": "+4 to +8 %", "random": "+38 to +49 %", "random, best of 500": "not tried"}
+"""The learner's margin over each baseline in the authors' notebook. The last has as many samples as a learner."""
 
 
 class Panel(NamedTuple):
@@ -73,47 +76,55 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     largest_m = [draw(seed, {"n": 20, "m": tasks[-1]}) for seed in seeds]
     a = _sweep("servers", servers, lambda n: [nested(inst, int(n), 50) for inst in largest_n], _METHODS, note)
     b = _sweep("tasks", tasks, lambda m: [nested(inst, 20, int(m)) for inst in largest_m], _METHODS, note)
-    count = len(servers) + len(tasks)
-    wins: dict[tuple[str, str], int] = {}  # the points at which the learner is ahead of both baselines
+    sizes = [(panel, x) for panel in (a, b) for x in panel.points]
+    clear: dict[tuple[str, str], dict[str, int]] = {}  # the points at which the learner is ahead of each baseline
+    higher: dict[tuple[str, str], dict[str, int]] = {}  # and those at which its mean is higher
+    margins = {}
     printed = []
     for reading, parameters in product(_METHODS, _PARAMETERS):
-        learner = f"Q-learning, {parameters}"
-        wins[reading, parameters] = sum(
-            all(
-                is_ahead(panel.utilities(reading, learner, x), panel.utilities(reading, name, x)) for name in _BASELINES
-            )
-            for panel in (a, b)
-            for x in panel.points
+        case, learner = (reading, parameters), f"Q-learning, {parameters}"
+        clear[case], higher[case] = {}, {}
+        for name, paper in _BASELINES.items():
+            pairs = [(panel.utilities(reading, learner, x), panel.utilities(reading, name, x)) for panel, x in sizes]
+            clear[case][name] = sum(is_ahead(*pair) for pair in pairs)
+            higher[case][name] = sum(sum(own) > sum(other) for own, other in pairs)
+            margins[case, name] = f"{lead(b.utilities(reading, learner, 50), b.utilities(reading, name, 50)).text} %"
+            printed.append(Comparison(f"{learner}, against {name}; {reading}", paper, margins[case, name]))
+    count = len(sizes)
+    program, table = (_CHECKED, "authors' program"), (_CHECKED, "Table I")
+    beats = {name: all(wins[name] == count for wins in clear.values()) for name in _BASELINES}
+    parts = {"greedy": beats["greedy"], "random": beats["random"] and beats["random, best of 500"]}
+    best_cases = [case for case, wins in higher.items() if wins["greedy"] == wins["random"] == count]
+    reason = f"under some reading it does not always beat {listed(name for name in parts if not parts[name])}"
+    if best_cases == [program]:
+        reason = (
+            "it fails with the paper's parameters; with those of the authors' program it earns more on average at every "
+            "size, if all methods check capacity and random allocation draws one plan"
         )
-        leads = (
-            f"{lead(b.utilities(reading, learner, 50), b.utilities(reading, name, 50)).text} %" for name in _BASELINES
-        )
-        what = f"{learner}, against greedy and random; 20 servers, 50 tasks, {reading}"
-        printed.append(Comparison(what, "+4 to +8 %, and +38 to +49 %", ", and ".join(leads)))
-    best = "Q-learning, authors' program"
-    over_greedy, over_random = (
-        sum(is_ahead(p.utilities(_CHECKED, best, x), p.utilities(_CHECKED, name, x)) for p in (a, b) for x in p.points)
-        for name in _BASELINES
-    )
-    short = -lead(b.utilities(_CHECKED, best, 50), b.utilities(_CHECKED, "priced", 50)).mean
-    table, program = (wins[_CHECKED, parameters] for parameters in _PARAMETERS)
-    verdict = f"in part: at {program} of {count} points with the parameters of the authors' program, at {table} with the paper's"
+    own = b.utilities(_CHECKED, "Q-learning, authors' program", 50)
+    short = -lead(own, b.utilities(_CHECKED, "priced", 50)).mean
+    unchecked = max(min(clear[_UNCHECKED, parameters][name] for name in parts) for parameters in _PARAMETERS)
     return _report(
         (a, b),
         title="Total reward by the number of servers and of tasks",
         claim="Q-learning always earns more than greedy and random allocation.",
-        verdict="yes" if min(wins.values()) == count else verdict if any(wins.values()) else "no",
+        verdict=grade([[holds] for holds in parts.values()], "" if all(parts.values()) else reason),
         how=f"All methods solve the same {len(seeds)} random instances at each point, with 50 tasks or with 20 servers. "
-        "A learner runs 500 episodes. The paper's margins are those of the authors' notebook.",
+        "A learner runs 500 episodes. The table is for 20 servers and 50 tasks. The paper's margins are those of the "
+        "authors' notebook.",
         paragraph=(
             "Each method assigns tasks to servers, and is valued by what the servers earn from the tasks that fit. The "
-            "paper's Table I and the authors' program give the learner different parameters, so we try both. If every "
-            "method checks the servers' capacity, Q-learning is clearly ahead of both baselines at "
-            f"{table} of {count} points with Table I, and at {program} with the program's parameters. With those it "
-            f"is ahead of greedy at {over_greedy} points, and at {over_random} ahead of random allocation, which like the "
-            "learner keeps the best of 500 plans. If the methods "
-            "check it only as far as the paper describes, the counts are "
-            f"{listed(wins[_UNCHECKED, parameters] for parameters in _PARAMETERS)}. With 20 servers and 50 tasks, the "
+            "paper's Table I and the authors' program give the learner different parameters, so we try both. With the "
+            "program's, and if every method checks the servers' capacity, Q-learning earns "
+            f"{margins[program, 'greedy']} against greedy and {margins[program, 'random']} against the paper's single "
+            f"random plan, with 20 servers and 50 tasks. Of the {count} points, its mean is above greedy's at "
+            f"{higher[program]['greedy']}, clearly at {clear[program]['greedy']}, and above the random plan's at "
+            f"{higher[program]['random']}, clearly at {clear[program]['random']}. With equal samples, random allocation "
+            "keeps the best of 500 plans as the learner does, and the learner is clearly ahead of it at "
+            f"{clear[program]['random, best of 500']} points. With Table I it is clearly ahead of greedy at "
+            f"{clear[table]['greedy']} points, and of the random plan at {clear[table]['random']}. If the methods check "
+            "capacity only as far as the paper describes, neither learner is clearly ahead of both at more than "
+            f"{unchecked} points. With 20 servers and 50 tasks, the "
             f"learner with the program's parameters earns {short:.0f} % less than our solver `priced`. The paper's curves "
             "are flat, while ours rise with servers and tasks. The authors' program slices its input repeatedly, so "
             "every point uses the same problem size."
@@ -174,15 +185,18 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     values = (0.1, 0.5, 0.9)
     rows: Rows = []
     late: dict[tuple[str, float], list[float]] = {}  # each seed's mean reward sum over the last fifth of the episodes
+    whole: dict[tuple[str, float], list[float]] = {}  # and over all, which rewards getting there sooner
     for (panel, (key, others)), value in product(_SWEEPS.items(), values):
         note(f"mta.fig4: {panel} {value:g}")
         solutions = _solve_all(("qlearning-paper", {**others, key: value, "episodes": episodes}), instances)
         curves = [solution.info["curve"] for solution in solutions]
         late[panel, value] = [statistics.fmean(curve[-episodes // 5 :]) for curve in curves]
+        whole[panel, value] = [statistics.fmean(curve) for curve in curves]
         for k in range(0, episodes, 5):
             mean = spread([curve[k] for curve in curves])
             rows.append((panel, value, k + 1, mean.mean, mean.half))
-    helps = {panel: is_ahead(late[panel, 0.9], late[panel, 0.1]) for panel in _SWEEPS}
+    helps = {panel: all(is_ahead(by[panel, 0.9], by[panel, 0.1]) for by in (late, whole)) for panel in _SWEEPS}
+    overall = {panel: lead(whole[panel, 0.9], whole[panel, 0.1]) for panel in _SWEEPS}
     gains = {panel: lead(late[panel, 0.9], late[panel, 0.1]) for panel in _SWEEPS}
     rate, discount, fast_discount, exploit = (f"{gain.mean:+.0f} %" for gain in gains.values())
     said = ("a small one converges poorly", "larger is better", "larger is better", "not shown")
@@ -192,7 +206,9 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         verdict=judge(
             {
                 "a larger learning rate does not help": helps["learning rate"],
-                "a larger discount does not help": all(helps[panel] for panel in _SWEEPS if "discount" in panel),
+                "a larger discount does not clearly raise the reward": all(
+                    helps[panel] for panel in _SWEEPS if "discount" in panel
+                ),
             }
         ),
         how=f"The paper's learner runs {episodes} episodes on the same {len(seeds)} random instances of 20 servers and 20 "
@@ -203,14 +219,21 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
             "We raise one parameter from 0.1 to 0.9, and compare the reward in the last fifth of the episodes. It "
             f"changes by {rate} for the learning rate. For the discount it changes by {discount} at the paper's learning "
             f"rate of 0.01, and by {fast_discount} at a rate of 0.9. For the chance to exploit, that is to take the best "
-            f"known action, it changes by {exploit}. The authors' program passes these three parameters in the wrong "
+            f"known action, it changes by {exploit}. The paper also speaks of the speed of convergence. We do not count "
+            "episodes until convergence, but take the mean reward over all episodes, which is higher for a learner that "
+            f"gets there sooner. In the same order, it changes by {listed(f'{gain.mean:+.0f}' for gain in overall.values())} %. "
+            "The authors' program passes these three parameters in the wrong "
             "order, so the curves that the paper labels with the discount vary the chance to exploit."
         ),
         figure=plot_lines(
             ((str(panel), f"{value}", (k, mean)) for panel, value, k, mean, _ in rows), "episode", "reward"
         ),
         printed=[
-            Comparison(f"{panel}: 0.9 against 0.1", paper, f"{gain.text} %")
+            Comparison(
+                f"{panel}: 0.9 against 0.1",
+                paper,
+                f"{gain.text} % at the end, {overall[panel].text} % over all episodes",
+            )
             for (panel, gain), paper in zip(gains.items(), said, strict=True)
         ],
     )
