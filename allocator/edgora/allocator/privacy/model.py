@@ -73,8 +73,8 @@ class Constants(StrictStruct, metaclass=StructMeta, frozen=True, kw_only=True, r
     usage: Literal["text", "literal"] = "text"
     """The formula for usage privacy, where D1 is the new data and D0 the buffered data.
 
-    `text` is |D1 - x (D0+D1)|: the difference between the data generated and the data sent. `literal` is |D0 - x
-    (D0+D1)|, as printed in eq. 8.
+    `literal` is |D0 - x (D0+D1)|, the paper's eq. 8. `text` is our correction, |D1 - x (D0+D1)|: the difference
+    between the data generated and the data sent.
     """
     sigma: Share = 0.8
     """Probability that a channel keeps its state from one slot to the next."""

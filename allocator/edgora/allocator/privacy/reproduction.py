@@ -7,12 +7,12 @@ RL-privacy is a learner that the paper compares with. "Printed" values are the p
 
 from collections.abc import Mapping, Sequence
 from functools import partial
-from itertools import pairwise, product
+from itertools import chain, pairwise, product
 
 from edgora.allocator.privacy.evaluation import reference_rewards
 from edgora.allocator.privacy.trial import BY_TEXT, COST_ONLY, PRINTED, READINGS, Costs, Reading, Task, Trial
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines, spread
-from edgora.allocator.reproduce.verdict import is_ahead, judge, lead, listed
+from edgora.allocator.reproduce.verdict import grade, is_ahead, lead, listed
 
 __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
 
@@ -30,6 +30,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     points: Points = []
     printed = []
     final: dict[tuple[Task, str], list[float]] = {}
+    rising = []  # the settings in which DRLO's mean reward is highest at the end, with its gain in the second half
     tasks = [Task(reading, beta) for reading in (BY_TEXT, PRINTED) for beta in _PAPER_REWARDS]
     for task in tasks:
         panel = f"beta {task.beta:g}, {task.reading.name}"
@@ -42,29 +43,41 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
             for slot in runs[0].curve:
                 reward = spread([run.curve[slot] for run in runs])
                 points.append((panel, name, (slot, reward.mean, reward.half)))
+        means = [spread([run.curve[slot] for run in learned["DRLO"]]).mean for slot in learned["DRLO"][0].curve]
+        middle = means[(len(means) - 1) // 2]
+        if means[-1] == max(means) > middle:
+            rising.append(f"from {middle:.1f} to {means[-1]:.1f} at beta {task.beta:g} under {task.reading.name}")
         points += [(panel, "optimum", (slot, best)) for slot in (0, long_slots)]
         deep, table, long = (spread(final[task, name]).text for name in ("DRLO", "RLO", longer))
         ours = f"{deep} against {table}; RLO after {long_slots:,} slots {long}; optimum {best:.2f}"
         printed.append(Comparison(f"DRLO against RLO, {panel}", _PAPER_REWARDS[task.beta], ours))
     wins, long_wins = ([is_ahead(final[t, "DRLO"], final[t, name]) for t in tasks] for name in ("RLO", longer))
+    is_higher = all(sum(final[task, "DRLO"]) > sum(final[task, "RLO"]) for task in tasks)
+    unclear = [
+        f"at beta {task.beta:g} under {task.reading.name}" for task, won in zip(tasks, wins, strict=True) if not won
+    ]
+    ahead = (
+        "DRLO is ahead on average in every setting, but within the noise" if is_higher else "DRLO is not clearly ahead"
+    )
+    still_rising = f" In the second half of its training, DRLO's reward still rises {listed(rising)}." if rising else ""
     return Reproduction(
         title="Reward during training",
         claim="The deep Q-network DRLO learns a higher reward than tabular Q-learning, RLO.",
-        verdict=judge(
-            {
-                f"no clear lead at beta {task.beta:g} with {task.reading.name}": won
-                for task, won in zip(tasks, wins, strict=True)
-            }
+        verdict=grade(
+            ([won for task, won in zip(tasks, wins, strict=True) if task.beta == beta] for beta in _PAPER_REWARDS),
+            f"{ahead} {listed(unclear)}" if unclear else "",
         ),
         how=f"{trial.describe()} Every 500 slots, its policy so far is evaluated exactly.",
         columns=("reading", "beta", "algorithm", "seed", "slot", "reward"),
         rows=rows,
         paragraph=(
             "A device that mines decides in each time slot whether to send its task to a server. Its reward is privacy "
-            "minus cost, and beta is the weight of energy against latency in that cost. The paper's words and its "
-            "equation 8 define privacy differently, so we train with both definitions and both values of beta. "
-            f"DRLO is clearly ahead of RLO in {sum(wins)} of these {len(tasks)} cases. If RLO alone trains for "
-            f"{long_slots:,} slots, DRLO is still ahead in {sum(long_wins)}. The paper gives no units for its reward, "
+            "minus cost, and beta is the weight of energy against latency in that cost. The paper's equation 8 "
+            "measures privacy by how far the data sent differ from the buffered data. Our correction, which is our "
+            "default, puts the new data in the buffer's place. We train with both, and with both values of beta. "
+            f"DRLO is clearly ahead of RLO in {sum(wins)} of these {len(tasks)} settings. We train for {trial.slots:,} "
+            f"slots, and the paper for 10,000.{still_rising} Only RLO also gets a run of {long_slots:,} slots, which "
+            f"favours it, and DRLO is clearly ahead of that in {sum(long_wins)} settings. The paper gives no units for its reward, "
             "and we chose them to fit its plot, so only the order of the two learners is a finding."
         ),
         figure=plot_lines(points, "time slots of training", "average reward"),
@@ -121,25 +134,30 @@ def _judge_costs(results: Results, measure: str) -> tuple[str, str]:
         cost = partial(_values, results, reading, x, measure=measure)
         return [name for name in _SCHEMES[1:] if is_ahead(cost(name), cost("DRLO"))]
 
-    wins = {reading: sum(len(beaten(reading, x)) == 3 for x in xs) for reading in READINGS}
-    there = beaten(_THERE, xs[-1])
-    rivals = [name for name in _SCHEMES[1:] if name not in there]
-    parts = {
-        ("not if it trains on a single task" if rivals else "only if it trains in that system, for cost alone"): min(
-            wins.values()
-        )
-        == len(xs),
-        f"trained in the largest system, it is not clearly below {listed(rivals or there)}": not rivals,
-    }
-    counts = listed(f'{count} of {len(xs)} points with the reward "{reading.name}"' for reading, count in wins.items())
-    result = f"not clearly less than {listed(rivals)}" if rivals else "clearly less than all three"
+    wins = {reading: [len(beaten(reading, x)) == 3 for x in xs] for reading in READINGS}
+    last = partial(_values, results, _THERE, xs[-1], measure=measure)
+    rivals = [name for name in _SCHEMES[1:] if name not in beaten(_THERE, xs[-1])]
+    margins = {name: lead(last("DRLO"), last(name)) for name in _SCHEMES[1:]}
+    closest = max(margins, key=lambda name: margins[name].mean + margins[name].half)
+    with_privacy = "not always" if any(wins[BY_TEXT] + wins[PRINTED]) else "never clearly"
+    holds = [*chain.from_iterable(wins.values()), not rivals]
+    reason = f"after our short training on one task, with privacy in its reward, it is {with_privacy} the cheapest"
+    if all(wins[BY_TEXT] + wins[PRINTED]):
+        reason = "it is not always the cheapest if it trains for cost alone"
+    elif any(wins[COST_ONLY]) or not rivals:
+        reason += "; trained for cost alone, it can be"
+    counts = listed(f'{sum(won)} of {len(xs)} points with the reward "{reading.name}"' for reading, won in wins.items())
+    result = f"is not clearly cheaper than {listed(rivals)}" if rivals else "is the cheapest"
     sentences = (
         "The paper does not say in which system its learners train. If they train on a single task, as the plots show, "
-        f"DRLO is clearly the cheapest at {counts}. Such policies have never met a "
-        "queue, and a reward for privacy makes them accept some cost. If both learners train in the largest system "
-        f"itself, and for cost only, DRLO costs {result}."
+        f"DRLO is clearly the cheapest at {counts}. Such policies have never met a queue, and a reward for privacy makes "
+        "them accept some cost. So both learners also train in the largest system itself, for cost only. There DRLO "
+        f"{result}; its least certain margin is {margins[closest].text} % against {closest}. We ran that variant at "
+        "this one point. We planned it for figure 6, and extended it to figure 5 and the tables after seeing results. "
+        "We did not try training in the system with the paper's reward, which includes privacy, nor for the paper's "
+        "10,000 slots. So this verdict does not refute the paper."
     )
-    return judge(parts), sentences
+    return grade([holds], "" if all(holds) else reason), sentences
 
 
 _PAPER_SAVINGS = {0.5: {}, 0.8: {"RLO": "-18.7 %", "EO": "-57 %", "NO": "-65 %"}}
@@ -262,7 +280,8 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     rows: Rows = []
     points: Points = []
     printed = []
-    rises, wins = [], {}
+    rises, wins, ties = [], [], []
+    margins = {}
     for reading in (BY_TEXT, PRINTED):
         privacy = {}
         for kb, name in product(_PAPER_LEADS, names):
@@ -274,15 +293,21 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         rises += [is_ahead(privacy[b, name], privacy[a, name]) for a, b in pairwise(_PAPER_LEADS) for name in names]
         for kb, paper in _PAPER_LEADS.items():
             deep, table = (privacy[kb, name] for name in names)
-            wins[reading, kb] = is_ahead(deep, table)
+            wins.append(is_ahead(deep, table))
+            margins[reading, kb] = f"{lead(deep, table).text} %"
+            if max(*deep, *table) - min(*deep, *table) < 1e-9:
+                ties.append(f"{deep[0]:.3f} at {kb:g} kb")
             what = f"privacy of DRLO against RL-privacy at {kb:g} kb, {reading.name}"
-            printed.append(Comparison(what, paper, f"{lead(deep, table).text} %"))
-    won = f"{sum(wins.values())} of {len(wins)} cases"
+            printed.append(Comparison(what, paper, margins[reading, kb]))
+    tied = f" In {len(ties)} of the cases the two tie exactly, with {listed(dict.fromkeys(ties))}." if ties else ""
+    rise = "privacy rises" if all(rises) else "privacy does not always rise"
+    kept = "does not always keep" if any(wins) else "keeps no"
     return Reproduction(
         title="Privacy by the size of new data",
         claim="Privacy rises with the amount of data, and DRLO keeps more of it than earlier schemes.",
-        verdict=judge(
-            {"privacy does not always rise": all(rises), f"DRLO is clearly more private in {won}": all(wins.values())}
+        verdict=grade(
+            [rises, wins],
+            rise if all(wins) else f"{rise}, but after our short training DRLO {kept} clearly higher privacy",
         ),
         how=f"{trial.describe()} New data vary from half to one and a half times their mean. Policies are evaluated "
         "exactly, at the two sizes for which the paper gives numbers. At 100 kb, DRLO is that of figure 4.",
@@ -290,8 +315,11 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         rows=rows,
         paragraph=(
             "RL-privacy is an earlier scheme that learns a table. We compare it with DRLO at two sizes of data, and "
-            f"with both definitions of privacy. From 10 to 100 kb, privacy rises on {sum(rises)} of the {len(rises)} "
-            f"curves. DRLO keeps clearly more privacy in {won}. At 10 kb there is little to decide. Both learners maximise privacy minus cost, so the "
+            f"under equation 8 with and without our correction. From 10 to 100 kb, privacy rises on {sum(rises)} of the {len(rises)} "
+            f"curves. DRLO keeps clearly more privacy in {sum(wins)} of the {len(wins)} cases.{tied} At 100 kb, its margin is "
+            f"{margins[BY_TEXT, 100.0]} with our correction and {margins[PRINTED, 100.0]} without, where the paper has "
+            f"{_PAPER_LEADS[100.0]}. "
+            "Both learners maximise privacy minus cost, so the "
             "better learner need not be the more private one. We leave out the paper's third scheme, CMDP. It keeps "
             "whatever minimum of privacy it is given, and the paper does not say which."
         ),

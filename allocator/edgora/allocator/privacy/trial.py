@@ -24,15 +24,15 @@ __all__ = ["BY_TEXT", "COST_ONLY", "PRINTED", "READINGS", "Costs", "Learned", "R
 
 
 class Reading(NamedTuple):
-    """One way to read the paper's reward."""
+    """One variant of the paper's reward. Only `PRINTED` is the paper's own."""
 
     name: str
     usage: str
     w_P: float  # noqa: N815  # the paper's symbol
 
 
-BY_TEXT = Reading("privacy as described", "text", 50.0)
-PRINTED = Reading("privacy as in equation 8", "literal", 50.0)
+BY_TEXT = Reading("equation 8 with our correction", "text", 50.0)
+PRINTED = Reading("equation 8 as printed", "literal", 50.0)
 COST_ONLY = Reading("cost only", "text", 0.0)
 READINGS = (BY_TEXT, PRINTED, COST_ONLY)
 
